@@ -1,4 +1,4 @@
-# An image with nothing in it but Redoubt, which needs nothing else.
+# A minimal image that contains only the static Redoubt binary.
 #
 #   cargo xtask package
 #   docker build -f Dockerfile -t redoubt target/package
@@ -8,12 +8,12 @@
 #   docker run --network host -v redoubt:/data redoubt up
 #   docker run -it --network host redoubt cli
 #
-# Another user than root (`--user 1000`) needs a folder for /data that is its own.
+# To run as a non-root user (`--user 1000`), mount a directory owned by that user at /data.
 FROM scratch
 COPY redoubt /usr/bin/redoubt
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379 26379
 ENTRYPOINT ["/usr/bin/redoubt"]
-# Who reaches the server is decided by the ports that are published, as in the image of Redis.
+# As in the Redis image, access is controlled by which ports are published.
 CMD ["server", "--protected-mode", "no"]

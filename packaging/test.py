@@ -1,8 +1,8 @@
-"""Tries what `cargo xtask package` has made: `cargo xtask package --test`, as root on Debian or its kin.
+"""Tests the output of `cargo xtask package`. Run `cargo xtask package --test` as root on a Debian-based system.
 
-The program runs alone in an empty root folder. The packages are installed, run as their units say, upgraded,
-removed and purged in a copy of this machine's root that vanishes. Nothing leaves the machine: both have a
-network of their own.
+The binary runs in an otherwise empty root directory. The packages are installed, run as their units specify,
+upgraded, removed and purged in a temporary overlay of the host's root. All tests run in a private network
+namespace.
 """
 
 import contextlib
@@ -17,9 +17,9 @@ import time
 from glob import glob
 
 WAIT_S = 30
-# Where the copy is: nobody else sees what is mounted here.
-COPY = "/mnt"
-# Stands in for systemd, which does not run in the copy: it notes which units are enabled and which run.
+# The mount point of the overlay, in a private mount namespace.
+OVERLAY = "/mnt"
+# A mock for systemd, which does not run in the overlay. It records which units are enabled and running.
 SYSTEMCTL = """#!/bin/sh
 cd /run/systemd/system
 call=$1
@@ -36,51 +36,51 @@ esac
 """
 
 
-def said(*words):
-    """What a command prints; an error if it fails."""
-    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+def run(*args):
+    """Runs a command and returns its output. Raises an error if it fails."""
+    return subprocess.run(args, check=True, capture_output=True, text=True).stdout.strip()
 
 
-def until(what, look):
-    """Waits for `look` to find something."""
+def until(what, check):
+    """Polls `check` until it returns a true value."""
     end = time.monotonic() + WAIT_S
     while time.monotonic() < end:
         with contextlib.suppress(subprocess.CalledProcessError):
-            if found := look():
+            if found := check():
                 return found
         time.sleep(0.05)
-    raise AssertionError(f"waited {WAIT_S} s in vain for {what}")
+    raise AssertionError(f"timed out after {WAIT_S} s waiting for {what}")
 
 
 @contextlib.contextmanager
-def running(words, **options):
-    """A program that is told to end, and must end well."""
-    process = subprocess.Popen(words, **options)
+def running(args, **options):
+    """Runs a process, then sends it SIGTERM and requires exit status 0."""
+    process = subprocess.Popen(args, **options)
     try:
         yield process
     finally:
         process.send_signal(signal.SIGTERM)
         code = process.wait(WAIT_S)
-    assert code == 0, f"{words} ended with {code}"
+    assert code == 0, f"{args} exited with {code}"
 
 
-def empty_root(folder):
-    """`up` makes a group where there is nothing but the program."""
-    root = said("mktemp", "-d")
-    said("cp", f"{folder}/redoubt", root)
+def empty_root(directory):
+    """Checks that `up` starts a group in a root directory that contains only the binary."""
+    root = run("mktemp", "-d")
+    run("cp", f"{directory}/redoubt", root)
     with running(["chroot", root, "/redoubt", "up"], stdout=subprocess.DEVNULL):
-        until("two replicas", lambda: said(f"{folder}/redoubt", "cli", "wait", "2", "100") == "2")
-        said(f"{folder}/redoubt", "cli", "-e", "set", "key", "value")
-    said("rm", "-r", root)
+        until("two replicas", lambda: run(f"{directory}/redoubt", "cli", "wait", "2", "100") == "2")
+        run(f"{directory}/redoubt", "cli", "-e", "set", "key", "value")
+    run("rm", "-r", root)
 
 
 @contextlib.contextmanager
 def unit(name):
-    """What a unit starts, as systemd starts it; ready when it says so."""
+    """Starts a unit as systemd would, and waits for its readiness notification."""
     lines = open(f"/usr/lib/systemd/system/{name}.service").read().splitlines()
-    said_by = dict(line.split("=", 1) for line in lines if "=" in line and line[0] != "#")
-    user = pwd.getpwnam(said_by["User"])
-    state = f"/var/lib/{said_by['StateDirectory']}"
+    settings = dict(line.split("=", 1) for line in lines if "=" in line and line[0] != "#")
+    user = pwd.getpwnam(settings["User"])
+    state = f"/var/lib/{settings['StateDirectory']}"
     os.makedirs(state, exist_ok=True)
     os.chown(state, user.pw_uid, user.pw_gid)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notices:
@@ -90,97 +90,97 @@ def unit(name):
             "user": user.pw_uid,
             "group": user.pw_gid,
             "extra_groups": [],
-            "umask": int(said_by["UMask"], 8),
-            "cwd": said_by["WorkingDirectory"],
+            "umask": int(settings["UMask"], 8),
+            "cwd": settings["WorkingDirectory"],
             "env": {"NOTIFY_SOCKET": "@notices"},
             "stdout": subprocess.DEVNULL,
         }
-        with running(shlex.split(said_by["ExecStart"]), **options):
+        with running(shlex.split(settings["ExecStart"]), **options):
             while "READY=1" not in notices.recv(4096).decode().splitlines():
                 pass
             yield
 
 
 def services():
-    """What runs, as the stand-in for systemd has it."""
+    """Returns the running units, as recorded by the systemd mock."""
     return [name.removeprefix("running-") for name in glob("running-*", root_dir="/run/systemd/system")]
 
 
-def packages(folder):
-    """Inside of the copy: from the first installation to the purge."""
-    package, = glob(f"{folder}/redoubt_*.deb")
+def packages(directory):
+    """Tests the package life cycle from installation to purge. Runs in the overlay."""
+    package, = glob(f"{directory}/redoubt_*.deb")
     os.makedirs("/run/systemd/system", exist_ok=True)
-    with open("/usr/local/sbin/systemctl", "w") as stand_in:
-        stand_in.write(SYSTEMCTL)
+    with open("/usr/local/sbin/systemctl", "w") as mock:
+        mock.write(SYSTEMCTL)
     os.chmod("/usr/local/sbin/systemctl", 0o755)
-    said("dpkg", "--install", package)
+    run("dpkg", "--install", package)
     assert services() == ["redoubt-server.service"]
-    assert said("dpkg", "--verify", "redoubt") == ""
+    assert run("dpkg", "--verify", "redoubt") == ""
     with unit("redoubt-server"):
-        said("redoubt", "cli", "-e", "set", "key", "value")
-        said("redoubt", "cli", "-e", "config", "set", "maxmemory", "64mb")
-        said("redoubt", "cli", "-e", "config", "rewrite")
+        run("redoubt", "cli", "-e", "set", "key", "value")
+        run("redoubt", "cli", "-e", "config", "set", "maxmemory", "64mb")
+        run("redoubt", "cli", "-e", "config", "rewrite")
     with unit("redoubt-sentinel"):
-        assert said("redoubt", "cli", "-p", "26379", "ping") == "PONG"
+        assert run("redoubt", "cli", "-p", "26379", "ping") == "PONG"
     with unit("redoubt-group"):
-        until("two replicas", lambda: said("redoubt", "cli", "wait", "2", "100") == "2")
+        until("two replicas", lambda: run("redoubt", "cli", "wait", "2", "100") == "2")
 
-    said("dpkg-deb", "--raw-extract", package, "/tmp/newer")
-    said("sed", "-i", "s/^Version:.*/&.1/", "/tmp/newer/DEBIAN/control")
-    said("dpkg-deb", "--root-owner-group", "--build", "/tmp/newer", "/tmp/newer.deb")
-    said("dpkg", "--install", "--force-confold", "/tmp/newer.deb")
+    run("dpkg-deb", "--raw-extract", package, "/tmp/newer")
+    run("sed", "-i", "s/^Version:.*/&.1/", "/tmp/newer/DEBIAN/control")
+    run("dpkg-deb", "--root-owner-group", "--build", "/tmp/newer", "/tmp/newer.deb")
+    run("dpkg", "--install", "--force-confold", "/tmp/newer.deb")
     assert services() == ["redoubt-server.service"]
     with unit("redoubt-server"):
-        assert said("redoubt", "cli", "get", "key") == "value"
-        assert said("redoubt", "cli", "config", "get", "maxmemory").endswith("67108864")
+        assert run("redoubt", "cli", "get", "key") == "value"
+        assert run("redoubt", "cli", "config", "get", "maxmemory").endswith("67108864")
 
-    said("dpkg", "--remove", "redoubt")
+    run("dpkg", "--remove", "redoubt")
     assert os.path.exists("/var/lib/redoubt/dump.rdb") and os.path.exists("/etc/redoubt/redoubt.conf")
     assert services() == []
-    said("dpkg", "--install", "/tmp/newer.deb")
+    run("dpkg", "--install", "/tmp/newer.deb")
     assert services() == ["redoubt-server.service"]
-    open("/etc/redoubt/of-somebody-else", "w").close()
-    said("dpkg", "--purge", "redoubt")
-    assert glob("/var/lib/redoubt*") + os.listdir("/etc/redoubt") == ["of-somebody-else"]
+    open("/etc/redoubt/unrelated-file", "w").close()
+    run("dpkg", "--purge", "redoubt")
+    assert glob("/var/lib/redoubt*") + os.listdir("/etc/redoubt") == ["unrelated-file"]
 
 
-def names(folder):
-    """Inside of the copy: the names of Redis's programs."""
-    said("dpkg", "--install", *glob(f"{folder}/redoubt*.deb"))
-    assert said("redis-cli", "--version").startswith("redoubt")
-    assert "redoubt" in said("redis-server", "--version")
+def names(directory):
+    """Tests the Redis command names. Runs in the overlay."""
+    run("dpkg", "--install", *glob(f"{directory}/redoubt*.deb"))
+    assert run("redis-cli", "--version").startswith("redoubt")
+    assert "redoubt" in run("redis-server", "--version")
 
 
-def in_copy(folder, test):
-    """Runs a test of this file in a copy of this machine's root."""
-    said("mount", "-t", "tmpfs", "tmpfs", COPY)
-    root = f"{COPY}/root"
-    for part in f"{COPY}/upper", f"{COPY}/work", root:
+def in_overlay(directory, test):
+    """Runs a test of this file in an overlay of the host's root."""
+    run("mount", "-t", "tmpfs", "tmpfs", OVERLAY)
+    root = f"{OVERLAY}/root"
+    for part in f"{OVERLAY}/upper", f"{OVERLAY}/work", root:
         os.mkdir(part)
-    layers = f"lowerdir=/,upperdir={COPY}/upper,workdir={COPY}/work"
-    said("mount", "-t", "overlay", "overlay", "-o", layers, root)
-    said("mount", "-t", "proc", "proc", f"{root}/proc")
-    said("mount", "--rbind", "/dev", f"{root}/dev")
-    said("cp", "-r", folder, f"{root}/tmp/packages")
-    said("cp", __file__, f"{root}/tmp/packages")
+    layers = f"lowerdir=/,upperdir={OVERLAY}/upper,workdir={OVERLAY}/work"
+    run("mount", "-t", "overlay", "overlay", "-o", layers, root)
+    run("mount", "-t", "proc", "proc", f"{root}/proc")
+    run("mount", "--rbind", "/dev", f"{root}/dev")
+    run("cp", "-r", directory, f"{root}/tmp/packages")
+    run("cp", __file__, f"{root}/tmp/packages")
     inside = f"/tmp/packages/{os.path.basename(__file__)}"
     subprocess.run(["chroot", root, sys.executable, inside, "/tmp/packages", test], check=True)
-    said("umount", "--recursive", COPY)
+    run("umount", "--recursive", OVERLAY)
 
 
 def main():
-    folder, *test = sys.argv[1:]
+    directory, *test = sys.argv[1:]
     if test == []:
-        alone = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
-        os.execvp(alone[0], [*alone, sys.executable, __file__, os.path.abspath(folder), "all"])
+        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
+        os.execvp(unshare[0], [*unshare, sys.executable, __file__, os.path.abspath(directory), "all"])
     if test != ["all"]:
-        return globals()[test[0]](folder)
-    assert said("nm", f"{folder}/redoubt") == "", "names of functions are left in the program"
-    said("ip", "link", "set", "lo", "up")
-    empty_root(folder)
-    print("ok      a group in an empty root folder")
+        return globals()[test[0]](directory)
+    assert run("nm", f"{directory}/redoubt") == "", "the binary is not stripped"
+    run("ip", "link", "set", "lo", "up")
+    empty_root(directory)
+    print("ok      a group in an empty root directory")
     for test in "packages", "names":
-        in_copy(folder, test)
+        in_overlay(directory, test)
         print(f"ok      {test}")
 
 

@@ -1,17 +1,17 @@
-//! Ends a build for any system but Linux with one sentence, before its crates fail one by one.
+//! Fails the build with a clear message on any system other than Linux, before individual crates fail to compile.
 
 use std::env;
 
 fn main() {
-    say("cargo::rerun-if-changed=build.rs");
+    emit("cargo::rerun-if-changed=build.rs");
     if env::var("CARGO_CFG_TARGET_OS").as_deref() != Ok("linux") {
-        say(
-            "cargo::error=Redoubt runs on Linux only: build it there, in a container or a virtual machine",
+        emit(
+            "cargo::error=Redoubt supports only Linux. Build it on a Linux host, container or virtual machine.",
         );
     }
 }
 
-#[allow(clippy::print_stdout, reason = "this is how a build script talks to cargo")]
-fn say(line: &str) {
+#[allow(clippy::print_stdout, reason = "build scripts send instructions to cargo on stdout")]
+fn emit(line: &str) {
     println!("{line}");
 }

@@ -1,5 +1,5 @@
-//! Builds Lua 5.1.5 for `mlua`: the sources that the crate `lua-src` carries, with the changes of
-//! `lua/changes.rs` and our own `lua/sandbox.c`.
+//! Builds Lua 5.1.5 for `mlua` from the sources in the `lua-src` crate, with the patches in `lua/changes.rs` and
+//! Redoubt's C files in `lua/`.
 
 #[path = "lua/changes.rs"]
 mod changes;
@@ -14,7 +14,7 @@ fn main() {
         println!("cargo:rerun-if-changed={path}");
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it")).join("lua");
-    fs::create_dir_all(&out).expect("a folder in OUT_DIR");
+    fs::create_dir_all(&out).expect("OUT_DIR is writable");
     let mut build = cc::Build::new();
     for entry in fs::read_dir(sources()).expect("the sources of lua-src").flatten() {
         let path = out.join(entry.file_name());
@@ -24,7 +24,7 @@ fn main() {
             build.file(path);
         }
     }
-    // Lua is data to the linker until `mlua-sys`, which may come later, wants it.
+    // Link the whole archive, because `mlua-sys`, which references it, may come later in the link order.
     println!("cargo:rustc-link-lib=static:+whole-archive=redoubt_lua");
     println!("cargo:rustc-link-search=native={}", env::var("OUT_DIR").expect("cargo sets it"));
     build
@@ -41,26 +41,28 @@ fn main() {
         .compile("redoubt_lua");
 }
 
-/// Where cargo keeps the Lua that `lua-src` carries, which that crate does not tell.
+/// Returns the directory of the Lua sources in `lua-src`, which that crate does not expose.
 fn sources() -> PathBuf {
     let cargo = env::var_os("CARGO").expect("cargo sets it");
-    // It fetches what other crates of the workspace need, and only for this platform.
+    // This fetches the dependencies of the whole workspace, so limit it to this platform.
     let platform = env::var("TARGET").expect("cargo sets it");
     let output = Command::new(cargo)
         .args(["metadata", "--format-version", "1", "--filter-platform", &platform])
         .output()
         .expect("cargo metadata");
     let text = String::from_utf8_lossy(&output.stdout);
-    let (_, package) = text.split_once(r#""name":"lua-src","version""#).expect("lua-src is known");
-    let (_, path) = package.split_once(r#""manifest_path":""#).expect("where lua-src is");
+    let (_, package) =
+        text.split_once(r#""name":"lua-src","version""#).expect("lua-src is a dependency");
+    let (_, path) =
+        package.split_once(r#""manifest_path":""#).expect("lua-src has a manifest path");
     let (path, _) = path.split_once('"').expect("the end of a path");
     Path::new(path).with_file_name("lua-5.1.5")
 }
 
-/// The text of `file` with its changes. Each must find what it replaces.
+/// Returns the text of `file` with its patches applied. Each patch must match.
 fn changed(file: &str, mut text: String) -> String {
     for change in CHANGES.iter().filter(|change| change.file == file) {
-        assert!(text.contains(change.old), "{file} lacks: {}", change.old);
+        assert!(text.contains(change.old), "cannot patch {file}: text not found: {}", change.old);
         text = text.replace(change.old, change.new);
     }
     text

@@ -1,6 +1,6 @@
-# An exporter of its own for a group, whose metrics Prometheus finds by the annotations. A group's pods can have one beside
-# each server instead: `spec.redis.exporter` of a RedisFailover. With `image: oliver006/redis_exporter:latest` and without
-# `command` the same arguments go to that program.
+# A standalone exporter for a group, which Prometheus discovers through the annotations. To run an exporter as a sidecar of
+# each server instead, set `spec.redis.exporter` in a RedisFailover. To use redis_exporter with the same arguments, set
+# `image: oliver006/redis_exporter:latest` and remove `command`.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,5 +1,5 @@
-# An address outside of the cluster for the primary of the RedisFailover `redis-ha`, given by MetalLB, as on k3s without its
-# own servicelb. The address moves with the primary's label: clients need not know of failovers.
+# An external MetalLB address for the primary of the RedisFailover `redis-ha`, for example on k3s with servicelb disabled.
+# The Service selects the primary by its label, so clients keep the same address after a failover.
 apiVersion: metallb.io/v1beta1
 kind: IPAddressPool
 metadata:

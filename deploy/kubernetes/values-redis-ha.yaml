@@ -1,4 +1,4 @@
-# A group on k3s with volumes of Longhorn, each server on a node of its own:
+# A group on k3s with Longhorn volumes and each server on a separate node:
 #
 #   helm install redis-ha deploy/helm/redoubt --namespace production --create-namespace --values deploy/kubernetes/values-redis-ha.yaml
 redis:

@@ -1,6 +1,6 @@
-# Nine alert rules that are widely copied, as they stand, for those who have them and want to see them work. Some of
-# them say something else than they mean (docs/metrics.md); redis.rules.yml has all nine with right expressions. Load one
-# of the two files.
+# Nine widely copied alert rules, unmodified, to show that existing rules keep working. Some of their expressions do not
+# match their intent (docs/metrics.md); redis.rules.yml has corrected versions of all nine. Load only one of the two
+# files.
 groups:
   - name: redis-availability
     rules:

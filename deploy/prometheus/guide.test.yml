@@ -1,8 +1,8 @@
-# promtool test rules guide.test.yml: what these rules do, where that is not what they mean included.
+# promtool test rules guide.test.yml: checks how these rules behave, including where that differs from their intent.
 rule_files: [guide.rules.yml]
 evaluation_interval: 15s
 tests:
-  - name: "a server that is down, and one that an exporter cannot be asked about"
+  - name: "a server that is down alerts, but an unreachable exporter does not"
     interval: 15s
     input_series:
       - { series: 'redis_up{instance="a"}', values: '0x20' }
@@ -13,7 +13,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations: { summary: "Redis instance a is down" }
-  - name: "every replica counts as a primary that lacks its replicas"
+  - name: "every replica alerts as if it were a primary without replicas"
     interval: 15s
     input_series:
       - { series: 'redis_connected_slaves{instance="a"}', values: '2x20' }
@@ -24,7 +24,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: b }
             exp_annotations: { summary: "Redis master has fewer than 2 connected replicas" }
-  - name: "lag, as the exporter of Redoubt tells it"
+  - name: "replication lag as reported by Redoubt's exporter"
     interval: 15s
     input_series:
       - { series: 'redis_replication_lag{instance="a"}', values: '7x30' }
@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "Redis replication lag exceeds 5 seconds on a" }
-  - name: "a server without maxmemory is always full"
+  - name: "a server without maxmemory always alerts"
     interval: 15s
     input_series:
       - { series: 'redis_memory_used_bytes{instance="a"}', values: '95x40' }
@@ -45,7 +45,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "Redis memory usage above 90% on a" }
-  - name: "keys, clients and the slow log while it grows"
+  - name: "evictions, hit rate, clients and a growing slow log"
     interval: 15s
     input_series:
       - { series: 'redis_evicted_keys_total{instance="a"}', values: '0+3000x60' }

@@ -1,7 +1,7 @@
-# Scrapes a group that `redoubt up` runs on this machine. Three rules for other places:
-# a server with `requirepass` wants `basic_auth` with the user `default` (or another of its users) and the password;
-# servers without metrics of their own are scraped through `redoubt exporter` (the second job);
-# every group has its own value of the label `group`, which Redoubt servers with a sentinel set by themselves.
+# Scrapes a group that `redoubt up` runs on this host. For other deployments:
+# - A server with `requirepass` requires `basic_auth` with the user `default` (or another ACL user) and its password.
+# - Scrape servers without built-in metrics through `redoubt exporter` (the second job).
+# - Give each group its own value of the `group` label. Redoubt servers with an embedded sentinel set it automatically.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

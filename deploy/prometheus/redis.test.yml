@@ -1,8 +1,8 @@
-# promtool test rules redis.test.yml: what fires, and what does not.
+# promtool test rules redis.test.yml: checks which alerts fire and which do not.
 rule_files: [redis.rules.yml]
 evaluation_interval: 15s
 tests:
-  - name: "a server that is gone, with its own metrics or by an exporter"
+  - name: "a server is down, scraped directly or through an exporter"
     interval: 15s
     input_series:
       - { series: 'up{job="redis",instance="a"}', values: '1 0x20' }
@@ -16,7 +16,7 @@ tests:
             exp_annotations: { summary: "Redis instance a is down" }
           - exp_labels: { severity: critical, instance: b }
             exp_annotations: { summary: "Redis instance b is down" }
-  - name: "a failover that takes seconds is an event and no outage"
+  - name: "a failover of a few seconds is reported as an event, not an outage"
     interval: 15s
     input_series:
       - { series: 'redis_instance_info{group="g",instance="a",role="master"}', values: '1x8 stale' }
@@ -30,14 +30,14 @@ tests:
         alertname: RedisFailover
         exp_alerts:
           - exp_labels: { severity: info, group: g, master_name: g }
-            exp_annotations: { summary: "The group g has another primary" }
+            exp_annotations: { summary: "Group g failed over to a new primary" }
       - eval_time: 4m
         alertname: RedisPrimaryMissing
         exp_alerts: []
       - eval_time: 4m
         alertname: RedisTwoPrimaries
         exp_alerts: []
-  - name: "a group without a primary, beside one that has one"
+  - name: "only the group without a primary alerts"
     interval: 15s
     input_series:
       - { series: 'redis_instance_info{group="g",instance="a",role="slave"}', values: '1x20' }
@@ -48,8 +48,8 @@ tests:
         alertname: RedisPrimaryMissing
         exp_alerts:
           - exp_labels: { severity: critical, group: g }
-            exp_annotations: { summary: "The group g has replicas and no primary: nobody takes writes" }
-  - name: "two primaries in a group that sentinels watch; those of two groups are none"
+            exp_annotations: { summary: "Group g has replicas but no primary and cannot accept writes" }
+  - name: "two primaries alert only if they are in the same Sentinel group"
     interval: 15s
     input_series:
       - { series: 'redis_instance_info{group="g",instance="a",role="master",redis_mode="standalone"}', values: '1x20' }
@@ -62,8 +62,8 @@ tests:
         alertname: RedisTwoPrimaries
         exp_alerts:
           - exp_labels: { severity: critical, group: g }
-            exp_annotations: { summary: "The group g has 2 primaries: writes to one of them will be lost" }
-  - name: "a replica that is lost, behind, or cut off; replicas have none of their own"
+            exp_annotations: { summary: "Split brain: group g has 2 primaries, and writes to one of them will be lost" }
+  - name: "a replica is missing, lagging or disconnected; replicas without sub-replicas do not alert"
     interval: 15s
     input_series:
       - { series: 'redis_connected_slaves{group="g",instance="a"}', values: '2x40 1x40' }
@@ -75,18 +75,18 @@ tests:
         alertname: RedisReplicaMissing
         exp_alerts:
           - exp_labels: { severity: warning, group: g }
-            exp_annotations: { summary: "The group g has 1 replicas, fewer than within the last hour" }
+            exp_annotations: { summary: "Group g has 1 connected replicas, fewer than earlier in the last hour" }
       - eval_time: 19m
         alertname: RedisReplicationLagHigh
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, slave_ip: x, slave_port: "1" }
-            exp_annotations: { summary: "The replica x:1 is 9 s behind" }
+            exp_annotations: { summary: "Replica x:1 is 9 s behind its primary" }
       - eval_time: 19m
         alertname: RedisReplicaDisconnected
         exp_alerts:
           - exp_labels: { severity: warning, instance: b, master_host: a, master_port: "1" }
-            exp_annotations: { summary: "The replica b has lost its primary a:1" }
-  - name: "memory counts against maxmemory, if there is any"
+            exp_annotations: { summary: "Replica b is disconnected from its primary a:1" }
+  - name: "memory usage alerts only if maxmemory is set"
     interval: 15s
     input_series:
       - { series: 'redis_memory_used_bytes{instance="a"}', values: '95x40' }
@@ -98,8 +98,8 @@ tests:
         alertname: RedisMemoryUsageHigh
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a uses 95% of its maxmemory" }
-  - name: "the hit rate is that of the last minutes, and of servers that are asked"
+            exp_annotations: { summary: "a is using 95% of maxmemory" }
+  - name: "the hit rate covers the last minutes and ignores idle servers"
     interval: 15s
     input_series:
       - { series: 'redis_keyspace_hits_total{instance="a"}', values: '1000000+150x80' }
@@ -111,8 +111,8 @@ tests:
         alertname: RedisKeyspaceHitRateLow
         exp_alerts:
           - exp_labels: { severity: info, instance: a }
-            exp_annotations: { summary: "a finds 50% of the keys that it is asked for" }
-  - name: "slow commands are counted also when their log is full"
+            exp_annotations: { summary: "The keyspace hit rate of a is 50%" }
+  - name: "slow commands are counted even if the slow log is full"
     interval: 15s
     input_series:
       - { series: 'redis_slowlog_last_id{instance="a"}', values: '500+5x60' }
@@ -123,7 +123,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: "a had 100 slow commands in 5 minutes" }
-  - name: "sentinels that see the primary down, or could not agree"
+  - name: "sentinels report the primary down or have no quorum"
     interval: 15s
     input_series:
       - { series: 'redis_sentinel_master_status{instance="a",master_name="g",master_status="ok"}', values: '1x8 stale' }
@@ -135,12 +135,12 @@ tests:
         alertname: RedisSentinelSeesPrimaryDown
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, master_name: g }
-            exp_annotations: { summary: "The sentinel a finds the primary of g down" }
+            exp_annotations: { summary: "Sentinel a reports that the primary of g is down" }
       - eval_time: 4m
         alertname: RedisSentinelQuorumLost
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, master_name: g }
-            exp_annotations: { summary: "The sentinels of g could not agree on a failover" }
+            exp_annotations: { summary: "The sentinels of g have no quorum and cannot fail over" }
   - name: "clusters, disks and clients"
     interval: 15s
     input_series:
@@ -156,32 +156,32 @@ tests:
         alertname: RedisClusterDown
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
-            exp_annotations: { summary: "The node a finds its cluster down" }
+            exp_annotations: { summary: "Node a reports that the cluster is down" }
       - eval_time: 8m
         alertname: RedisNotSaved
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
-            exp_annotations: { summary: "a cannot write its data to the disk" }
+            exp_annotations: { summary: "a failed to write its RDB or AOF file" }
       - eval_time: 8m
         alertname: RedisConnectionsNearLimit
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a has 90% of the clients that it may have" }
+            exp_annotations: { summary: "a is using 90% of maxclients" }
       - eval_time: 8m
         alertname: RedisConnectionsRejected
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a turns clients away, since it has maxclients of them" }
+            exp_annotations: { summary: "a is rejecting connections because maxclients is reached" }
       - eval_time: 8m
         alertname: RedisEvictionsHigh
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a evicts 200 keys a second" }
+            exp_annotations: { summary: "a is evicting 200 keys per second" }
       - eval_time: 8m
         alertname: RedisFullSyncsRepeated
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a sends its whole data again and again: repl-backlog-size or the output limit of replicas is too small" }
+            exp_annotations: { summary: "a is serving repeated full syncs; increase repl-backlog-size or the replica output buffer limit" }
   - name: "no metrics at all"
     interval: 15s
     input_series:
@@ -191,8 +191,8 @@ tests:
         alertname: RedisMetricsAbsent
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: "No Redis instance has any metrics" }
-  - name: "backups that stand still, those that never were, and those that nobody has tried"
+            exp_annotations: { summary: "No Redis instance is reporting metrics" }
+  - name: "stalled, missing and unverified backups"
     interval: 1m
     input_series:
       - { series: 'redoubt_backup_kept_timestamp_seconds{instance="a"}', values: '60x70' }
@@ -204,7 +204,7 @@ tests:
         alertname: RedisBackupOld
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
-            exp_annotations: { summary: "What a backs up has not been kept for 9m 0s" }
+            exp_annotations: { summary: "The recovery point of backup a is 9m 0s old" }
       - eval_time: 59m
         alertname: RedisBackupMissing
         exp_alerts: []
@@ -212,7 +212,7 @@ tests:
         alertname: RedisBackupMissing
         exp_alerts:
           - exp_labels: { severity: critical, instance: c }
-            exp_annotations: { summary: "c has not made its first backup yet" }
+            exp_annotations: { summary: "c has not completed its first backup" }
       - eval_time: 10m
         alertname: RedisBackupUnverified
         exp_alerts: []

@@ -1,4 +1,4 @@
-//! Append-only files: no bytes make reading them panic, and what is called whole is whole.
+//! Fuzzes the append-only file reader: no input causes a panic, and the prefix that it reports as valid is valid.
 #![no_main]
 
 use aof::survey;
@@ -6,8 +6,8 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
     let found = survey(input, 0, None, None);
-    let whole = usize::try_from(found.whole_until).unwrap_or(usize::MAX).min(input.len());
+    let valid_len = usize::try_from(found.valid_until).unwrap_or(usize::MAX).min(input.len());
     if found.damage.is_some() {
-        assert!(survey(&input[..whole], 0, None, None).damage.is_none());
+        assert!(survey(&input[..valid_len], 0, None, None).damage.is_none());
     }
 });

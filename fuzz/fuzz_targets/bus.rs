@@ -5,7 +5,7 @@
 #[path = "../../crates/cluster/src/tests/bus_input.rs"]
 mod bus_input;
 
-use cluster::{Action, Announced, Client, Cluster, KeyCounts, LinkId, Remembered, Settings, wire};
+use cluster::{Action, Announced, Client, Cluster, KeyCounts, LinkId, SavedConfig, Settings, wire};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

@@ -1,4 +1,4 @@
-//! JSON read by scripts: no bytes make `cjson` panic, and what it has read it writes as JSON that it reads again.
+//! Fuzzes `cjson`: no input causes a panic, and a decoded value is encoded as JSON that can be decoded again.
 #![no_main]
 
 mod script;
@@ -9,6 +9,6 @@ fuzz_target!(|input: &[u8]| {
     const AGAIN: &str = "local read, value = pcall(cjson.decode, ARGV[1]) if not read then return 'no' end \
                          local wrote, text = pcall(cjson.encode, value) \
                          return wrote and cjson.encode(cjson.decode(text)) and 'yes' or 'no'";
-    let answer = script::answer(AGAIN, &[input]);
-    assert!(answer == b"$3\r\nyes\r\n" || answer == b"$2\r\nno\r\n", "{}", answer.escape_ascii());
+    let reply = script::eval(AGAIN, &[input]);
+    assert!(reply == b"$3\r\nyes\r\n" || reply == b"$2\r\nno\r\n", "{}", reply.escape_ascii());
 });

@@ -1,4 +1,4 @@
-//! The reply decoder: no bytes make it panic, and a value does not depend on how its bytes were cut.
+//! Fuzzes the reply decoder: no input causes a panic, and the result does not depend on how the input is split.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -17,6 +17,6 @@ fuzz_target!(|input: &[u8]| {
             other => break other,
         }
     };
-    // A NaN differs from itself.
+    // Compare the debug output, because NaN is not equal to itself.
     assert_eq!(format!("{pieces:?}"), format!("{whole:?}"));
 });

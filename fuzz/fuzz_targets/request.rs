@@ -1,14 +1,14 @@
-//! The request parser: no bytes make it panic, what it finds does not depend on how the bytes were cut,
-//! every range it gives lies inside the buffer, and it calls canonical what the encoder writes.
+//! Fuzzes the request parser: no input causes a panic, the result does not depend on how the input is split, every
+//! returned range is inside the buffer, and a request is canonical exactly if it equals the encoder's output.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use resp::{Arguments, Limits, Parser, Progress, ProtocolError};
 
-type Found = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
+type ParseResult = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
 /// Feeds `input` in pieces of `step` bytes, removing each request from the front as a server does.
-fn run(input: &[u8], step: usize, limits: Limits) -> Found {
+fn run(input: &[u8], step: usize, limits: Limits) -> ParseResult {
     let (mut parser, mut arguments) = (Parser::new(), Arguments::new());
     let (mut buffer, mut requests) = (Vec::new(), Vec::new());
     for piece in input.chunks(step) {

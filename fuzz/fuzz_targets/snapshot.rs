@@ -1,5 +1,5 @@
-//! Snapshots: no bytes make reading them panic, and what is found does not depend on whether they are
-//! read item by item or in pieces.
+//! Fuzzes the RDB loader: no input causes a panic, and the result is the same whether the snapshot is read item by item
+//! or in chunks.
 #![no_main]
 
 #[path = "../../crates/rdb/tests/reading/mod.rs"]

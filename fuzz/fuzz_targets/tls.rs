@@ -9,7 +9,7 @@ use libfuzzer_sys::fuzz_target;
 use read_loop::Harness;
 use std::sync::LazyLock;
 use transport::tls::{
-    Acceptor, Authorities, ClientRules, Connector, Pair, ServerRules, Strangers, authority,
+    Acceptor, Authorities, ClientTlsOptions, Connector, Pair, ServerTlsOptions, ClientAuth, authority,
 };
 use transport::{Read, Socket};
 

@@ -90,7 +90,7 @@ class ObjectStores(Case):
             ends = [int(name.split("-")[2]) for name in list(bucket.objects) if "/log-" in name]
             lags.append(written[-1] - written[min(step, max(ends, default=0) // 100_000)])
         print(f"recovery point at 200 ms per request: at most {max(lags):.2f} s behind")
-        # The bound detects a backlog that grows; the printed figure is the measurement.
+        # The bound detects a backlog that grows; the printed value is the measurement.
         self.assertLess(lags[-1], 6)
         self.assertEqual(self.restored(STORE, *key)("STRLEN", "k"), 100_000)
 

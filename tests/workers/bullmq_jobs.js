@@ -20,7 +20,7 @@ function record(name, line) {
 }
 
 function work() {
-  // A job whose fetch was not answered stays locked until the check for stalled jobs finds it.
+  // A job whose fetch received no reply stays locked until the check for stalled jobs finds it.
   const options = { connection, concurrency: 5, lockDuration: 5000, stalledInterval: 3000 };
   const worker = new Worker('jobs', async (job) => record('completed', job.data.number), options);
   worker.on('error', (error) => console.error(error));

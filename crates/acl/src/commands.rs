@@ -1,71 +1,76 @@
-//! The commands as rules name them, and sets of them as bits.
+//! The command table as seen by ACL rules, and bitmaps of commands.
 
 use spec::{Category, CommandSpec};
 use std::collections::HashMap;
 
-/// What rules want to know of each command. A command is known by its place in the table.
+/// The name, categories and subcommands of each command. A command is identified by its index in the table.
 #[derive(Clone, Debug, Default)]
 pub struct Commands {
-    all: Vec<Facts>,
-    places: HashMap<String, usize>,
+    all: Vec<CommandInfo>,
+    indices: HashMap<String, usize>,
 }
 
 #[derive(Clone, Debug)]
-struct Facts {
+struct CommandInfo {
     name: String,
-    /// Bits by [`Category`].
+    /// One bit per [`Category`].
     categories: u32,
     subcommands: Vec<usize>,
 }
 
 impl Commands {
-    /// The commands of a table in its order, each with its full name: `get`, or `config|set`.
+    /// Builds the index from a command table, in table order. Each row has its full name, such as `get` or
+    /// `config|set`.
     pub fn new<'a>(rows: impl IntoIterator<Item = (&'a str, &'a CommandSpec)>) -> Commands {
         let mut commands = Commands::default();
         for (name, spec) in rows {
             let categories =
                 spec::categories(spec).into_iter().fold(0, |bits, one| bits | bit(one));
-            commands.places.insert(name.to_owned(), commands.all.len());
-            commands.all.push(Facts { name: name.to_owned(), categories, subcommands: Vec::new() });
+            commands.indices.insert(name.to_owned(), commands.all.len());
+            commands.all.push(CommandInfo {
+                name: name.to_owned(),
+                categories,
+                subcommands: Vec::new(),
+            });
         }
         for at in 0..commands.all.len() {
-            let container = commands.container(at).and_then(|name| commands.places.get(name));
-            if let Some(facts) = container.copied().and_then(|place| commands.all.get_mut(place)) {
-                facts.subcommands.push(at);
+            let container = commands.container(at).and_then(|name| commands.indices.get(name));
+            if let Some(info) = container.copied().and_then(|index| commands.all.get_mut(index)) {
+                info.subcommands.push(at);
             }
         }
         commands
     }
 
-    /// How many there are.
+    /// Returns the number of commands.
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// The place of the command with that full name, in any case.
+    /// Returns the index of the command with the given full name, ignoring case.
     pub fn find(&self, name: &[u8]) -> Option<usize> {
         let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        self.places.get(&name).copied()
+        self.indices.get(&name).copied()
     }
 
-    /// The full name of the command at a place.
+    /// Returns the full name of the command at index `at`.
     pub fn name(&self, at: usize) -> &str {
-        self.all.get(at).map_or("", |facts| &facts.name)
+        self.all.get(at).map_or("", |info| &info.name)
     }
 
-    /// The name of the command that the one at a place is a subcommand of.
+    /// Returns the name of the container command if the command at index `at` is a subcommand.
     fn container(&self, at: usize) -> Option<&str> {
         self.name(at).split_once('|').map(|(container, _)| container)
     }
 
     pub(crate) fn subcommands(&self, at: usize) -> &[usize] {
-        self.all.get(at).map_or(&[], |facts| &facts.subcommands)
+        self.all.get(at).map_or(&[], |info| &info.subcommands)
     }
 
-    /// The places of the commands of a category.
+    /// Returns the indices of the commands in a category.
     pub(crate) fn of_category(&self, category: Category) -> impl Iterator<Item = usize> + '_ {
-        let belongs = move |facts: &Facts| facts.categories & bit(category) != 0;
-        (0..).zip(&self.all).filter(move |(_, facts)| belongs(facts)).map(|(at, _)| at)
+        let belongs = move |info: &CommandInfo| info.categories & bit(category) != 0;
+        (0..).zip(&self.all).filter(move |(_, info)| belongs(info)).map(|(at, _)| at)
     }
 }
 
@@ -73,13 +78,13 @@ fn bit(category: Category) -> u32 {
     1 << category as u32
 }
 
-/// The category of that name, in any case.
+/// Looks up a category by name, ignoring case.
 pub(crate) fn category(name: &[u8]) -> Option<Category> {
     let is_named = |category: &&Category| category.name().as_bytes().eq_ignore_ascii_case(name);
     Category::ALL.iter().find(is_named).copied()
 }
 
-/// A set of commands: a bit for each place.
+/// A set of commands, with one bit per table index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandSet(Box<[u64]>);
 
@@ -89,7 +94,7 @@ impl CommandSet {
         CommandSet(vec![if holds { u64::MAX } else { 0 }; words].into())
     }
 
-    /// Whether the command at a place is in it.
+    /// Returns whether the set contains the command at index `at`.
     #[inline]
     pub(crate) fn has(&self, at: usize) -> bool {
         self.0.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 != 0)
@@ -102,7 +107,7 @@ impl CommandSet {
         }
     }
 
-    /// Whether every command is in it.
+    /// Returns whether the set contains every command.
     pub(crate) fn is_full(&self, commands: &Commands) -> bool {
         (0..commands.count()).all(|at| self.has(at))
     }

@@ -4,7 +4,7 @@
 //!
 //! Source: behavior observed with Valkey 9.1.0.
 
-use crate::permits::{Demand, Denial};
+use crate::permissions::{AccessCheck, Denial};
 use crate::rule::RuleError;
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ impl Databases {
     }
 
     /// Checks every database that the request accesses.
-    pub(crate) fn check<'a>(&self, request: impl Demand<'a>) -> Result<(), Denial<'a>> {
+    pub(crate) fn check<'a>(&self, request: impl AccessCheck<'a>) -> Result<(), Denial<'a>> {
         let Databases::Only(ids) = self else { return Ok(()) };
         request.databases().try_for_each(|database| match database {
             Database::Selected(id) | Database::Named(id, _) if ids.contains(&id) => Ok(()),

@@ -1,30 +1,30 @@
-//! Files of users: a line for each, `user name rules...`.
+//! ACL files, which have one `user name rules...` line per user.
 //!
-//! A file counts whole or not at all: with one line that is wrong nothing of it does, and every such line is
-//! named with its rule. Lines that start with `#` are comments, as in Redis 8.8; ACL SAVE does not retain them.
-//! Error messages omit the value of a password rule.
+//! Loading is atomic: if any line is invalid, the entire file is rejected, and the error lists every invalid line with
+//! its rule. Lines that start with `#` are comments, as in Redis 8.8; ACL SAVE does not retain them. Error messages
+//! omit the value of a password rule.
 
 use crate::rule::{RuleError, SetError, has_blanks, merged};
 use crate::user::User;
-use crate::users::{Rulebook, Users};
+use crate::users::{RuleContext, Users};
 use base::disk::Disk;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Behind whatever was wrong.
+/// Appended to the list of errors.
 const NOTHING_CHANGED: &str =
     "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
 
-/// Adds the users of the file at `path` to `users`, in the place of those with their names.
+/// Adds the users in the file at `path` to `users`, replacing users with the same names.
 ///
 /// # Errors
-/// What is wrong with the file, in one line.
+/// Returns all errors in the file as a single line.
 pub fn read(
     disk: &dyn Disk,
     path: &Path,
     mut users: Users,
-    book: &Rulebook<'_>,
+    context: &RuleContext<'_>,
 ) -> Result<Users, String> {
     let shown = path.display();
     let opened = |error: io::Error| {
@@ -52,7 +52,7 @@ pub fn read(
             }
             [b"user", name, ref rules @ ..] => {
                 names.push(name);
-                match user(name, rules, book, &at) {
+                match user(name, rules, context, &at) {
                     Ok(user) => users.put(Arc::new(user)),
                     Err(error) => errors.push(error),
                 }
@@ -66,17 +66,17 @@ pub fn read(
     if errors.is_empty() { Ok(users) } else { Err(errors.concat() + NOTHING_CHANGED) }
 }
 
-/// The user of one line, or everything that is wrong with it.
-fn user(name: &[u8], rules: &[&[u8]], book: &Rulebook<'_>, at: &str) -> Result<User, String> {
+/// Parses the user defined on one line, or returns the errors on that line.
+fn user(name: &[u8], rules: &[&[u8]], context: &RuleContext<'_>, at: &str) -> Result<User, String> {
     let rules = merged(rules).map_err(|error| match error {
         SetError::Parenthesis(_) => format!("{at}: Unmatched parenthesis in selector definition. "),
         error => format!("{at}: {error}. "),
     })?;
-    let (mut user, mut errors, mut is_told) = (User::new(name, book), Vec::new(), false);
+    let (mut user, mut errors, mut is_reported) = (User::new(name, context), Vec::new(), false);
     for rule in rules {
-        let Err(error) = user.apply(&rule, book) else { continue };
-        // Other errors after the first may be its consequences.
-        if error == RuleError::Unknown || !std::mem::replace(&mut is_told, true) {
+        let Err(error) = user.apply(&rule, context) else { continue };
+        // Errors after the first may be caused by it, so only unknown names are still reported.
+        if error == RuleError::Unknown || !std::mem::replace(&mut is_reported, true) {
             let rule = redacted(&rule);
             errors.push(format!("{at}: Error in applying operation '{rule}': {error}. "));
         }

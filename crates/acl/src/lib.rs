@@ -1,21 +1,21 @@
-//! Access control lists: users, what their rules let them do, and who was refused.
+//! Access control lists: users, their permissions, and the log of denied requests.
 //!
-//! A rule is a word, as ACL SETUSER takes it ([`User::apply`]); a user is what its rules have left
-//! ([`User`]); all of them are a value ([`Users`]) that is changed by making another. What somebody wants
-//! is a [`Demand`], which [`User::check`] answers from bitmaps over the table of commands and from patterns.
+//! A rule is one argument of ACL SETUSER ([`User::apply`]). A [`User`] is the result of applying its rules in order.
+//! The set of users ([`Users`]) is a value that is updated by replacing it with a modified copy. A request implements
+//! [`AccessCheck`], and [`User::check`] checks it against command bitmaps and against key and channel patterns.
 //!
-//! Invariants: rules that are refused change nothing; the text of a user ([`User::rules`]) makes the same
-//! user again. Nothing here knows a connection; files are read through `base::disk`.
+//! Invariants: rejected rules have no effect, and applying a user's serialized rules ([`User::rules`]) recreates the
+//! same user. This crate is independent of connections, and reads files through `base::disk`.
 //!
-//! Source: Redis documentation, "ACL"; behaviour observed with stock 7.0.15, and with Valkey 8 where its
-//! test suite asks for more.
+//! Source: Redis documentation, "ACL"; behavior observed with Redis 7.0.15, and with Valkey 8 where its test suite
+//! requires more.
 
-pub mod answer;
 mod commands;
 mod databases;
 mod file;
 mod log;
-mod permits;
+mod permissions;
+pub mod replies;
 mod rule;
 mod selector;
 #[cfg(test)]
@@ -27,8 +27,8 @@ mod users;
 pub use commands::Commands;
 pub use databases::Database;
 pub use file::read;
-pub use log::{Context, Entry, Log, Refusal};
-pub use permits::{Access, Demand, Denial};
+pub use log::{Context, DenialReason, Entry, Log};
+pub use permissions::{Access, AccessCheck, Denial};
 pub use rule::{RuleError, SetError};
 pub use user::User;
-pub use users::{DEFAULT, Rulebook, Users};
+pub use users::{DEFAULT, RuleContext, Users};

@@ -1,48 +1,48 @@
-//! The log of refusals, the newest first. What repeats within a minute is one entry with a count.
+//! The ACL log of denied requests, newest first. Identical denials within 60 s share one entry with a count.
 
 use base::Millis;
 use std::collections::VecDeque;
 
-/// Entries that are compared with a new one.
+/// Number of recent entries that are compared with a new entry.
 const COMPARED: usize = 10;
-/// How far apart what is one entry may lie.
+/// Maximum interval between two denials that are merged into one entry.
 const SAME_WITHIN: Millis = Millis(60_000);
 
-/// What was refused.
+/// The reason for a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// A name and password.
+pub enum DenialReason {
+    /// Authentication with a username and password failed.
     Auth,
-    /// A command.
+    /// A command was denied.
     Command,
-    /// A key.
+    /// Access to a key was denied.
     Key,
-    /// A channel.
+    /// Access to a channel was denied.
     Channel,
-    /// A name in a certificate.
+    /// Authentication with the name in a client certificate failed.
     Certificate,
-    /// A database.
+    /// Access to a database was denied.
     Database,
 }
 
-impl Refusal {
-    /// The word of ACL LOG.
+impl DenialReason {
+    /// Returns the value of the `reason` field of ACL LOG.
     pub fn name(self) -> &'static str {
         match self {
-            Refusal::Auth => "auth",
-            Refusal::Command => "command",
-            Refusal::Key => "key",
-            Refusal::Channel => "channel",
-            Refusal::Certificate => "tls-cert",
-            Refusal::Database => "database",
+            DenialReason::Auth => "auth",
+            DenialReason::Command => "command",
+            DenialReason::Key => "key",
+            DenialReason::Channel => "channel",
+            DenialReason::Certificate => "tls-cert",
+            DenialReason::Database => "database",
         }
     }
 }
 
-/// Where it was.
+/// The context in which a request was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
-    /// A command that stands alone.
+    /// A command outside of a transaction or script.
     TopLevel,
     /// MULTI or EXEC.
     Multi,
@@ -51,7 +51,7 @@ pub enum Context {
 }
 
 impl Context {
-    /// The word of ACL LOG.
+    /// Returns the value of the `context` field of ACL LOG.
     pub fn name(self) -> &'static str {
         match self {
             Context::TopLevel => "toplevel",
@@ -61,32 +61,32 @@ impl Context {
     }
 }
 
-/// One entry.
+/// An entry in the ACL log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// How often.
+    /// Number of denials merged into this entry.
     pub count: u64,
-    /// What.
-    pub refusal: Refusal,
-    /// Where.
+    /// The reason for the denial.
+    pub refusal: DenialReason,
+    /// The context of the denied request.
     pub context: Context,
-    /// The command, key or channel.
+    /// The denied command, key or channel.
     pub object: Vec<u8>,
-    /// Who.
+    /// The username.
     pub user: Vec<u8>,
-    /// The connection, as CLIENT LIST shows it; of the last time.
+    /// The CLIENT LIST line of the most recently denied connection.
     pub client: Vec<u8>,
-    /// Its number, from 0.
+    /// The entry ID. IDs start at 0.
     pub id: u64,
-    /// Unix time of the first time.
+    /// Unix time of the first denial.
     pub created: Millis,
-    /// Unix time of the last time.
+    /// Unix time of the most recent denial.
     pub updated: Millis,
 }
 
 impl Entry {
-    /// A refusal that has just happened.
-    pub fn new(refusal: Refusal, context: Context, object: &[u8], user: &[u8]) -> Entry {
+    /// Creates an entry for a denial at the current time.
+    pub fn new(refusal: DenialReason, context: Context, object: &[u8], user: &[u8]) -> Entry {
         let now = base::clock::unix();
         Entry {
             count: 1,
@@ -110,7 +110,7 @@ impl Entry {
     }
 }
 
-/// The log.
+/// The ACL log.
 #[derive(Debug, Default)]
 pub struct Log {
     entries: VecDeque<Entry>,
@@ -121,7 +121,7 @@ impl Log {
     /// The number of entries that ACL LOG returns without a count.
     pub const COUNT_DEFAULT: usize = 10;
 
-    /// Adds an entry, of which at most `max` stay.
+    /// Adds an entry and truncates the log to `max` entries.
     pub fn add(&mut self, mut entry: Entry, max: usize) {
         let known = self.entries.iter().take(COMPARED).position(|known| known.is_same(&entry));
         if let Some(known) = known.and_then(|at| self.entries.remove(at)) {
@@ -135,12 +135,12 @@ impl Log {
         self.entries.truncate(max);
     }
 
-    /// The entries, the newest first.
+    /// Returns the entries, newest first.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.entries.iter()
     }
 
-    /// Forgets them.
+    /// Removes all entries.
     pub fn reset(&mut self) {
         self.entries.clear();
     }

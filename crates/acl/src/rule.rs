@@ -1,38 +1,38 @@
-//! Why rules are refused, in stock's words; and how rules are put together from words.
+//! Rule errors, with the messages of Redis, and merging of selectors that span several arguments.
 
 use std::fmt;
 use thiserror::Error;
 
-/// What is wrong with a rule.
+/// The reason why a rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RuleError {
-    /// It is none, or a pattern has blanks.
+    /// The rule is malformed, or a pattern contains whitespace.
     #[error("Syntax error")]
     Syntax,
-    /// There is no such command or category.
+    /// The command or category does not exist.
     #[error("Unknown command or category name in ACL")]
     Unknown,
-    /// A pattern of keys behind one that allows all.
+    /// A key pattern follows a rule that allows all keys.
     #[error(
         "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any \
          effect. Try 'resetkeys' to start with an empty list of patterns"
     )]
     AllKeys,
-    /// A pattern of channels behind one that allows all.
+    /// A channel pattern follows a rule that allows all channels.
     #[error(
         "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have \
          any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     AllChannels,
-    /// A password that is to go and is not there.
+    /// The password to remove does not exist.
     #[error("The password you are trying to remove from the user does not exist")]
     NoPassword,
-    /// No SHA-256 in hexadecimal digits.
+    /// The hash is not a hexadecimal SHA-256 digest.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
     )]
     Hash,
-    /// A first word is to be allowed for a subcommand.
+    /// The rule allows a first argument of a subcommand.
     #[error("Allowing first-arg of a subcommand is not supported")]
     OfSubcommand,
     /// A database ID in `db=` is negative or too large.
@@ -40,14 +40,14 @@ pub enum RuleError {
     DatabaseRange,
 }
 
-/// Why a user cannot be made or changed.
+/// The reason why a user cannot be created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SetError {
-    /// The name has blanks.
+    /// The username contains whitespace or a null byte.
     Name,
-    /// A parenthesis without its partner; the word that begins so.
+    /// A parenthesis is not closed. Holds the argument that opens it.
     Parenthesis(Vec<u8>),
-    /// A rule.
+    /// A rule is invalid.
     Rule(Vec<u8>, RuleError),
 }
 
@@ -69,13 +69,14 @@ impl fmt::Display for SetError {
 
 impl std::error::Error for SetError {}
 
-/// Whether a name or pattern has blanks or zeros, which would read as something else in a line.
+/// Returns whether a name or pattern contains whitespace or null bytes, which would be misread in an ACL file.
 pub(crate) fn has_blanks(text: &[u8]) -> bool {
     text.iter().any(|byte| *byte == 0 || *byte == 0x0b || byte.is_ascii_whitespace())
 }
 
-/// Whether `word`, which ends with a parenthesis, is a key or channel pattern that does not close its selector. That is so
-/// if a later rule that is not a pattern closes a selector before another one opens, which would otherwise be an error.
+/// Returns whether `word`, which ends with a parenthesis, is a key or channel pattern that does not close its selector.
+/// This is the case if a later rule that is not a pattern closes a selector before another one opens, which would
+/// otherwise be an error.
 fn is_pattern_in_selector<'w>(word: &[u8], later: impl Iterator<Item = &'w [u8]>) -> bool {
     let is_pattern = |word: &[u8]| matches!(word.first(), Some(b'~' | b'%' | b'&'));
     let closes = |word: &[u8]| matches!(word.first(), Some(b'+' | b'-')) && word.ends_with(b")");
@@ -83,17 +84,17 @@ fn is_pattern_in_selector<'w>(word: &[u8], later: impl Iterator<Item = &'w [u8]>
         && later.take_while(|word| !word.starts_with(b"(")).any(closes)
 }
 
-/// Puts selectors together that are spread over several words.
+/// Joins each selector that spans several arguments into a single rule.
 ///
 /// # Errors
-/// [`SetError::Parenthesis`] if one is not closed.
+/// Returns [`SetError::Parenthesis`] if a selector is not closed.
 pub(crate) fn merged<W: AsRef<[u8]>>(words: &[W]) -> Result<Vec<Vec<u8>>, SetError> {
     let mut rules = Vec::with_capacity(words.len());
     let mut open: Option<Vec<u8>> = None;
     let mut first = &[][..];
     for (index, word) in words.iter().map(AsRef::as_ref).enumerate() {
-        let rule = if let Some(begun) = open.take() {
-            [&begun, &b" "[..], word].concat()
+        let rule = if let Some(partial) = open.take() {
+            [&partial, &b" "[..], word].concat()
         } else {
             first = word;
             word.to_vec()

@@ -1,54 +1,54 @@
-//! A selector: a set of commands, keys, channels and databases that go together.
+//! Selectors: sets of command, key, channel and database permissions that apply together.
 //!
-//! Every user has one of its own rules, and may have more in parentheses. What a request wants must be
-//! allowed by one of them as a whole.
+//! Every user has a root selector and may have additional selectors in parentheses. A single selector must allow the
+//! entire request.
 
 use crate::commands::{CommandSet, Commands, category};
 use crate::databases::Databases;
-use crate::permits::{Access, Demand, Denial, KeyPattern, KeyPatterns, Name, Pattern};
+use crate::permissions::{Access, AccessCheck, Denial, KeyPattern, KeyPatterns, Name, Pattern};
 use crate::rule::{RuleError, has_blanks};
 use crate::unimplemented;
-use crate::users::Rulebook;
+use crate::users::RuleContext;
 use std::collections::BTreeSet;
 
-/// First words with which a command that is not allowed may be called all the same: `+select|0`.
-type FirstWords = BTreeSet<(usize, Box<[u8]>)>;
+/// First arguments with which an otherwise denied command is allowed, as in `+select|0`.
+type FirstArguments = BTreeSet<(usize, Box<[u8]>)>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Selector {
     allowed: CommandSet,
-    first_words: FirstWords,
-    /// Its rules of commands begin with `+@all`.
-    begins_with_all: bool,
-    /// The rules behind that, without their signs, and whether each allows.
+    first_arguments: FirstArguments,
+    /// Whether the command rules start with `+@all`.
+    starts_with_all: bool,
+    /// The subsequent command rules: whether each allows or denies, and its text without the sign.
     rules: Vec<(bool, String)>,
-    /// `None` is all.
+    /// `None` allows all keys.
     keys: Option<KeyPatterns>,
-    /// `None` is all.
+    /// `None` allows all channels.
     channels: Option<Vec<Pattern>>,
     pub(crate) databases: Databases,
 }
 
 impl Selector {
-    pub(crate) fn new(book: &Rulebook<'_>) -> Selector {
+    pub(crate) fn new(context: &RuleContext<'_>) -> Selector {
         Selector {
-            allowed: CommandSet::new(book.commands, false),
-            first_words: FirstWords::new(),
-            begins_with_all: false,
+            allowed: CommandSet::new(context.commands, false),
+            first_arguments: FirstArguments::new(),
+            starts_with_all: false,
             rules: Vec::new(),
             keys: Some(KeyPatterns::default()),
-            channels: (!book.all_channels).then(Vec::new),
+            channels: (!context.all_channels).then(Vec::new),
             databases: Databases::All,
         }
     }
 
-    /// The selector that `rule` describes, parentheses included.
-    pub(crate) fn parse(rule: &[u8], book: &Rulebook<'_>) -> Result<Selector, RuleError> {
+    /// Parses a selector, including its parentheses.
+    pub(crate) fn parse(rule: &[u8], context: &RuleContext<'_>) -> Result<Selector, RuleError> {
         let inner = rule.strip_prefix(b"(").and_then(|rest| rest.strip_suffix(b")"));
         let words = inner.and_then(|inner| resp::inline::split(inner).ok());
-        let mut selector = Selector::new(book);
+        let mut selector = Selector::new(context);
         for word in words.ok_or(RuleError::Syntax)? {
-            selector.apply(&word, book.commands)?;
+            selector.apply(&word, context.commands)?;
         }
         Ok(selector)
     }
@@ -74,8 +74,8 @@ impl Selector {
                 [b'~', pattern @ ..] => self.add_keys(pattern, Access::ALL),
                 [b'%', rest @ ..] => {
                     let tilde = rest.iter().position(|byte| *byte == b'~');
-                    let (letters, pattern) = rest.split_at(tilde.ok_or(RuleError::Syntax)?);
-                    self.add_keys(pattern.get(1..).unwrap_or_default(), access(letters)?)
+                    let (flags, pattern) = rest.split_at(tilde.ok_or(RuleError::Syntax)?);
+                    self.add_keys(pattern.get(1..).unwrap_or_default(), access(flags)?)
                 }
                 [b'&', pattern @ ..] => self.add_channels(pattern),
                 [sign @ (b'+' | b'-'), b'@', name @ ..] => {
@@ -111,15 +111,15 @@ impl Selector {
 
     fn set_all(&mut self, allows: bool, commands: &Commands) {
         self.allowed = CommandSet::new(commands, allows);
-        self.begins_with_all = allows;
+        self.starts_with_all = allows;
         self.rules.clear();
-        self.first_words.clear();
+        self.first_arguments.clear();
     }
 
-    /// Allows a command or not, with its subcommands.
+    /// Allows or denies a command and its subcommands.
     fn set(&mut self, at: usize, allows: bool, commands: &Commands) {
         self.allowed.set(at, allows);
-        self.first_words.retain(|(command, _)| *command != at);
+        self.first_arguments.retain(|(command, _)| *command != at);
         for sub in commands.subcommands(at) {
             self.allowed.set(*sub, allows);
         }
@@ -159,7 +159,7 @@ impl Selector {
         Ok(())
     }
 
-    /// `+command`, `+command|subcommand`, or `+command|word` of a command without subcommands.
+    /// Applies `+command`, `+command|subcommand`, or `+command|argument` for a command without subcommands.
     fn allow(&mut self, name: &[u8], commands: &Commands) -> Result<(), RuleError> {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
             return self.set_command(name, true, commands);
@@ -180,13 +180,13 @@ impl Selector {
             if !commands.subcommands(at).is_empty() {
                 return self.set_command(name, true, commands);
             }
-            self.first_words.insert((at, word.to_ascii_lowercase().into()));
+            self.first_arguments.insert((at, word.to_ascii_lowercase().into()));
         }
         self.retain(true, &text);
         Ok(())
     }
 
-    /// Keeps a rule of commands for the text, in place of those that it makes void.
+    /// Records a command rule for serialization, and removes the rules that it overrides.
     fn retain(&mut self, allows: bool, name: &str) {
         let is_part = |rule: &str| {
             rule.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
@@ -195,7 +195,7 @@ impl Selector {
         self.rules.push((allows, name.to_owned()));
     }
 
-    /// Whether it allows everything.
+    /// Returns whether the selector allows everything.
     pub(crate) fn is_free(&self, commands: &Commands) -> bool {
         self.keys.is_none()
             && self.channels.is_none()
@@ -203,38 +203,41 @@ impl Selector {
             && self.allowed.is_full(commands)
     }
 
-    /// Whether it allows what is wanted by its one key, as it is with nearly all requests. What is not allowed so may
-    /// still be ([`Selector::check`]).
+    /// Fast path: returns whether the selector allows a single-key request, which is the common case. If this returns
+    /// false, [`Selector::check`] may still allow the request.
     #[inline]
-    pub(crate) fn allows_at_once<'a>(&self, wanted: impl Demand<'a>) -> bool {
-        let Some((key, access)) = wanted.sole_key() else { return false };
+    pub(crate) fn allows_fast_path<'a>(&self, request: impl AccessCheck<'a>) -> bool {
+        let Some((key, access)) = request.sole_key() else { return false };
         self.databases.is_all()
-            && self.allowed.has(wanted.command())
+            && self.allowed.has(request.command())
             && self.allows_key(Name::new(key), access)
     }
 
-    /// Whether it allows what is wanted; if not, why, and the how many-th key or channel that was.
-    pub(crate) fn check<'a>(&self, wanted: impl Demand<'a>) -> Result<(), (Denial<'a>, usize)> {
-        self.databases.check(wanted).map_err(|denial| (denial, 0))?;
-        let at = wanted.command();
-        if !self.allowed.has(at) && !wanted.is_for_everybody() {
+    /// Checks a request. On denial, returns the reason and the index of the denied key or channel.
+    pub(crate) fn check<'a>(
+        &self,
+        request: impl AccessCheck<'a>,
+    ) -> Result<(), (Denial<'a>, usize)> {
+        self.databases.check(request).map_err(|denial| (denial, 0))?;
+        let at = request.command();
+        if !self.allowed.has(at) && !request.is_allowed_without_auth() {
             let is_that = |first: &[u8]| {
-                let mut words = self.first_words.iter().filter(|(command, _)| *command == at);
+                let mut words = self.first_arguments.iter().filter(|(command, _)| *command == at);
                 words.any(|(_, word)| word.eq_ignore_ascii_case(first))
             };
-            if !wanted.first_argument().is_some_and(is_that) {
+            if !request.first_argument().is_some_and(is_that) {
                 return Err((Denial::Command, 0));
             }
         }
         if self.keys.is_some() {
-            for (at, (key, access)) in (0..).zip(wanted.keys()) {
+            for (at, (key, access)) in (0..).zip(request.keys()) {
                 if !self.allows_key(Name::new(key), access) {
                     return Err((Denial::Key(key), at));
                 }
             }
         }
         if self.channels.is_some() {
-            for (at, (channel, is_pattern)) in (0..).zip(wanted.channels()) {
+            for (at, (channel, is_pattern)) in (0..).zip(request.channels()) {
                 if !self.allows_channel(channel, is_pattern) {
                     return Err((Denial::Channel(channel), at));
                 }
@@ -248,13 +251,14 @@ impl Selector {
         self.keys.as_ref().is_none_or(|patterns| patterns.allow(key, access))
     }
 
-    /// Whether every key may be accessed so.
+    /// Returns whether the selector grants `access` to every key.
     pub(crate) fn allows_all_keys(&self, access: Access) -> bool {
         let keys = self.keys.as_ref();
         keys.is_none_or(|patterns| patterns.iter().any(|pattern| pattern.allows_all(access)))
     }
 
-    /// Whether a channel may be used; a pattern of channels only if it stands among the rules to the byte.
+    /// Returns whether the selector allows a channel. A channel pattern is allowed only if it equals a rule byte for
+    /// byte.
     pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         let Some(channels) = &self.channels else { return true };
         if is_pattern {
@@ -264,9 +268,9 @@ impl Selector {
         channels.iter().any(|known| known.matches(name))
     }
 
-    /// Its rules of commands.
+    /// Returns the command rules.
     pub(crate) fn command_rules(&self) -> String {
-        let mut text = String::from(if self.begins_with_all { "+@all" } else { "-@all" });
+        let mut text = String::from(if self.starts_with_all { "+@all" } else { "-@all" });
         for (allows, rule) in &self.rules {
             text.push_str(if *allows { " +" } else { " -" });
             text.push_str(rule);
@@ -274,7 +278,7 @@ impl Selector {
         text
     }
 
-    /// Its rules of keys.
+    /// Returns the key rules.
     pub(crate) fn key_rules(&self) -> Vec<Vec<u8>> {
         let keys = self.keys.as_ref();
         keys.map_or_else(
@@ -283,14 +287,14 @@ impl Selector {
         )
     }
 
-    /// Its rules of channels.
+    /// Returns the channel rules.
     pub(crate) fn channel_rules(&self) -> Vec<Vec<u8>> {
         let rule = |channel: &Pattern| [b"&", channel.text()].concat();
         let channels = self.channels.as_ref();
         channels.map_or_else(|| vec![b"&*".to_vec()], |all| all.iter().map(rule).collect())
     }
 
-    /// All of its rules, which make it again.
+    /// Returns the rules that recreate the selector.
     pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
         let reset = self.channels.as_ref().map(|_| b"resetchannels".to_vec());
         let commands = self.command_rules().into_bytes();
@@ -303,11 +307,11 @@ impl Selector {
     }
 }
 
-/// What `%` allows: `R`, `W` or both.
-fn access(letters: &[u8]) -> Result<Access, RuleError> {
+/// Parses the permissions after `%`: `R`, `W` or both.
+fn access(flags: &[u8]) -> Result<Access, RuleError> {
     let mut access = Access::default();
-    for letter in letters {
-        let granted = match letter.to_ascii_uppercase() {
+    for flag in flags {
+        let granted = match flag.to_ascii_uppercase() {
             b'R' => &mut access.reads,
             b'W' => &mut access.writes,
             _ => return Err(RuleError::Syntax),

@@ -1,6 +1,6 @@
-//! What rules let somebody do, against tables and against a plain model of them.
+//! Tests of ACL rules against tables of cases and against a simple model.
 
-use crate::{Access, Commands, Database, Demand, Denial, Rulebook, Users, read};
+use crate::{Access, AccessCheck, Commands, Database, Denial, RuleContext, Users, read};
 use base::disk::{Disk, memory::MemoryDisk};
 use base::random::Random;
 use spec::{CommandSpec, Flag, Group};
@@ -44,7 +44,7 @@ impl<'a> Line<'a> {
     }
 }
 
-impl<'a> Demand<'a> for Line<'a> {
+impl<'a> AccessCheck<'a> for Line<'a> {
     fn command(self) -> usize {
         self.0.find(self.name().as_bytes()).unwrap()
     }
@@ -53,7 +53,7 @@ impl<'a> Demand<'a> for Line<'a> {
         self.keys().next().filter(|_| self.words().count() == 1)
     }
 
-    fn is_for_everybody(self) -> bool {
+    fn is_allowed_without_auth(self) -> bool {
         self.name() == "auth"
     }
 
@@ -88,18 +88,18 @@ impl<'a> Demand<'a> for Line<'a> {
     }
 }
 
-/// The user whom these rules make.
-fn made(rules: &str) -> (Users, Commands) {
+/// Creates the user `u` from `rules`.
+fn users_with_rules(rules: &str) -> (Users, Commands) {
     let commands = commands();
-    let book = Rulebook { commands: &commands, all_channels: false };
-    let mut users = Users::new(&book, b"");
+    let context = RuleContext { commands: &commands, all_channels: false };
+    let mut users = Users::new(&context, b"");
     let words: Vec<&str> = rules.split(' ').filter(|word| !word.is_empty()).collect();
-    users.set(b"u", &words, &book).unwrap_or_else(|error| panic!("{rules}: {error}"));
+    users.set(b"u", &words, &context).unwrap_or_else(|error| panic!("{rules}: {error}"));
     (users, commands)
 }
 
 #[test]
-fn rules_allow_what_they_say() {
+fn rules_allow_and_deny_requests() {
     for (rules, allowed, denied) in [
         ("", &["auth x"][..], &["get a", "select 0"][..]),
         ("+@all allkeys", &["get a", "config|set", "debug x"], &["publish c"]),
@@ -135,7 +135,7 @@ fn rules_allow_what_they_say() {
         ("+@all ~* -vadd -@array -module|load", &["get a", "flushall"], &[]),
         ("~* +vadd +@json +json.get", &[], &["get a", "flushall"]),
     ] {
-        let (users, commands) = made(rules);
+        let (users, commands) = users_with_rules(rules);
         let user = users.get(b"u").unwrap();
         for line in allowed {
             assert_eq!(user.check(Line(&commands, line)), Ok(()), "{rules}: {line}");
@@ -147,17 +147,17 @@ fn rules_allow_what_they_say() {
 }
 
 #[test]
-fn the_last_key_that_no_selector_lets_pass_is_told() {
-    let (users, commands) = made("+get ~key (+get ~key ~other) (+publish)");
+fn denial_reports_the_last_key_that_no_selector_allows() {
+    let (users, commands) = users_with_rules("+get ~key (+get ~key ~other) (+publish)");
     let denied = |line| users.get(b"u").unwrap().check(Line(&commands, line));
     assert_eq!(denied("set key"), Err(Denial::Command));
     assert_eq!(denied("get key other third"), Err(Denial::Key(b"third")));
     assert_eq!(denied("publish news"), Err(Denial::Channel(b"news")));
 }
 
-/// The texts are those of Valkey 8 and Redis 7.2 and up, which keep rules in the order in which they came.
+/// The expected texts are those of Valkey 8 and Redis 7.2 or later, which preserve the order of rules.
 #[test]
-fn users_are_written_as_stock_writes_them() {
+fn users_are_serialized_as_in_redis() {
     for (rules, expected) in [
         ("", "off sanitize-payload resetchannels -@all"),
         ("on nopass &foo +@all", "on nopass sanitize-payload resetchannels &foo +@all"),
@@ -188,14 +188,14 @@ fn users_are_written_as_stock_writes_them() {
             "off sanitize-payload resetchannels +@all -@array -module|load +vsim|k -ft.dropindex +vadd",
         ),
     ] {
-        let (users, _) = made(rules);
+        let (users, _) = users_with_rules(rules);
         let told = users.get(b"u").unwrap().rules();
         assert_eq!(String::from_utf8(told).unwrap(), expected, "{rules}");
     }
 }
 
 #[test]
-fn wrong_rules_change_nothing_and_are_named() {
+fn invalid_rules_are_reported_and_have_no_effect() {
     let hash = "The password hash must be exactly 64 characters and contain only lowercase \
                 hexadecimal characters";
     for (words, expected) in [
@@ -241,21 +241,21 @@ fn wrong_rules_change_nothing_and_are_named() {
                          start with an empty list of patterns",
         ),
     ] {
-        let (mut users, commands) = made("on +get");
+        let (mut users, commands) = users_with_rules("on +get");
         let before = users.text();
-        let book = Rulebook { commands: &commands, all_channels: false };
+        let context = RuleContext { commands: &commands, all_channels: false };
         let words = [&["off"], words].concat();
-        let error = users.set(b"u", &words, &book).unwrap_err();
+        let error = users.set(b"u", &words, &context).unwrap_err();
         assert_eq!(error.to_string(), expected, "{words:?}");
         assert_eq!(users.text(), before, "{words:?}");
-        assert!(users.set(b"a b", &["on"], &book).is_err());
+        assert!(users.set(b"a b", &["on"], &context).is_err());
     }
 }
 
 #[test]
 fn invalid_database_rules_and_misspelled_commands_are_errors() {
-    let (mut users, commands) = made("");
-    let book = Rulebook { commands: &commands, all_channels: false };
+    let (mut users, commands) = users_with_rules("");
+    let context = RuleContext { commands: &commands, all_channels: false };
     for (rules, reason) in [
         (["db=", "db=1,", "db+=1"], "Syntax error"),
         (
@@ -265,45 +265,51 @@ fn invalid_database_rules_and_misspelled_commands_are_errors() {
         (["-vad", "-config.set", "-module|lod"], "Unknown command or category name in ACL"),
     ] {
         for rule in rules {
-            let error = users.set(b"u", &[rule], &book).unwrap_err().to_string();
+            let error = users.set(b"u", &[rule], &context).unwrap_err().to_string();
             assert_eq!(error, format!("Error in ACL SETUSER modifier '{rule}': {reason}"));
         }
     }
 }
 
 #[test]
-fn passwords_let_in_whom_they_should() {
+fn passwords_authenticate_the_right_users() {
     let raw = [&b">\xff\x00 p\r\n"[..], b"on"];
-    let (mut users, commands) = made("on >one >two <one");
-    let book = Rulebook { commands: &commands, all_channels: false };
-    users.set(b"raw", &raw, &book).unwrap();
-    let lets_in = |users: &Users, name: &str, password: &[u8]| {
-        users.get(name.as_bytes()).unwrap().lets_in(password)
+    let (mut users, commands) = users_with_rules("on >one >two <one");
+    let context = RuleContext { commands: &commands, all_channels: false };
+    users.set(b"raw", &raw, &context).unwrap();
+    let accepts_password = |users: &Users, name: &str, password: &[u8]| {
+        users.get(name.as_bytes()).unwrap().accepts_password(password)
     };
-    assert!(lets_in(&users, "u", b"two") && !lets_in(&users, "u", b"one"));
-    assert!(lets_in(&users, "raw", b"\xff\x00 p\r\n") && !lets_in(&users, "raw", b"\xff"));
-    assert!(lets_in(&users, "default", b"anything"));
-    users.set_default_password(b"secret", &book);
-    assert!(lets_in(&users, "default", b"secret") && !lets_in(&users, "default", b"anything"));
-    users.set(b"u", &["off"], &book).unwrap();
-    assert!(!lets_in(&users, "u", b"two"));
-    users.set(b"u", &["on", "resetpass"], &book).unwrap();
-    assert!(!lets_in(&users, "u", b"two"));
+    assert!(accepts_password(&users, "u", b"two") && !accepts_password(&users, "u", b"one"));
+    assert!(
+        accepts_password(&users, "raw", b"\xff\x00 p\r\n")
+            && !accepts_password(&users, "raw", b"\xff")
+    );
+    assert!(accepts_password(&users, "default", b"anything"));
+    users.set_default_password(b"secret", &context);
+    assert!(
+        accepts_password(&users, "default", b"secret")
+            && !accepts_password(&users, "default", b"anything")
+    );
+    users.set(b"u", &["off"], &context).unwrap();
+    assert!(!accepts_password(&users, "u", b"two"));
+    users.set(b"u", &["on", "resetpass"], &context).unwrap();
+    assert!(!accepts_password(&users, "u", b"two"));
 }
 
 fn file(disk: &MemoryDisk, text: &[u8]) -> Result<String, String> {
     let commands = commands();
-    let book = Rulebook { commands: &commands, all_channels: false };
+    let context = RuleContext { commands: &commands, all_channels: false };
     disk.create(Path::new("users.acl")).unwrap().write_all(text).unwrap();
-    let users = read(disk, Path::new("users.acl"), Users::new(&book, b"pw"), &book)?;
+    let users = read(disk, Path::new("users.acl"), Users::new(&context, b"pw"), &context)?;
     disk.create(Path::new("again.acl")).unwrap().write_all(&users.text()).unwrap();
-    let again = read(disk, Path::new("again.acl"), Users::new(&book, b""), &book)?;
+    let again = read(disk, Path::new("again.acl"), Users::new(&context, b""), &context)?;
     assert_eq!(again.text(), users.text());
     Ok(String::from_utf8_lossy(&users.text()).into_owned())
 }
 
 #[test]
-fn a_file_counts_whole_or_not_at_all() {
+fn acl_file_is_loaded_atomically() {
     let disk = MemoryDisk::default();
     let default = "user default on sanitize-payload \
                    #30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4 ~* &* +@all\n";
@@ -352,7 +358,7 @@ fn a_file_counts_whole_or_not_at_all() {
     }
 }
 
-/// Rules as one would read them out: the last that speaks of a command decides, and so for keys.
+/// A simple model of ACL rules: the last rule that covers a command decides, and likewise for keys.
 mod model {
     use super::{Access, Commands};
 
@@ -394,9 +400,9 @@ mod model {
         }
     }
 
-    pub fn allows_key(rules: &[String], key: &[u8], wanted: Access) -> bool {
+    pub fn allows_key(rules: &[String], key: &[u8], required: Access) -> bool {
         let from = rules.iter().rposition(|rule| rule == "resetkeys").map_or(0, |at| at + 1);
-        // Patterns of one text add up.
+        // Permissions of identical patterns accumulate.
         let mut patterns: Vec<(&str, Access)> = Vec::new();
         for rule in &rules[from..] {
             let Some((letters, text)) = rule.split_once('~') else { continue };
@@ -411,50 +417,51 @@ mod model {
             }
         }
         patterns.iter().any(|(text, access)| {
-            access.reads >= wanted.reads
-                && access.writes >= wanted.writes
+            access.reads >= required.reads
+                && access.writes >= required.writes
                 && glob(text.as_bytes(), key)
         })
     }
 }
 
-/// Rules that are drawn, and requests that are asked of them.
+/// Rules to sample from, and requests to check against them.
 const RULES: &str = "+@all -@all +@string -@string +@hash +@fast -@fast -@slow +@admin -@admin +@write -@write \
      +@connection -@connection +get -get +set -hset +config -config +config|get -config|set +select|0 \
      +select|1 -select ~a ~b* %R~a* %W~a* %W~b* %RW~*c resetkeys +debug|x";
 const LINES: &str = "get a, get ab, get bc, set a, set ac, set b, hget c, hset a, hset bb, auth x, select 0, select 1, \
      config|get x, config|set x, debug x, flushall x";
 
-/// `REDOUBT_ACL_CASES` asks for more than the usual number.
+/// Set `REDOUBT_ACL_CASES` to run more cases.
 #[test]
-fn rules_mean_what_a_plain_model_of_them_means() {
-    let (drawn, lines): (Vec<_>, Vec<_>) =
+fn rules_match_the_model() {
+    let (rule_pool, lines): (Vec<_>, Vec<_>) =
         (RULES.split(' ').collect(), LINES.split(", ").collect());
     let cases = std::env::var("REDOUBT_ACL_CASES").map_or(20_000, |count| count.parse().unwrap());
     let mut random = Random::from_seed(7);
     let commands = commands();
-    let book = Rulebook { commands: &commands, all_channels: false };
+    let context = RuleContext { commands: &commands, all_channels: false };
     for _ in 0..cases / lines.len() {
         let mut pick = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
-        let rules: Vec<String> = (0..pick(9)).map(|_| drawn[pick(drawn.len())].into()).collect();
-        let mut users = Users::new(&book, b"");
-        users.set(b"u", &rules, &book).unwrap();
+        let rules: Vec<String> =
+            (0..pick(9)).map(|_| rule_pool[pick(rule_pool.len())].into()).collect();
+        let mut users = Users::new(&context, b"");
+        users.set(b"u", &rules, &context).unwrap();
         let user = users.get(b"u").unwrap().clone();
         let told = String::from_utf8(user.rules()).unwrap();
         users
-            .set(b"u", &[&["reset"], &told.split(' ').collect::<Vec<_>>()[..]].concat(), &book)
+            .set(b"u", &[&["reset"], &told.split(' ').collect::<Vec<_>>()[..]].concat(), &context)
             .unwrap();
         assert_eq!(users.get(b"u"), Some(&user), "{rules:?}: {told}");
         for line in &lines {
-            let wanted = Line(&commands, line);
+            let required = Line(&commands, line);
             let word = line.split(' ').nth(1).unwrap();
-            let expected = if model::allows_command(&rules, &commands, wanted.name(), word) {
+            let expected = if model::allows_command(&rules, &commands, required.name(), word) {
                 let denied = |(key, access): &(&[u8], _)| !model::allows_key(&rules, key, *access);
-                wanted.keys().find(denied).map_or(Ok(()), |(key, _)| Err(Denial::Key(key)))
+                required.keys().find(denied).map_or(Ok(()), |(key, _)| Err(Denial::Key(key)))
             } else {
                 Err(Denial::Command)
             };
-            assert_eq!(user.check(wanted), expected, "{rules:?}: {line}");
+            assert_eq!(user.check(required), expected, "{rules:?}: {line}");
         }
     }
 }

@@ -1,74 +1,74 @@
-//! A user: whether it may log in, with which passwords, and what it may do.
+//! An ACL user: its status, passwords and permissions.
 
-use crate::permits::{Access, Demand, Denial};
+use crate::permissions::{Access, AccessCheck, Denial};
 use crate::rule::RuleError;
 use crate::selector::Selector;
-use crate::users::Rulebook;
+use crate::users::RuleContext;
 use sha2::{Digest, Sha256};
 
 /// The SHA-256 of a password.
 type Hash = [u8; 32];
 
-/// One user.
-#[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
+/// An ACL user.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     name: Box<[u8]>,
     is_on: bool,
-    /// Any password will do.
+    /// Any password is accepted (`nopass`).
     needs_no_password: bool,
-    /// Shown for stock's sake; every payload is looked through.
+    /// Reported for compatibility with Redis. Payloads are always validated.
     is_sanitized: bool,
     passwords: Vec<Hash>,
-    /// What the rules outside of parentheses allow.
-    own: Selector,
-    /// What those in parentheses allow, each pair for itself.
-    more: Vec<Selector>,
+    /// The root selector, built from the rules outside of parentheses.
+    root: Selector,
+    /// The additional selectors, one per pair of parentheses.
+    additional: Vec<Selector>,
     is_free: bool,
 }
 
 impl User {
-    /// A user who may do nothing.
-    pub(crate) fn new(name: &[u8], book: &Rulebook<'_>) -> User {
+    /// Creates a disabled user without permissions.
+    pub(crate) fn new(name: &[u8], context: &RuleContext<'_>) -> User {
         User {
             name: name.into(),
             is_on: false,
             needs_no_password: false,
             is_sanitized: true,
             passwords: Vec::new(),
-            own: Selector::new(book),
-            more: Vec::new(),
+            root: Selector::new(context),
+            additional: Vec::new(),
             is_free: false,
         }
     }
 
-    /// The name.
+    /// Returns the username.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// Whether it may do everything.
+    /// Returns whether the user has unrestricted permissions.
     pub fn is_free(&self) -> bool {
         self.is_free
     }
 
-    /// Whether it may log in.
+    /// Returns whether the user is enabled.
     pub fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// Whether any password will do.
+    /// Returns whether any password is accepted.
     pub fn needs_no_password(&self) -> bool {
         self.needs_no_password
     }
 
-    /// Whether it needs no password to log in.
+    /// Returns whether the user is enabled and can authenticate without a password.
     pub fn is_open(&self) -> bool {
         self.is_on && self.needs_no_password
     }
 
-    /// Whether `password` logs it in. The time it takes tells nothing of the right one.
-    pub fn lets_in(&self, password: &[u8]) -> bool {
+    /// Returns whether `password` authenticates the user. The comparison takes constant time.
+    pub fn accepts_password(&self, password: &[u8]) -> bool {
         if !self.is_on || self.needs_no_password {
             return self.is_on;
         }
@@ -80,11 +80,11 @@ impl User {
         self.passwords.iter().fold(false, |found, known| found | !differs(known))
     }
 
-    /// Applies one rule. An empty one changes nothing.
+    /// Applies one rule. An empty rule has no effect.
     ///
     /// # Errors
-    /// What is wrong with the rule. The user may be changed in part then, and is not to be used.
-    pub fn apply(&mut self, rule: &[u8], book: &Rulebook<'_>) -> Result<(), RuleError> {
+    /// Returns an error if the rule is invalid. The user may then be partially modified and must be discarded.
+    pub fn apply(&mut self, rule: &[u8], context: &RuleContext<'_>) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         if is("on") || is("off") {
             self.is_on = is("on");
@@ -94,9 +94,9 @@ impl User {
             self.needs_no_password = is("nopass");
             self.passwords.clear();
         } else if is("clearselectors") {
-            self.more.clear();
+            self.additional.clear();
         } else if is("reset") {
-            *self = User::new(&self.name, book);
+            *self = User::new(&self.name, context);
         } else {
             match rule {
                 [] => {}
@@ -104,11 +104,11 @@ impl User {
                 [b'#', digits @ ..] => self.add_password(unhex(digits)?),
                 [b'<', password @ ..] => self.remove_password(&hash(password))?,
                 [b'!', digits @ ..] => self.remove_password(&unhex(digits)?)?,
-                [b'(', .., b')'] => self.more.push(Selector::parse(rule, book)?),
-                _ => self.own.apply(rule, book.commands)?,
+                [b'(', .., b')'] => self.additional.push(Selector::parse(rule, context)?),
+                _ => self.root.apply(rule, context.commands)?,
             }
         }
-        let is_free = self.selectors().any(|selector| selector.is_free(book.commands));
+        let is_free = self.selectors().any(|selector| selector.is_free(context.commands));
         self.is_free = is_free;
         Ok(())
     }
@@ -127,53 +127,53 @@ impl User {
     }
 
     fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        std::iter::once(&self.own).chain(&self.more)
+        std::iter::once(&self.root).chain(&self.additional)
     }
 
-    /// Whether the user may do what is wanted.
+    /// Checks whether the user may run a request.
     ///
     /// # Errors
-    /// What the user may not do: a database if every selector denies one; else the command if no selector allows it;
-    /// else the last key or channel that was denied.
+    /// Returns the reason for the denial: a database if every selector denies one; otherwise the command if no selector
+    /// allows it; otherwise the last key or channel that was denied.
     #[inline]
-    pub fn check<'a>(&self, wanted: impl Demand<'a>) -> Result<(), Denial<'a>> {
-        if self.is_free || self.own.allows_at_once(wanted) {
+    pub fn check<'a>(&self, request: impl AccessCheck<'a>) -> Result<(), Denial<'a>> {
+        if self.is_free || self.root.allows_fast_path(request) {
             return Ok(());
         }
-        self.check_each(wanted)
+        self.check_each(request)
     }
 
     #[inline(never)]
-    fn check_each<'a>(&self, wanted: impl Demand<'a>) -> Result<(), Denial<'a>> {
+    fn check_each<'a>(&self, request: impl AccessCheck<'a>) -> Result<(), Denial<'a>> {
         let rank = |(denial, at): &(Denial<'_>, usize)| match denial {
             Denial::Database(_) => (0, *at),
             Denial::Command => (1, *at),
             Denial::Key(_) => (2, *at),
             Denial::Channel(_) => (3, *at),
         };
-        let Err(mut told) = self.own.check(wanted) else { return Ok(()) };
-        for selector in &self.more {
-            match selector.check(wanted) {
+        let Err(mut reported) = self.root.check(request) else { return Ok(()) };
+        for selector in &self.additional {
+            match selector.check(request) {
                 Ok(()) => return Ok(()),
-                Err(denied) if rank(&denied) > rank(&told) => told = denied,
+                Err(denied) if rank(&denied) > rank(&reported) => reported = denied,
                 Err(_) => {}
             }
         }
-        Err(told.0)
+        Err(reported.0)
     }
 
-    /// Whether the user may do what is wanted and so much to every key besides.
-    pub fn may_reach_all_keys<'a>(&self, wanted: impl Demand<'a>, access: Access) -> bool {
-        let allows = |one: &Selector| one.check(wanted).is_ok() && one.allows_all_keys(access);
+    /// Returns whether a selector allows the request and also grants `access` to every key.
+    pub fn may_access_all_keys<'a>(&self, request: impl AccessCheck<'a>, access: Access) -> bool {
+        let allows = |one: &Selector| one.check(request).is_ok() && one.allows_all_keys(access);
         self.selectors().any(allows)
     }
 
-    /// Whether the user may listen to a channel or pattern.
-    pub fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
+    /// Returns whether the user may subscribe to a channel or pattern.
+    pub fn may_subscribe(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(name, is_pattern))
     }
 
-    /// The words for whether it may log in and how.
+    /// Returns the user's flags, such as `on` and `nopass`.
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_on { "on" } else { "off" }];
         flags.extend(self.needs_no_password.then_some("nopass"));
@@ -181,7 +181,7 @@ impl User {
         flags
     }
 
-    /// The SHA-256 of its passwords, in hexadecimal digits.
+    /// Returns the SHA-256 hashes of the passwords, in hexadecimal.
     pub fn passwords(&self) -> Vec<String> {
         self.passwords.iter().map(hex).collect()
     }
@@ -202,25 +202,25 @@ impl User {
         self.selectors().map(rules).collect()
     }
 
-    /// Rules that make the same user again.
+    /// Returns the rules that recreate the user.
     pub fn rules(&self) -> Vec<u8> {
         let flags = self.flags().into_iter().map(|flag| flag.as_bytes().to_vec());
         let passwords = self.passwords.iter().map(|hash| format!("#{}", hex(hash)).into_bytes());
-        let more = self.more.iter().map(|one| {
+        let additional = self.additional.iter().map(|one| {
             let rules: Vec<_> = one.rules().into_iter().map(quoted).collect();
             [b"(", &rules.join(&b' ')[..], b")"].concat()
         });
-        let own = self.own.rules();
-        flags.chain(passwords).chain(own).chain(more).collect::<Vec<_>>().join(&b' ')
+        let root = self.root.rules();
+        flags.chain(passwords).chain(root).chain(additional).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// Its line in a file.
+    /// Returns the user's line in an ACL file.
     pub fn line(&self) -> Vec<u8> {
         [b"user ", &*self.name, b" ", &self.rules()].concat()
     }
 }
 
-/// A rule as it is written inside of parentheses, where quotes hold words together.
+/// Quotes a rule, if necessary, for use inside parentheses, where quotes group arguments.
 fn quoted(rule: Vec<u8>) -> Vec<u8> {
     if !rule.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
         return rule;

@@ -1,4 +1,4 @@
-//! All users. There is always one called `default`: that of connections that have not logged in.
+//! The set of users. It always contains `default`, the user of connections that have not authenticated.
 
 use crate::commands::Commands;
 use crate::rule::{SetError, has_blanks, merged};
@@ -6,19 +6,19 @@ use crate::user::User;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The user of connections that have not logged in as another.
+/// The name of the user of connections that have not authenticated as another user.
 pub const DEFAULT: &[u8] = b"default";
 
-/// What rules are read against.
+/// The context in which rules are parsed.
 #[derive(Clone, Copy, Debug)]
-pub struct Rulebook<'a> {
-    /// The commands that there are.
+pub struct RuleContext<'a> {
+    /// The known commands.
     pub commands: &'a Commands,
-    /// A new user may use every channel (`acl-pubsub-default`).
+    /// Whether a new user may use every channel (`acl-pubsub-default`).
     pub all_channels: bool,
 }
 
-/// The users by name.
+/// The users, indexed by name.
 #[derive(Clone, Debug)]
 pub struct Users {
     by_name: BTreeMap<Box<[u8]>, Arc<User>>,
@@ -26,86 +26,87 @@ pub struct Users {
 }
 
 impl Users {
-    /// `default` alone, who may do everything, with `password` unless that is empty.
-    pub fn new(book: &Rulebook<'_>, password: &[u8]) -> Users {
-        let mut user = User::new(DEFAULT, book);
+    /// Creates a set with only the `default` user, which has all permissions and requires `password` unless it is
+    /// empty.
+    pub fn new(context: &RuleContext<'_>, password: &[u8]) -> Users {
+        let mut user = User::new(DEFAULT, context);
         for rule in ["+@all", "~*", "&*", "on"] {
-            // These are rules whatever the commands.
-            let _ = user.apply(rule.as_bytes(), book);
+            // These rules are valid for any command table.
+            let _ = user.apply(rule.as_bytes(), context);
         }
         let default = Arc::new(user);
         let by_name = BTreeMap::from([(DEFAULT.into(), Arc::clone(&default))]);
         let mut users = Users { by_name, default };
-        users.set_default_password(password, book);
+        users.set_default_password(password, context);
         users
     }
 
-    /// The users of a configuration: `default` with its password, then `user` lines, a name and rules each.
+    /// Creates the users of a configuration: `default` with its password, then one user per `user` line (a name
+    /// followed by rules).
     ///
     /// # Errors
-    /// What is wrong with the first wrong line.
+    /// Returns the error of the first invalid line.
     pub fn configured(
-        book: &Rulebook<'_>,
+        context: &RuleContext<'_>,
         password: &[u8],
         lines: &[Vec<Vec<u8>>],
     ) -> Result<Users, SetError> {
-        let mut users = Users::new(book, password);
+        let mut users = Users::new(context, password);
         for (name, rules) in lines.iter().filter_map(|line| line.split_first()) {
-            // Whatever `default` might do before.
+            // Discard any permissions that the user, such as `default`, already has.
             let rules = [&[b"reset".to_vec()], rules].concat();
-            users.set(name, &rules, book)?;
+            users.set(name, &rules, context)?;
         }
-        // Stock's CONFIG REWRITE leaves a line that wants no password. It does not open what `requirepass`
-        // closes.
+        // CONFIG REWRITE in Redis can write a `nopass` line for `default`. That line must not override `requirepass`.
         if !password.is_empty() && users.default.needs_no_password() {
-            users.set_default_password(password, book);
+            users.set_default_password(password, context);
         }
         Ok(users)
     }
 
-    /// The user `default`.
+    /// Returns the `default` user.
     pub fn default_user(&self) -> &Arc<User> {
         &self.default
     }
 
-    /// The user of that name.
+    /// Looks up a user by name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
     }
 
-    /// The first among `names` that is the name of a user who may log in.
+    /// Returns the user for the first of `names` that belongs to an enabled user.
     pub fn first_on(&self, names: &[Vec<u8>]) -> Option<&Arc<User>> {
         names.iter().filter_map(|name| self.get(name)).find(|user| user.is_on())
     }
 
-    /// All users, by name.
+    /// Returns all users, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
     }
 
-    /// Makes or changes a user by rules; selectors may be spread over several words.
+    /// Creates or modifies a user by applying rules. A selector may span several arguments.
     ///
     /// # Errors
-    /// What is wrong; nothing is changed then.
+    /// Returns an error if the name or a rule is invalid. The user is then unchanged.
     pub fn set<W: AsRef<[u8]>>(
         &mut self,
         name: &[u8],
         words: &[W],
-        book: &Rulebook<'_>,
+        context: &RuleContext<'_>,
     ) -> Result<(), SetError> {
         if has_blanks(name) {
             return Err(SetError::Name);
         }
         let known = self.get(name).map(|user| User::clone(user));
-        let mut user = known.unwrap_or_else(|| User::new(name, book));
+        let mut user = known.unwrap_or_else(|| User::new(name, context));
         for rule in merged(words)? {
-            user.apply(&rule, book).map_err(|error| SetError::Rule(rule, error))?;
+            user.apply(&rule, context).map_err(|error| SetError::Rule(rule, error))?;
         }
         self.put(Arc::new(user));
         Ok(())
     }
 
-    /// Adds a user in place of the one with that name.
+    /// Adds a user, replacing any user with the same name.
     pub(crate) fn put(&mut self, user: Arc<User>) {
         if user.name() == DEFAULT {
             self.default = Arc::clone(&user);
@@ -113,26 +114,26 @@ impl Users {
         self.by_name.insert(user.name().into(), user);
     }
 
-    /// Gives `default` that password alone, or none if it is empty (`requirepass`).
-    pub fn set_default_password(&mut self, password: &[u8], book: &Rulebook<'_>) {
+    /// Replaces the passwords of `default` with `password` (`requirepass`). An empty password sets `nopass`.
+    pub fn set_default_password(&mut self, password: &[u8], context: &RuleContext<'_>) {
         let mut user = User::clone(&self.default);
         let rule = match password {
             b"" => b"nopass".to_vec(),
             _ => [b">", password].concat(),
         };
         for rule in [b"resetpass", &rule[..]] {
-            // Neither can be refused.
-            let _ = user.apply(rule, book);
+            // Neither rule can fail.
+            let _ = user.apply(rule, context);
         }
         self.put(Arc::new(user));
     }
 
-    /// Takes a user out; false if there is none, and for `default`, who stays.
+    /// Removes a user. Returns false if the user does not exist or is `default`, which cannot be removed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         name != DEFAULT && self.by_name.remove(name).is_some()
     }
 
-    /// The lines that make them again, each with its end.
+    /// Returns the contents of an ACL file that recreates the users, with a newline after each line.
     pub fn text(&self) -> Vec<u8> {
         self.iter().flat_map(|user| [user.line(), b"\n".to_vec()].concat()).collect()
     }

@@ -1,53 +1,53 @@
-//! One increment while it is written: pieces in, and it is known what of them is in the file and durable.
+//! Appends to one incremental file, and tracks how many bytes are written and how many are durable.
 //!
-//! A piece is in the file whole or not at all: what a full disk took of it is cut off again. A sync that
-//! fails makes the file *suspect*, for the system may have dropped what it could not write and say so
-//! only once: such a file is never written again.
+//! Each append is atomic: a partial write to a full disk is truncated away. A failed sync marks the file as *suspect*,
+//! because the kernel may have dropped the dirty pages and reports the error only once. A suspect file is never written
+//! again.
 
-use crate::note::{Digest, PAGE_BYTES};
+use crate::annotation::{Digest, PAGE_BYTES};
 use base::disk::{Disk, DiskFile};
 use base::{Offset, RunId};
 use std::io;
 use std::path::Path;
 
-/// Why a piece is not in the file.
+/// The reason why an append failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The file is as it was before; the piece may be tried again.
+    /// The file is unchanged, and the append can be retried.
     #[error("{0}")]
     Refused(io::Error),
-    /// It is not known what the file holds.
+    /// The contents of the file are unknown.
     #[error("{0}")]
     Suspect(io::Error),
 }
 
-/// A file that is being written.
+/// An incremental file that is open for appending.
 #[derive(Debug)]
 pub struct Appender {
     file: Box<dyn DiskFile>,
     length: u64,
     synced: u64,
     digest: Digest,
-    /// Where the next sum begins.
+    /// The file offset at which the range of the next checksum starts.
     since: u64,
     is_suspect: bool,
 }
 
 impl Appender {
-    /// Makes the file, empty.
+    /// Creates an empty file.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns any I/O error.
     pub fn create(disk: &dyn Disk, path: &Path) -> io::Result<Appender> {
         Ok(Appender::of(disk.create(path)?, 0))
     }
 
-    /// Goes on in a file behind its first `length` bytes; what stands behind them is cut off. `place` is
-    /// where the history stands. All of it is durable before anything is added, or what is there could
-    /// be taken for what was on its way when the power went.
+    /// Opens a file for appending and truncates it to `length` bytes. `place` is the replication position at that
+    /// point. The file is synced before anything is appended; otherwise its existing contents could be mistaken for a
+    /// torn write after a power failure.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns any I/O error.
     pub fn reopen(
         disk: &dyn Disk,
         path: &Path,
@@ -70,34 +70,36 @@ impl Appender {
         Appender { file, length, synced: length, digest, since: length, is_suspect: false }
     }
 
-    /// Bytes in the file.
+    /// Returns the length of the file in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// Whether what has no sum must have one before so many bytes are added: some of it is durable, and
-    /// with them it would reach into another page.
-    pub fn needs_sum_before(&self, bytes: u64) -> bool {
-        self.since < self.synced && self.reaches_on(self.length + bytes)
+    /// Returns whether a checksum is required before appending `bytes` bytes: part of the range without a checksum is
+    /// durable, and the append would extend that range into another page.
+    pub fn needs_checksum_before(&self, bytes: u64) -> bool {
+        self.since < self.synced && self.crosses_page(self.length + bytes)
     }
 
-    /// Whether what has no sum must have one before it is made durable: it reaches into another page.
-    pub fn needs_sum(&self) -> bool {
-        self.reaches_on(self.length)
+    /// Returns whether a checksum is required before a sync: the range without a checksum extends into another page.
+    pub fn needs_checksum(&self) -> bool {
+        self.crosses_page(self.length)
     }
 
-    /// Whether `end` is in another page than the last sum.
-    fn reaches_on(&self, end: u64) -> bool {
+    /// Returns whether `end` is in a different page than the last checksum.
+    fn crosses_page(&self, end: u64) -> bool {
         self.since / PAGE_BYTES != end / PAGE_BYTES
     }
 
-    /// Adds `piece`, which need not end with a request.
+    /// Appends `piece`, which need not end at a request boundary.
     ///
     /// # Errors
-    /// [`AppendError`].
+    /// Returns [`AppendError`] if the write fails or the file is suspect.
     pub fn write(&mut self, piece: &[u8]) -> Result<(), AppendError> {
         if self.is_suspect {
-            return Err(AppendError::Suspect(io::Error::other("the file is suspect")));
+            return Err(AppendError::Suspect(io::Error::other(
+                "the file is unusable after an earlier I/O error",
+            )));
         }
         if let Err(error) = self.file.write_all(piece) {
             self.is_suspect = self.file.truncate(self.length).is_err();
@@ -112,28 +114,29 @@ impl Appender {
         Ok(())
     }
 
-    /// Sums up what stands since the last sum, between two requests; `place` is where the history stands.
+    /// Writes a checksum of the bytes since the previous one. Must be called between two requests. `place` is the
+    /// current replication position.
     ///
     /// # Errors
-    /// [`AppendError`].
+    /// Returns [`AppendError`] if the write fails or the file is suspect.
     pub fn seal(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
         if self.since == self.length {
             return Ok(());
         }
-        self.add_sum(self.since, place)
+        self.write_checksum(self.since, place)
     }
 
-    /// Tells that what follows belongs to the history of `place`, and gives what stands before no sum
-    /// that it does not have.
+    /// Records that the following requests belong to the replication history of `place`. Preceding bytes that have no
+    /// checksum remain without one.
     ///
     /// # Errors
-    /// [`AppendError`].
+    /// Returns [`AppendError`] if the write fails or the file is suspect.
     pub fn begin(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
         self.digest = Digest::default();
-        self.add_sum(self.length, place)
+        self.write_checksum(self.length, place)
     }
 
-    fn add_sum(&mut self, since: u64, place: (RunId, Offset)) -> Result<(), AppendError> {
+    fn write_checksum(&mut self, since: u64, place: (RunId, Offset)) -> Result<(), AppendError> {
         let mut line = Vec::new();
         self.digest.note(since, self.synced, place).write(&mut line);
         self.write(&line)?;
@@ -142,13 +145,13 @@ impl Appender {
         Ok(())
     }
 
-    /// Makes everything durable.
+    /// Makes all written bytes durable.
     ///
     /// # Errors
-    /// That of the disk; the file is suspect then.
+    /// Returns any I/O error, after which the file is suspect.
     pub fn sync(&mut self) -> io::Result<()> {
         if self.is_suspect {
-            return Err(io::Error::other("the file is suspect"));
+            return Err(io::Error::other("the file is unusable after an earlier I/O error"));
         }
         if self.synced < self.length {
             self.file.sync().inspect_err(|_| self.is_suspect = true)?;
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_leaves_whole_pieces_and_the_rest_comes_later() {
+    fn appends_to_a_full_disk_are_atomic_and_can_be_retried() {
         for call in 1..12 {
             let disk = MemoryDisk::default();
             let mut appender = Appender::create(&disk, Path::new(PATH)).unwrap();
@@ -201,7 +204,7 @@ mod tests {
                     Err(AppendError::Suspect(error)) => panic!("{error}"),
                 }
             }
-            // Without its sum it is as good.
+            // The data is valid even without a checksum.
             let _ = appender.seal(place(7));
             let bytes = disk.bytes(Path::new(PATH)).unwrap();
             assert_eq!(numbers(&bytes), (0..10).collect::<Vec<_>>(), "call {call}");
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_makes_the_file_suspect_for_good() {
+    fn failed_sync_marks_the_file_suspect_permanently() {
         let disk = MemoryDisk::default();
         let mut appender = Appender::create(&disk, Path::new(PATH)).unwrap();
         appender.write(&request(1)).unwrap();
@@ -222,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_power_cut_what_was_synced_is_there_and_what_is_there_is_whole() {
+    fn synced_requests_survive_a_power_failure_intact() {
         let mut shortened = 0;
         for seed in 0..500 {
             let mut random = Random::from_seed(seed);
@@ -232,14 +235,14 @@ mod tests {
             disk.sync_directory(Path::new("/d")).unwrap();
             let (written, mut synced, mut offset) = (random.below(400), 0, 0);
             for number in 0..written {
-                if appender.needs_sum_before(request(number).len() as u64) {
+                if appender.needs_checksum_before(request(number).len() as u64) {
                     appender.seal(place(offset)).unwrap();
                 }
                 appender.write(&request(number)).unwrap();
                 offset += request(number).len() as u64;
                 if random.one_in(6) {
-                    // Under `always` most syncs come without a sum.
-                    if appender.needs_sum() || random.one_in(3) {
+                    // With `appendfsync always`, most syncs write no checksum.
+                    if appender.needs_checksum() || random.one_in(3) {
                         appender.seal(place(offset)).unwrap();
                     }
                     appender.sync().unwrap();
@@ -250,17 +253,17 @@ mod tests {
             let bytes = after.bytes(path).unwrap();
             let found = survey(&bytes[..], 0, None, None);
             assert!(found.damage.is_none() || found.is_torn, "seed {seed}: {found:?}");
-            let whole = usize::try_from(found.whole_until).unwrap();
+            let whole = usize::try_from(found.valid_until).unwrap();
             let survived = numbers(&bytes[..whole]);
             assert!(survived.len() as u64 >= synced, "seed {seed}");
             assert_eq!(survived, (0..survived.len() as u64).collect::<Vec<_>>(), "seed {seed}");
             shortened += u64::from(found.damage.is_some());
-            goes_on(&after, found.whole_until, survived.len() as u64);
+            check_reopen(&after, found.valid_until, survived.len() as u64);
         }
         assert!(shortened > 50, "{shortened}");
     }
 
-    fn goes_on(disk: &MemoryDisk, length: u64, number: u64) {
+    fn check_reopen(disk: &MemoryDisk, length: u64, number: u64) {
         let mut appender = Appender::reopen(disk, Path::new(PATH), length, place(1000)).unwrap();
         appender.write(&request(number)).unwrap();
         let bytes = disk.bytes(Path::new(PATH)).unwrap();
@@ -273,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_in_what_was_durable_is_no_torn_end() {
+    fn bit_flip_in_durable_data_is_not_a_torn_write() {
         let disk = MemoryDisk::default();
         let path = Path::new(PATH);
         let mut appender = Appender::create(&disk, path).unwrap();

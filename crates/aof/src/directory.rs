@@ -1,55 +1,56 @@
-//! The files on the disk: the manifest, what it names, and changes of both that a crash cannot halve.
+//! The AOF directory: the manifest, the files that it lists, and crash-safe updates of both.
 //!
-//! A manifest is replaced whole: written beside the old one, synced, renamed over it, and the directory
-//! synced. Files are made before the manifest that names them, and removed after the one that does not.
+//! The manifest is replaced atomically: a temporary file is written, synced and renamed over the old manifest, and then
+//! the directory is synced. A file is created before a manifest lists it, and removed only after the manifest no longer
+//! does.
 
-use crate::manifest::{Manifest, ManifestError, Piece, SUFFIX};
+use crate::manifest::{Manifest, ManifestEntry, ManifestError, SUFFIX};
 use base::Millis;
-use base::disk::{Disk, Facts};
+use base::disk::{Disk, FileMetadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes of a manifest that are read.
+/// The maximum number of bytes read from a manifest.
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
 
-/// Why the files cannot be used.
+/// The reason why the AOF directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// The disk refuses.
+    /// A file system operation failed.
     #[error("{action} {}: {source}", path.display())]
     Disk {
-        /// What was tried, as "Cannot write".
+        /// The failed operation, such as "Cannot write".
         action: &'static str,
-        /// With what.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// The answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The manifest is no manifest.
+    /// The manifest is invalid.
     #[error("{0}")]
     Manifest(#[from] ManifestError),
-    /// A file that the manifest names is not there.
+    /// A file listed in the manifest does not exist.
     #[error("The AOF file {0} doesn't exist: No such file or directory")]
     Missing(String),
-    /// There are files but no manifest says what they are.
+    /// The directory contains AOF files but no manifest.
     #[error(
-        "{} holds append-only files ({first}, ...) but no manifest: it was removed or renamed",
+        "{} contains append-only files ({first}, ...) but no manifest: it was removed or renamed",
         directory.display()
     )]
     NoManifest {
-        /// Where.
+        /// The path of the directory.
         directory: PathBuf,
-        /// One of them.
+        /// The name of one of the files.
         first: String,
     },
 }
 
-/// Where an append-only file lives.
+/// The directory that contains the files of an AOF.
 #[derive(Clone, Debug)]
 pub struct Directory {
     disk: Arc<dyn Disk>,
-    /// The data directory, in which files of before stock 7 lie.
+    /// The data directory, where Redis versions before 7 store their single AOF.
     parent: PathBuf,
     path: PathBuf,
     name: String,
@@ -61,54 +62,55 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Direct
 }
 
 impl Directory {
-    /// The directory `directory` (the setting `appenddirname`) below `parent`, of files called `name`
+    /// Returns a handle to `directory` (`appenddirname`) in `parent`, whose file names start with `name`
     /// (`appendfilename`).
     pub fn new(disk: Arc<dyn Disk>, parent: &Path, directory: &str, name: &str) -> Directory {
         let path = parent.join(directory);
         Directory { disk, parent: parent.to_owned(), path, name: name.to_owned() }
     }
 
-    /// The name that all files begin with.
+    /// Returns the prefix of all file names.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where its files lie.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The disk it is on.
+    /// Returns the disk that contains the directory.
     pub fn disk(&self) -> &dyn Disk {
         &*self.disk
     }
 
-    /// The path of a file in it.
+    /// Returns the path of the file `name` in the directory.
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// What is known of the manifest's file; `None` if there is none.
-    pub fn look_at_manifest(&self) -> Option<Facts> {
-        self.disk.look(&self.file(&format!("{}{SUFFIX}", self.name))).ok()
+    /// Returns the metadata of the manifest file, or `None` if it does not exist.
+    pub fn manifest_metadata(&self) -> Option<FileMetadata> {
+        self.disk.metadata(&self.file(&format!("{}{SUFFIX}", self.name))).ok()
     }
 
-    /// When the last of its files was written, listed in the manifest or not; `None` if there is none.
+    /// Returns the latest modification time of any AOF file, whether or not the manifest lists it, or `None` if there
+    /// are no files.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     pub fn last_written(&self) -> io::Result<Option<Millis>> {
         let names = self.disk.names(&self.path)?;
         let own = names.iter().filter(|name| name.starts_with(&self.name));
-        let written = own.map(|name| Ok(self.disk.look(&self.file(name))?.written));
+        let written = own.map(|name| Ok(self.disk.metadata(&self.file(name))?.written));
         written.collect::<io::Result<Vec<Millis>>>().map(|written| written.into_iter().max())
     }
 
-    /// Reads the manifest; `None` if there is no append-only file. A single file of before stock 7 is
-    /// moved in and becomes the base.
+    /// Reads the manifest, or returns `None` if there is no AOF. A single-file AOF from before Redis 7 is moved into
+    /// the directory and becomes the base file.
     ///
     /// # Errors
-    /// [`DirectoryError`]; nothing has changed then.
+    /// Returns [`DirectoryError`] and leaves the files unchanged.
     pub fn open(&self) -> Result<Option<Manifest>, DirectoryError> {
         let path = self.file(&format!("{}{SUFFIX}", self.name));
         let mut bytes = Vec::new();
@@ -117,7 +119,9 @@ impl Directory {
                 let read = file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes);
                 read.map_err(failed("Cannot read", &path))?;
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.move_in(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return self.upgrade_single_file();
+            }
             Err(error) => return Err(failed("Cannot open", &path)(error)),
         }
         let manifest = Manifest::parse(&bytes)?;
@@ -125,10 +129,10 @@ impl Directory {
             let Err(missing) = self.look(piece) else { continue };
             let old = self.parent.join(&self.name);
             let is_missing = matches!(missing, DirectoryError::Missing(_));
-            if !is_missing || piece.name != self.name || self.disk.look(&old).is_err() {
+            if !is_missing || piece.name != self.name || self.disk.metadata(&old).is_err() {
                 return Err(missing);
             }
-            // Moving in a file of before was interrupted.
+            // Finish an interrupted upgrade of a single-file AOF.
             self.rename_in(&old)?;
         }
         Ok(Some(manifest))
@@ -141,26 +145,26 @@ impl Directory {
         self.sync(&self.parent)
     }
 
-    /// The length of a file in bytes, and the Unix second in which it was last written.
+    /// Returns the length of a file in bytes and its modification time in Unix seconds.
     ///
     /// # Errors
-    /// [`DirectoryError`].
-    pub fn look(&self, piece: &Piece) -> Result<(u64, u64), DirectoryError> {
+    /// Returns [`DirectoryError`] if the file is missing or inaccessible.
+    pub fn look(&self, piece: &ManifestEntry) -> Result<(u64, u64), DirectoryError> {
         let path = self.file(&piece.name);
-        let facts = self.disk.look(&path).map_err(|error| match error.kind() {
+        let facts = self.disk.metadata(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => DirectoryError::Missing(piece.name.clone()),
             _ => failed("Cannot open", &path)(error),
         })?;
         Ok((facts.bytes, facts.written.0 / 1000))
     }
 
-    fn move_in(&self) -> Result<Option<Manifest>, DirectoryError> {
+    fn upgrade_single_file(&self) -> Result<Option<Manifest>, DirectoryError> {
         let old = self.parent.join(&self.name);
-        match self.disk.look(&old) {
+        match self.disk.metadata(&old) {
             Ok(_) => {
                 let manifest = Manifest::of_single_file(&self.name);
                 self.make()?;
-                // The manifest first: whoever finds both knows where the file comes from.
+                // Write the manifest first, so that `open` can finish the upgrade after a crash.
                 self.write_manifest(&manifest)?;
                 self.rename_in(&old)?;
                 return Ok(Some(manifest));
@@ -169,12 +173,12 @@ impl Directory {
             Err(error) => return Err(failed("Cannot open", &old)(error)),
         }
         let names = self.disk.names(&self.path).map_err(failed("Cannot read", &self.path))?;
-        let is_ours = |name: &&String| {
-            // A base alone is what a crash leaves of a file that was just beginning.
+        let is_incremental = |name: &&String| {
+            // A lone base file is left by a crash during the creation of the AOF, so ignore it.
             let rest = name.strip_prefix(self.name.as_str());
             rest.is_some_and(|rest| rest.ends_with(".incr.aof"))
         };
-        match names.iter().find(is_ours) {
+        match names.iter().find(is_incremental) {
             Some(first) => Err(DirectoryError::NoManifest {
                 directory: self.path.clone(),
                 first: first.clone(),
@@ -183,20 +187,21 @@ impl Directory {
         }
     }
 
-    /// Makes the directory if it is not there.
+    /// Creates the directory if it does not exist.
     ///
     /// # Errors
-    /// [`DirectoryError`].
+    /// Returns [`DirectoryError`] if the directory cannot be created or its parent cannot be synced.
     pub fn make(&self) -> Result<(), DirectoryError> {
-        self.disk.make_directory(&self.path).map_err(failed("Cannot make", &self.path))?;
+        self.disk
+            .make_directory(&self.path)
+            .map_err(failed("Cannot create directory", &self.path))?;
         self.sync(&self.parent)
     }
 
-    /// Puts `manifest` in place of the one that may be there, and makes the names in the directory
-    /// durable with it.
+    /// Atomically replaces the manifest and syncs the directory.
     ///
     /// # Errors
-    /// [`DirectoryError`]; the old one is in place, unless it is the directory that cannot be synced.
+    /// Returns [`DirectoryError`]. The old manifest remains in place unless only the directory sync failed.
     pub fn write_manifest(&self, manifest: &Manifest) -> Result<(), DirectoryError> {
         let target = self.file(&format!("{}{SUFFIX}", self.name));
         let temporary = self.file(&format!("temp-{}{SUFFIX}", self.name));
@@ -209,10 +214,10 @@ impl Directory {
         self.sync_names()
     }
 
-    /// Makes the names in the directory durable.
+    /// Makes the directory entries durable.
     ///
     /// # Errors
-    /// [`DirectoryError`].
+    /// Returns [`DirectoryError`] if the sync fails.
     pub fn sync_names(&self) -> Result<(), DirectoryError> {
         self.sync(&self.path)
     }
@@ -221,26 +226,26 @@ impl Directory {
         self.disk.sync_directory(path).map_err(failed("Cannot sync", path))
     }
 
-    /// Removes the files that are history, and forgets them. What cannot be removed stays, unknown.
+    /// Deletes the history files and removes them from the manifest. A file that cannot be deleted stays on disk,
+    /// unlisted.
     ///
     /// # Errors
-    /// [`DirectoryError`], if the manifest cannot be written.
+    /// Returns [`DirectoryError`] if the manifest cannot be written.
     pub fn sweep(&self, manifest: &mut Manifest) -> Result<(), DirectoryError> {
         if manifest.history.is_empty() {
             return Ok(());
         }
         for piece in std::mem::take(&mut manifest.history) {
-            // One that is gone already is as good.
+            // The file may already have been deleted.
             let _ = self.disk.remove(&self.file(&piece.name));
         }
         self.write_manifest(manifest)
     }
 
-    /// Gives the whole directory another name, under which it is kept; gives that name. Nothing that is
-    /// kept already is replaced.
+    /// Renames the directory to preserve it as a backup, and returns the new path. Never overwrites an earlier backup.
     ///
     /// # Errors
-    /// [`DirectoryError`].
+    /// Returns [`DirectoryError`] if a file system operation fails.
     pub fn set_aside(&self, now_s: u64) -> Result<PathBuf, DirectoryError> {
         let names = self.disk.names(&self.parent).map_err(failed("Cannot read", &self.parent))?;
         let base = self.path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -287,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn whichever_call_fails_a_manifest_and_its_files_are_there() {
+    fn manifest_and_its_files_survive_any_failed_call() {
         let (disk, manifest) = rewritten();
         let before = disk.calls();
         rewrite(&disk, manifest).unwrap();
@@ -308,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_file_is_moved_in() {
+    fn single_file_aof_is_upgraded() {
         let disk = MemoryDisk::default();
         disk.put(Path::new("/d/appendonly.aof"), b"*1\r\n");
         let manifest = directory(&disk).open().unwrap().expect("a manifest");
@@ -319,15 +324,15 @@ mod tests {
     }
 
     #[test]
-    fn a_single_file_that_cannot_be_looked_at_is_not_taken_for_none() {
+    fn inaccessible_single_file_is_not_treated_as_missing() {
         let disk = MemoryDisk::default();
         disk.put(Path::new("/d/appendonly.aof"), b"*1\r\n");
-        // The manifest is not there; then the file is looked for.
+        // The first call finds no manifest; the second checks for the single file.
         disk.set_fault(Some(Fault::Once(2, io::ErrorKind::PermissionDenied)));
         let error = directory(&disk).open().unwrap_err().to_string();
         assert!(error.starts_with("Cannot open /d/appendonly.aof: "), "{error}");
         assert!(directory(&disk).open().unwrap().is_some());
-        // A file that was moved in is not replaced because it cannot be looked at.
+        // An upgraded file is not overwritten just because its metadata cannot be read.
         disk.put(Path::new("/d/appendonly.aof"), b"*2\r\n");
         disk.set_fault(Some(Fault::Once(2, io::ErrorKind::PermissionDenied)));
         directory(&disk).open().unwrap_err();
@@ -335,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn files_without_a_manifest_are_never_taken_for_nothing() {
+    fn files_without_a_manifest_are_an_error() {
         let disk = MemoryDisk::default();
         assert_eq!(directory(&disk).open().unwrap(), None);
         disk.put(Path::new("/d/appendonlydir/appendonly.aof.1.incr.aof"), b"");
@@ -344,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_named_but_missing_is_told() {
+    fn missing_listed_file_is_reported() {
         let (disk, _) = rewritten();
         disk.remove(Path::new("/d/appendonlydir/appendonly.aof.1.base.rdb")).unwrap();
         let error = directory(&disk).open().unwrap_err();

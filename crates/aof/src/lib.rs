@@ -1,33 +1,32 @@
-//! Append-only files as stock 7 keeps them: a manifest, a base, and increments of logged commands.
+//! The multi-part append-only file (AOF) of Redis 7: a manifest, a base file and incremental files.
 //!
 //! ```text
-//! appendonlydir/appendonly.aof.manifest      which files, in which order
-//! appendonlydir/appendonly.aof.2.base.rdb    the data at a cut: a snapshot, or commands (.aof)
-//! appendonlydir/appendonly.aof.2.incr.aof    the log behind the cut: requests, #TS: notes between
+//! appendonlydir/appendonly.aof.manifest      lists the files in order
+//! appendonlydir/appendonly.aof.2.base.rdb    the data at a snapshot point: RDB, or commands (.aof)
+//! appendonlydir/appendonly.aof.2.incr.aof    the requests after that point, with #TS: annotations
 //! ```
 //!
-//! [`Manifest`] says which files there are and what a rewrite makes of them, [`Directory`] keeps it and
-//! them on the disk; [`Records`] reads the requests of one file, and [`survey()`] how far it is whole;
-//! [`Appender`] writes one. Nothing here knows commands.
+//! [`Manifest`] lists the files and tracks how a rewrite changes them. [`Directory`] stores the manifest and the files
+//! on disk. [`Records`] reads the requests of one file, [`survey()`] determines how much of a file is valid, and
+//! [`Appender`] writes a file. This crate does not interpret commands.
 //!
-//! Invariants: reading never panics and never allocates more than the input justifies; a request that
-//! is not whole is never given out; what stands before `whole_until` is a sequence of whole requests
-//! and whole transactions.
+//! Invariants: reading never panics and allocates only in proportion to the input; an incomplete request is never
+//! returned; the bytes before `whole_until` are a sequence of complete requests and transactions.
 //!
-//! Source: files written by stock 7.0.15, and what its redis-check-aof says of damaged ones.
+//! Source: files written by Redis 7.0.15, and the output of its redis-check-aof for corrupt files.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+pub mod annotation;
 pub mod appender;
 pub mod directory;
 pub mod manifest;
-pub mod note;
 pub mod records;
 pub mod survey;
 
+pub use annotation::Annotation;
 pub use appender::{AppendError, Appender};
 pub use directory::{Directory, DirectoryError};
-pub use manifest::{Manifest, ManifestError, Part, Piece};
-pub use note::Note;
-pub use records::{Damage, Record, Records};
-pub use survey::{Survey, survey};
+pub use manifest::{FileKind, Manifest, ManifestEntry, ManifestError};
+pub use records::{Corruption, Record, Records};
+pub use survey::{ScanResult, survey};

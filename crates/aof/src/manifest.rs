@@ -1,4 +1,4 @@
-//! The manifest: which files make up an append-only file, oldest first.
+//! The manifest, which lists the files of an AOF, oldest first.
 //!
 //! ```text
 //! file appendonly.aof.2.base.rdb seq 2 type b
@@ -6,72 +6,72 @@
 //! file appendonly.aof.2.incr.aof seq 2 type i
 //! ```
 //!
-//! `b` is the base, `i` an increment, `h` a file of before the last rewrite that may be removed. Lines
-//! that begin with `#` say nothing. A name with blanks or unprintable bytes stands in quotes.
+//! `b` is the base file, `i` an incremental file, and `h` a history file, which predates the last rewrite and can be
+//! deleted. Lines that start with `#` are comments. A name that contains spaces or unprintable bytes is quoted.
 
 use std::fmt::{self, Write};
 
-/// The longest line, its end not counted.
+/// The maximum length of a line, excluding the line terminator.
 pub const LINE_BYTES_MAX: usize = 1024;
-/// The ending of a manifest's name.
+/// The suffix of a manifest's file name.
 pub const SUFFIX: &str = ".manifest";
 
-/// What a file is for.
+/// The type of a file in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// The data at a cut.
+pub enum FileKind {
+    /// The data at a snapshot point.
     Base,
-    /// Of no use any more.
+    /// An obsolete file that can be deleted.
     History,
-    /// The log behind the cut, or behind the increment before.
-    Increment,
+    /// The requests after the snapshot point or after the previous incremental file.
+    Incremental,
 }
 
-impl Part {
+impl FileKind {
     const fn letter(self) -> char {
         match self {
-            Part::Base => 'b',
-            Part::History => 'h',
-            Part::Increment => 'i',
+            FileKind::Base => 'b',
+            FileKind::History => 'h',
+            FileKind::Incremental => 'i',
         }
     }
 }
 
-/// One file.
+/// One file in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
-    /// Its name, without a directory.
+pub struct ManifestEntry {
+    /// The file name, without a directory.
     pub name: String,
-    /// Its number among files of its part.
+    /// The sequence number among files of the same type.
     pub seq: u64,
-    /// What it is for.
-    pub part: Part,
+    /// The file type.
+    pub part: FileKind,
 }
 
-/// The files. One whose lists are all empty describes an append-only file that is not there yet.
+/// The files of an AOF. An empty manifest describes an AOF that does not exist yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// The data at the last cut.
-    pub base: Option<Piece>,
-    /// What may be removed.
-    pub history: Vec<Piece>,
-    /// The log behind it, ascending.
-    pub increments: Vec<Piece>,
-    /// The greatest number a base has had.
+    /// The base file, with the data at the last snapshot point.
+    pub base: Option<ManifestEntry>,
+    /// The files that can be deleted.
+    pub history: Vec<ManifestEntry>,
+    /// The incremental files, in ascending order.
+    pub increments: Vec<ManifestEntry>,
+    /// The highest sequence number used for a base file.
     base_seq: u64,
-    /// The greatest number an increment has had.
+    /// The highest sequence number used for an incremental file.
     increment_seq: u64,
 }
 
-/// Why a manifest is refused.
+/// An error in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Reading the manifest file, at line {line}: {reason}{}", shown(text))]
 pub struct ManifestError {
-    /// Which line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// Its text.
+    /// The text of the line.
     pub text: String,
-    /// What is wrong with it, in stock's words.
+    /// The error message, as in Redis.
     pub reason: &'static str,
 }
 
@@ -79,14 +79,14 @@ fn shown(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!(" >>> '{text}'") }
 }
 
-/// What is wrong with a line.
+/// The error message for a malformed line.
 const FORMAT: &str = "Invalid AOF manifest file format";
 
 impl Manifest {
-    /// Reads a manifest.
+    /// Parses a manifest.
     ///
     /// # Errors
-    /// [`ManifestError`], naming the first line that is wrong.
+    /// Returns [`ManifestError`] for the first invalid line.
     pub fn parse(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         let mut manifest = Manifest::default();
         let lines = bytes.strip_suffix(b"\n").unwrap_or(bytes).split(|&byte| byte == b'\n');
@@ -115,20 +115,20 @@ impl Manifest {
         Ok(manifest)
     }
 
-    fn add(&mut self, piece: Piece) -> Result<(), &'static str> {
+    fn add(&mut self, piece: ManifestEntry) -> Result<(), &'static str> {
         match piece.part {
-            Part::Base if self.base.is_some() => {
+            FileKind::Base if self.base.is_some() => {
                 return Err("Found duplicate base file information");
             }
-            Part::Base => {
+            FileKind::Base => {
                 self.base_seq = piece.seq;
                 self.base = Some(piece);
             }
-            Part::History => self.history.push(piece),
-            Part::Increment if piece.seq <= self.increment_seq => {
+            FileKind::History => self.history.push(piece),
+            FileKind::Incremental if piece.seq <= self.increment_seq => {
                 return Err("Found a non-monotonic sequence number");
             }
-            Part::Increment => {
+            FileKind::Incremental => {
                 self.increment_seq = piece.seq;
                 self.increments.push(piece);
             }
@@ -136,41 +136,47 @@ impl Manifest {
         Ok(())
     }
 
-    /// The manifest of an append-only file of before stock 7, which becomes the base.
+    /// Returns the manifest for a single-file AOF from before Redis 7, which becomes the base file.
     pub fn of_single_file(name: &str) -> Manifest {
-        let base = Piece { name: name.to_owned(), seq: 1, part: Part::Base };
+        let base = ManifestEntry { name: name.to_owned(), seq: 1, part: FileKind::Base };
         Manifest { base: Some(base), base_seq: 1, ..Manifest::default() }
     }
 
-    /// Adds the next base of `name` (the setting `appendfilename`), a snapshot or commands. The old
-    /// one becomes history.
-    pub fn next_base(&mut self, name: &str, is_snapshot: bool) -> &Piece {
+    /// Adds the next base file for `name` (`appendfilename`), in RDB or command format. The previous base file becomes
+    /// a history file.
+    pub fn next_base(&mut self, name: &str, is_snapshot: bool) -> &ManifestEntry {
         if let Some(old) = self.base.take() {
-            self.history.insert(0, Piece { part: Part::History, ..old });
+            self.history.insert(0, ManifestEntry { part: FileKind::History, ..old });
         }
         self.base_seq += 1;
         let ending = if is_snapshot { "rdb" } else { "aof" };
         let name = format!("{name}.{}.base.{ending}", self.base_seq);
-        self.base.insert(Piece { name, seq: self.base_seq, part: Part::Base })
+        self.base.insert(ManifestEntry { name, seq: self.base_seq, part: FileKind::Base })
     }
 
-    /// Adds the next increment of `name`.
+    /// Adds the next incremental file for `name`.
     pub fn next_increment(&mut self, name: &str) -> &str {
         self.increment_seq += 1;
         let name = format!("{name}.{}.incr.aof", self.increment_seq);
-        self.increments.push(Piece { name, seq: self.increment_seq, part: Part::Increment });
+        self.increments.push(ManifestEntry {
+            name,
+            seq: self.increment_seq,
+            part: FileKind::Incremental,
+        });
         self.increments.last().map_or("", |piece| &piece.name)
     }
 
-    /// Makes all increments before the last `kept` history: a rewrite has put them into the base.
+    /// Turns all but the last `kept` incremental files into history files, after a rewrite has merged them into the
+    /// base file.
     pub fn retire_increments(&mut self, kept: usize) {
         let retired = self.increments.len().saturating_sub(kept);
         let retired = self.increments.drain(..retired);
-        self.history.splice(..0, retired.map(|piece| Piece { part: Part::History, ..piece }));
+        self.history
+            .splice(..0, retired.map(|piece| ManifestEntry { part: FileKind::History, ..piece }));
     }
 
-    /// The files to be loaded, in order.
-    pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
+    /// Returns the files to load, in order.
+    pub fn pieces(&self) -> impl Iterator<Item = &ManifestEntry> {
         self.base.iter().chain(&self.increments)
     }
 }
@@ -204,28 +210,28 @@ fn quoted(name: &str) -> String {
     text
 }
 
-/// The file that a line describes.
-fn piece(line: &[u8]) -> Result<Piece, &'static str> {
-    let words = words(line).ok_or(FORMAT)?;
-    if words.len() < 6 || words.len() % 2 != 0 {
+/// Parses one line of a manifest.
+fn piece(line: &[u8]) -> Result<ManifestEntry, &'static str> {
+    let tokens = tokens(line).ok_or(FORMAT)?;
+    if tokens.len() < 6 || tokens.len() % 2 != 0 {
         return Err(FORMAT);
     }
     let (mut name, mut seq, mut part) = (None, None, None);
-    for pair in words.chunks_exact(2) {
+    for pair in tokens.chunks_exact(2) {
         let [key, value] = pair else { return Err(FORMAT) };
         match &key.to_ascii_lowercase()[..] {
             b"file" => name = Some(String::from_utf8(value.clone()).map_err(|_| FORMAT)?),
             b"seq" => seq = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()),
             b"type" => {
-                // Whatever stands behind the letter, as in stock.
+                // As in Redis, only the first character matters.
                 part = Some(match value.first() {
-                    Some(b'b') => Part::Base,
-                    Some(b'h') => Part::History,
-                    Some(b'i') => Part::Increment,
+                    Some(b'b') => FileKind::Base,
+                    Some(b'h') => FileKind::History,
+                    Some(b'i') => FileKind::Incremental,
                     _ => return Err("Unknown AOF file type"),
                 });
             }
-            // Words of later versions.
+            // Ignore keys added by later versions.
             _ => {}
         }
     }
@@ -235,32 +241,32 @@ fn piece(line: &[u8]) -> Result<Piece, &'static str> {
     if name.is_empty() || name.contains('/') || name == "." || name == ".." {
         return Err("File can't be a path, just a filename");
     }
-    Ok(Piece { name, seq, part })
+    Ok(ManifestEntry { name, seq, part })
 }
 
-/// Words at blanks; one may stand in double quotes, with the escapes of C. `None` if a quote stays open.
-fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+/// Splits a line at whitespace. A token can be double-quoted, with C escapes. Returns `None` for an unterminated quote.
+fn tokens(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut bytes = line.iter().copied().peekable();
-    let mut words = Vec::new();
+    let mut tokens = Vec::new();
     loop {
         while bytes.next_if(u8::is_ascii_whitespace).is_some() {}
-        let Some(&first) = bytes.peek() else { return Some(words) };
-        let mut word = Vec::new();
+        let Some(&first) = bytes.peek() else { return Some(tokens) };
+        let mut token = Vec::new();
         if first == b'"' {
             bytes.next();
             loop {
                 match bytes.next()? {
                     b'"' => break,
-                    b'\\' => word.push(escaped(&mut bytes)?),
-                    other => word.push(other),
+                    b'\\' => token.push(escaped(&mut bytes)?),
+                    other => token.push(other),
                 }
             }
         } else {
             while let Some(byte) = bytes.next_if(|byte| !byte.is_ascii_whitespace()) {
-                word.push(byte);
+                token.push(byte);
             }
         }
-        words.push(word);
+        tokens.push(token);
     }
 }
 
@@ -283,7 +289,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn stocks_manifest_is_understood_and_written_alike() {
+    fn redis_manifest_round_trips() {
         let text = "file appendonly.aof.2.base.rdb seq 2 type b\n\
                     file appendonly.aof.2.incr.aof seq 2 type i\n";
         let mut manifest = Manifest::parse(text.as_bytes()).unwrap();
@@ -300,8 +306,8 @@ mod tests {
     }
 
     #[test]
-    fn what_stock_refuses_is_refused_at_the_same_line() {
-        // Each was given to redis-check-aof of 7.0.15.
+    fn errors_are_reported_at_the_same_line_as_in_redis() {
+        // Each case was checked with redis-check-aof 7.0.15.
         for (text, line) in [
             ("file a seq 1 type b\nfile b seq 2 type b\n", 2),
             ("file a seq 2 type i\nfile b seq 1 type i\n", 2),
@@ -331,7 +337,7 @@ mod tests {
         }
 
         #[test]
-        fn names_survive(name in "[^/\u{0}]{1,12}") {
+        fn names_round_trip(name in "[^/\u{0}]{1,12}") {
             prop_assume!(name != "." && name != "..");
             let mut manifest = Manifest::of_single_file(&name);
             manifest.next_increment(&name);

@@ -1,95 +1,94 @@
-//! The requests in a file of the log, and how far the file is whole.
+//! Reads the requests of an AOF file and tracks the length of its valid prefix.
 //!
 //! ```text
 //! *2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n      a request
-//! #TS:1795867315\r\n                      the second in which what follows was written
+//! #TS:1795867315\r\n                      the time at which the following requests were written
 //! ```
 //!
-//! and the notes of [`crate::note`]. Between MULTI and EXEC nothing counts as whole: a transaction
-//! happens at once or not at all. What stands before a sum that does not fit is not whole either, back
-//! to the sum before.
+//! See [`crate::annotation`] for the annotations. Transactions are atomic, so the valid prefix never ends between MULTI and
+//! EXEC. A checksum mismatch invalidates everything since the previous checksum.
 
-use crate::note::{self, Digest, Note, PAGE_BYTES};
+use crate::annotation::{self, Annotation, Digest, PAGE_BYTES};
 use base::{Offset, RunId};
 use std::io::{self, BufRead, Read};
 
-/// The most words of a request.
-pub const WORDS_MAX: u64 = 1 << 31;
-/// The longest word.
-pub const WORD_BYTES_MAX: u64 = 1 << 40;
-/// The longest line: a count, or a note.
+/// The maximum number of arguments in a request.
+pub const ARGUMENTS_MAX: u64 = 1 << 31;
+/// The maximum length of an argument.
+pub const ARGUMENT_BYTES_MAX: u64 = 1 << 40;
+/// The maximum length of a line that contains a count or an annotation.
 const LINE_BYTES_MAX: u64 = 1024;
 
-/// One thing the file says.
+/// One record of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// A request.
     Request(Vec<Vec<u8>>),
-    /// A note. A sum fits, or it would be damage.
-    Note(Note),
+    /// An annotation. A checksum has already been verified; a mismatch is reported as corruption.
+    Annotation(Annotation),
 }
 
-/// Why the file is not whole.
+/// Corruption or truncation found in a file.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason} at offset {offset}")]
-pub struct Damage {
-    /// The byte at which it was noticed.
+pub struct Corruption {
+    /// The byte offset at which the error was detected.
     pub offset: u64,
-    /// What was noticed.
+    /// The kind of error.
     pub reason: Reason,
 }
 
-/// What was noticed.
+/// The kind of corruption or truncation.
 #[derive(Debug, thiserror::Error)]
 pub enum Reason {
-    /// The file ends inside a request: whoever wrote it was stopped. What stands before is whole.
+    /// The file ends inside a request because the writer was interrupted. The preceding requests are valid.
     #[error("the file ends inside a request")]
     CutShort,
     /// The file ends inside a transaction.
     #[error("Reached EOF before reading EXEC for MULTI")]
     OpenTransaction,
-    /// A letter that cannot stand there.
+    /// A line starts with an unexpected character.
     #[error("Expected prefix '{expected}', got: '{}'", *found as char)]
     Prefix {
-        /// What should stand there.
+        /// The expected character.
         expected: char,
-        /// What does.
+        /// The actual character.
         found: u8,
     },
-    /// No line end where one must be.
+    /// A line terminator is missing.
     #[error("Expected \\r\\n, got: {:02x}{:02x}", found[0], found[1])]
     LineEnd {
-        /// What stands there, zeros if nothing.
+        /// The bytes found instead, or zeros if there were none.
         found: [u8; 2],
     },
-    /// A number that is none, or far too large.
+    /// A number is malformed or out of range.
     #[error("a number is malformed or out of range")]
     Number,
-    /// Zeros inside of a line.
-    #[error("zeros where the file should go on")]
+    /// A line contains zero bytes.
+    #[error("unexpected zero bytes")]
     Gap,
-    /// A sum that does not fit what it is of.
+    /// A checksum does not match the data.
     #[error("the checksum does not match the bytes since offset {since}")]
-    Sum {
-        /// Where what it is of begins.
+    Checksum {
+        /// The offset at which the covered range starts.
         since: u64,
     },
-    /// MULTI in a transaction, or EXEC outside.
+    /// A nested MULTI, or an EXEC outside a transaction.
     #[error("{0}")]
     Order(&'static str),
-    /// The input failed.
+    /// Reading the input failed.
     #[error("cannot read: {0}")]
     Io(#[from] io::Error),
 }
 
-impl Damage {
-    /// Whether the file merely ends too early, so that what stands before it can be kept.
+impl Corruption {
+    /// Returns whether the file is only truncated, so that the preceding records can be used.
     pub fn is_truncation(&self) -> bool {
         matches!(self.reason, Reason::CutShort | Reason::OpenTransaction)
     }
 
-    /// Whether there are zeros where the file should go on: what a power cut leaves of a piece that was
-    /// on its way while a later one arrived.
+    /// Returns whether the file contains zeros in place of data. A power failure leaves such a gap when a later write
+    /// reached the disk before an earlier one.
     pub fn is_gap(&self) -> bool {
         match &self.reason {
             Reason::Gap | Reason::Prefix { found: 0, .. } => true,
@@ -105,96 +104,96 @@ pub struct Records<R> {
     input: R,
     offset: u64,
     lines: u64,
-    whole_until: u64,
+    valid_until: u64,
     in_transaction: bool,
     line: Vec<u8>,
     digest: Digest,
-    /// Up to here sums fit; where the file begins if there was none.
-    summed_until: u64,
-    /// Up to here it is whole and in the page of the last sum.
-    kept_until: u64,
+    /// The end of the range verified by checksums, or the start of the file if there was no checksum.
+    verified_until: u64,
+    /// The end of the last complete request in the same page as the last checksum.
+    recoverable_until: u64,
     synced: u64,
-    /// It was written here: batches end with sums.
-    has_sums: bool,
-    /// What the last sum has said.
+    /// Whether the file contains checksums, which means that Redoubt wrote it.
+    has_checksums: bool,
+    /// The replication position recorded by the last checksum.
     place: Option<(RunId, Offset)>,
-    /// Bytes of requests since then.
+    /// The number of request bytes since the last checksum.
     request_bytes: u64,
 }
 
 impl<R: BufRead> Records<R> {
-    /// Reads `input`, which begins at byte `offset` of its file (behind a snapshot, or at zero).
+    /// Creates a reader of `input`, which starts at byte `offset` of its file (0, or the end of an RDB preamble).
     pub fn new(input: R, offset: u64) -> Records<R> {
         Records {
             input,
             offset,
             lines: 1,
-            whole_until: offset,
+            valid_until: offset,
             in_transaction: false,
             line: Vec::new(),
             digest: Digest::default(),
-            summed_until: offset,
-            kept_until: offset,
+            verified_until: offset,
+            recoverable_until: offset,
             synced: 0,
-            has_sums: false,
+            has_checksums: false,
             place: None,
             request_bytes: 0,
         }
     }
 
-    /// Whether the file has shown to be one whose batches end with sums.
-    pub fn has_sums(&self) -> bool {
-        self.has_sums
+    /// Returns whether a checksum has been read from the file.
+    pub fn has_checksums(&self) -> bool {
+        self.has_checksums
     }
 
-    /// How far the file was known to be durable by whoever wrote it, as its sums say.
+    /// Returns the greatest durable length recorded by the checksums read so far.
     pub fn synced(&self) -> u64 {
         self.synced
     }
 
-    /// The history that the requests belong to and the offset in it behind the last one. `before` is
-    /// where it stood at the beginning; sums know better.
+    /// Returns the replication ID and offset after the last request. `before` is the position at the start of the file;
+    /// a position recorded by a checksum takes precedence.
     pub fn place(&self, before: Option<(RunId, Offset)>) -> Option<(RunId, Offset)> {
         let (replid, offset) = self.place.or(before)?;
         Some((replid, offset + self.request_bytes))
     }
 
-    /// What was not read yet.
+    /// Returns the unread input.
     pub fn into_rest(self) -> R {
         self.input
     }
 
-    /// Up to where the file is a sequence of whole requests and transactions.
-    pub fn whole_until(&self) -> u64 {
-        self.whole_until
+    /// Returns the length of the prefix that consists of complete requests and transactions.
+    pub fn valid_until(&self) -> u64 {
+        self.valid_until
     }
 
-    /// Up to where sums vouch for the file.
-    pub fn summed_until(&self) -> u64 {
-        self.summed_until
+    /// Returns the end of the range verified by checksums.
+    pub fn verified_until(&self) -> u64 {
+        self.verified_until
     }
 
-    /// Up to where the file counts after a power cut: what sums vouch for, and the whole requests behind
-    /// that in the same page.
-    pub fn kept_until(&self) -> u64 {
-        self.kept_until
+    /// Returns the length of the prefix that is usable after a power failure: the verified range, plus the complete
+    /// requests after it in the same page.
+    pub fn recoverable_until(&self) -> u64 {
+        self.recoverable_until
     }
 
-    /// Bytes read.
+    /// Returns the current byte offset in the file.
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The line it has come to, from 1; notes are not counted, as stock does not.
+    /// Returns the current line number, starting at 1. As in Redis, annotations are not counted.
     pub fn line(&self) -> u64 {
         self.lines
     }
 
-    /// The next record; `None` at the end of a whole file.
+    /// Returns the next record, or `None` at the end of a valid file.
     ///
     /// # Errors
-    /// [`Damage`]; nothing can be read behind it.
-    pub fn next_record(&mut self) -> Result<Option<Record>, Damage> {
+    /// Returns [`Corruption`] if the file is corrupt or truncated. Reading cannot continue afterwards.
+    pub fn next_record(&mut self) -> Result<Option<Record>, Corruption> {
         let begin = self.offset;
         if !self.read_line()? {
             return if self.in_transaction {
@@ -209,16 +208,16 @@ impl<R: BufRead> Records<R> {
                 if self.body().contains(&0) {
                     return Err(self.damage(Reason::Gap));
                 }
-                let note = note::parse(self.body());
+                let note = annotation::parse(self.body());
                 self.note(note, begin)?;
-                Record::Note(note)
+                Record::Annotation(note)
             }
             Some(b'*') => {
-                self.sum_line();
-                let count = self.number(self.body(), WORDS_MAX)?;
-                let words = self.words(count)?;
+                self.checksum_line();
+                let count = self.number(self.body(), ARGUMENTS_MAX)?;
+                let arguments = self.arguments(count)?;
                 self.request_bytes += self.offset - begin;
-                Record::Request(words)
+                Record::Request(arguments)
             }
             first => {
                 let found = first.copied().unwrap_or(0);
@@ -227,41 +226,43 @@ impl<R: BufRead> Records<R> {
         };
         self.order(&record)?;
         if !self.in_transaction {
-            self.whole_until = self.offset;
-            if self.offset / PAGE_BYTES == self.summed_until / PAGE_BYTES {
-                self.kept_until = self.offset;
+            self.valid_until = self.offset;
+            if self.offset / PAGE_BYTES == self.verified_until / PAGE_BYTES {
+                self.recoverable_until = self.offset;
             }
         }
         Ok(Some(record))
     }
 
-    fn note(&mut self, note: Note, begin: u64) -> Result<(), Damage> {
-        let Note::Sum(sum) = note else {
-            self.sum_line();
+    fn note(&mut self, note: Annotation, begin: u64) -> Result<(), Corruption> {
+        let Annotation::Checksum(checksum) = note else {
+            self.checksum_line();
             return Ok(());
         };
-        self.has_sums = true;
-        self.synced = self.synced.max(sum.synced);
-        if sum.since == begin {
-            // Of nothing: what stands between this and the sum before has none.
+        self.has_checksums = true;
+        self.synced = self.synced.max(checksum.synced);
+        if checksum.since == begin {
+            // The covered range is empty, so the bytes since the previous checksum are unverified.
             self.digest = Digest::default();
         }
-        if !self.digest.fits(&sum) || (sum.since != begin && sum.since != self.summed_until) {
-            self.whole_until = self.summed_until;
-            return Err(self.damage(Reason::Sum { since: self.summed_until }));
+        if !self.digest.fits(&checksum)
+            || (checksum.since != begin && checksum.since != self.verified_until)
+        {
+            self.valid_until = self.verified_until;
+            return Err(self.damage(Reason::Checksum { since: self.verified_until }));
         }
         self.digest = Digest::default();
-        (self.summed_until, self.kept_until) = (self.offset, self.offset);
-        self.place = Some(sum.place);
+        (self.verified_until, self.recoverable_until) = (self.offset, self.offset);
+        self.place = Some(checksum.place);
         self.request_bytes = 0;
         Ok(())
     }
 
-    fn words(&mut self, count: u64) -> Result<Vec<Vec<u8>>, Damage> {
-        /// Words that room is made for on a promise.
-        const PROMISED_MAX: u64 = 64;
-        let room = usize::try_from(count.min(PROMISED_MAX)).unwrap_or(0);
-        let mut words = Vec::with_capacity(room);
+    fn arguments(&mut self, count: u64) -> Result<Vec<Vec<u8>>, Corruption> {
+        /// The maximum number of arguments to preallocate based on an untrusted count.
+        const PREALLOCATED_MAX: u64 = 64;
+        let capacity = usize::try_from(count.min(PREALLOCATED_MAX)).unwrap_or(0);
+        let mut arguments = Vec::with_capacity(capacity);
         for _ in 0..count {
             if !self.read_line()? {
                 return Err(self.damage(Reason::CutShort));
@@ -270,39 +271,40 @@ impl<R: BufRead> Records<R> {
                 let found = self.line.first().copied().unwrap_or(0);
                 return Err(self.damage(Reason::Prefix { expected: '$', found }));
             }
-            self.sum_line();
-            let len = self.number(self.body(), WORD_BYTES_MAX)?;
-            words.push(self.word(len)?);
+            self.checksum_line();
+            let len = self.number(self.body(), ARGUMENT_BYTES_MAX)?;
+            arguments.push(self.argument(len)?);
         }
-        Ok(words)
+        Ok(arguments)
     }
 
-    /// A word of `len` bytes and its line end. Reserves no more than has come, and a little.
-    fn word(&mut self, len: u64) -> Result<Vec<u8>, Damage> {
-        /// Bytes that room is made for on a promise.
-        const PROMISED_BYTES_MAX: u64 = 4096;
+    /// Reads an argument of `len` bytes and its line terminator. Allocates little more than the bytes actually read.
+    fn argument(&mut self, len: u64) -> Result<Vec<u8>, Corruption> {
+        /// The maximum number of bytes to preallocate based on an untrusted length.
+        const PREALLOCATED_BYTES_MAX: u64 = 4096;
         let wanted = len + 2;
-        let room = usize::try_from(wanted.min(PROMISED_BYTES_MAX)).unwrap_or(0);
-        let mut word = Vec::with_capacity(room);
-        let taken = (&mut self.input).take(wanted).read_to_end(&mut word);
+        let capacity = usize::try_from(wanted.min(PREALLOCATED_BYTES_MAX)).unwrap_or(0);
+        let mut argument = Vec::with_capacity(capacity);
+        let taken = (&mut self.input).take(wanted).read_to_end(&mut argument);
         let taken = taken.map_err(|error| self.damage(error.into()))?;
         self.offset += taken as u64;
         if (taken as u64) < wanted {
             return Err(self.damage(Reason::CutShort));
         }
-        self.digest.add(&word);
-        let body = word.len() - 2;
-        if word.get(body..) != Some(b"\r\n") {
-            let found = word.get(body..).and_then(|end| end.try_into().ok()).unwrap_or_default();
+        self.digest.add(&argument);
+        let body = argument.len() - 2;
+        if argument.get(body..) != Some(b"\r\n") {
+            let found =
+                argument.get(body..).and_then(|end| end.try_into().ok()).unwrap_or_default();
             return Err(self.damage(Reason::LineEnd { found }));
         }
-        word.truncate(body);
+        argument.truncate(body);
         self.lines += 1;
-        Ok(word)
+        Ok(argument)
     }
 
-    /// Reads a line, its end included; false if there is nothing more.
-    fn read_line(&mut self) -> Result<bool, Damage> {
+    /// Reads a line, including its terminator. Returns false at the end of the input.
+    fn read_line(&mut self) -> Result<bool, Corruption> {
         self.line.clear();
         let taken = (&mut self.input).take(LINE_BYTES_MAX).read_until(b'\n', &mut self.line);
         let taken = taken.map_err(|error| self.damage(error.into()))?;
@@ -331,25 +333,25 @@ impl<R: BufRead> Records<R> {
         Ok(true)
     }
 
-    /// The line between its first byte and its end.
+    /// Returns the current line without its first byte and its terminator.
     fn body(&self) -> &[u8] {
         self.line.get(1..self.line.len().saturating_sub(2)).unwrap_or_default()
     }
 
-    fn sum_line(&mut self) {
+    fn checksum_line(&mut self) {
         self.digest.add(&self.line);
     }
 
-    fn number(&self, digits: &[u8], max: u64) -> Result<u64, Damage> {
+    fn number(&self, digits: &[u8], max: u64) -> Result<u64, Corruption> {
         let text = std::str::from_utf8(digits).ok();
         let number = text.and_then(|text| text.parse().ok()).filter(|&number| number <= max);
         let is_gap = digits.contains(&0);
         number.ok_or_else(|| self.damage(if is_gap { Reason::Gap } else { Reason::Number }))
     }
 
-    fn order(&mut self, record: &Record) -> Result<(), Damage> {
-        let Record::Request(words) = record else { return Ok(()) };
-        let Some(name) = words.first() else {
+    fn order(&mut self, record: &Record) -> Result<(), Corruption> {
+        let Record::Request(arguments) = record else { return Ok(()) };
+        let Some(name) = arguments.first() else {
             return Err(self.damage(Reason::Number));
         };
         if name.eq_ignore_ascii_case(b"multi") {
@@ -366,8 +368,8 @@ impl<R: BufRead> Records<R> {
         Ok(())
     }
 
-    fn damage(&self, reason: Reason) -> Damage {
-        Damage { offset: self.offset, reason }
+    fn damage(&self, reason: Reason) -> Corruption {
+        Corruption { offset: self.offset, reason }
     }
 }
 
@@ -376,13 +378,12 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Written by stock 7.0.15 with `aof-timestamp-enabled`: MULTI, SET x 1, SET y 2, EXEC, and in
-    /// database 3 SET q 1.
-    const STOCK: &str = "#TS:1795867315\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*1\r\n$5\r\nMULTI\r\n\
+    /// Written by Redis 7.0.15 with `aof-timestamp-enabled`: MULTI, SET x 1, SET y 2, EXEC, and SET q 1 in database 3.
+    const REDIS_AOF: &str = "#TS:1795867315\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*1\r\n$5\r\nMULTI\r\n\
         *3\r\n$3\r\nset\r\n$1\r\nx\r\n$1\r\n1\r\n*3\r\n$3\r\nset\r\n$1\r\ny\r\n$1\r\n2\r\n\
         *1\r\n$4\r\nEXEC\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n*3\r\n$3\r\nset\r\n$1\r\nq\r\n$1\r\n1\r\n";
 
-    fn read(text: &[u8]) -> (Vec<Record>, u64, u64, Option<Damage>) {
+    fn read(text: &[u8]) -> (Vec<Record>, u64, u64, Option<Corruption>) {
         let (mut records, mut found) = (Records::new(text, 0), Vec::new());
         let damage = loop {
             match records.next_record() {
@@ -391,53 +392,53 @@ mod tests {
                 Err(damage) => break Some(damage),
             }
         };
-        (found, records.whole_until(), records.line(), damage)
+        (found, records.valid_until(), records.line(), damage)
     }
 
     #[test]
-    fn stocks_file_is_read() {
-        let (records, whole, lines, damage) = read(STOCK.as_bytes());
-        assert_eq!(records[0], Record::Note(Note::Time(1_795_867_315)));
+    fn reads_a_file_written_by_redis() {
+        let (records, valid, lines, damage) = read(REDIS_AOF.as_bytes());
+        assert_eq!(records[0], Record::Annotation(Annotation::Time(1_795_867_315)));
         assert_eq!(records[1], Record::Request(vec![b"SELECT".to_vec(), b"0".to_vec()]));
         // redis-check-aof: size=172, ok_up_to=172, ok_up_to_line=38, diff=0.
-        assert_eq!((records.len(), whole, lines, damage.is_none()), (8, 172, 38, true));
+        assert_eq!((records.len(), valid, lines, damage.is_none()), (8, 172, 38, true));
     }
 
     #[test]
-    fn where_a_damaged_file_is_whole_stock_says_too() {
-        // What redis-check-aof of 7.0.15 calls ok_up_to.
-        let (.., whole_cut) = (0, 145);
-        let (_, whole, _, damage) = read(&STOCK.as_bytes()[..167]);
-        assert_eq!(whole, whole_cut);
+    fn valid_prefix_matches_redis_check_aof() {
+        // The expected values are the `ok_up_to` of redis-check-aof 7.0.15.
+        let (.., valid_after_truncation) = (0, 145);
+        let (_, valid, _, damage) = read(&REDIS_AOF.as_bytes()[..167]);
+        assert_eq!(valid, valid_after_truncation);
         assert!(damage.unwrap().is_truncation());
-        let (_, whole, ..) = read(format!("{STOCK}xx").as_bytes());
-        assert_eq!(whole, 172);
+        let (_, valid, ..) = read(format!("{REDIS_AOF}xx").as_bytes());
+        assert_eq!(valid, 172);
         let open = "*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n2\r\n";
-        let (_, whole, _, damage) = read(format!("{STOCK}{open}").as_bytes());
-        assert_eq!((whole, damage.unwrap().is_truncation()), (172, true));
-        let mut flipped = STOCK.as_bytes().to_vec();
+        let (_, valid, _, damage) = read(format!("{REDIS_AOF}{open}").as_bytes());
+        assert_eq!((valid, damage.unwrap().is_truncation()), (172, true));
+        let mut flipped = REDIS_AOF.as_bytes().to_vec();
         flipped[20] = b'z';
-        let (_, whole, _, damage) = read(&flipped);
+        let (_, valid, _, damage) = read(&flipped);
         let damage = damage.unwrap();
-        assert_eq!((whole, damage.is_truncation()), (16, false));
+        assert_eq!((valid, damage.is_truncation()), (16, false));
         assert_eq!(damage.reason.to_string(), "Expected prefix '$', got: 'z'");
     }
 
     proptest! {
         #[test]
-        fn cut_anywhere_it_is_whole_up_to_a_boundary(cut in 0..172_usize) {
-            let (records, whole, _, damage) = read(&STOCK.as_bytes()[..cut]);
-            prop_assert!(whole <= cut as u64);
+        fn truncated_file_is_valid_up_to_a_record_boundary(cut in 0..172_usize) {
+            let (records, valid, _, damage) = read(&REDIS_AOF.as_bytes()[..cut]);
+            prop_assert!(valid <= cut as u64);
             prop_assert!(damage.is_none_or(|damage| damage.is_truncation()));
-            let (again, ..) = read(&STOCK.as_bytes()[..usize::try_from(whole).unwrap()]);
+            let (again, ..) = read(&REDIS_AOF.as_bytes()[..usize::try_from(valid).unwrap()]);
             prop_assert!(again.len() <= records.len());
         }
 
         #[test]
         fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(
             prop::sample::select(b"*$#TS:0123456789\r\n\r\n\r\nMULTIEXEC a".to_vec()), 0..80)) {
-            let (_, whole, ..) = read(&bytes);
-            prop_assert!(whole <= bytes.len() as u64);
+            let (_, valid, ..) = read(&bytes);
+            prop_assert!(valid <= bytes.len() as u64);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Append-only files and manifests from an enemy: no input may panic a reader, nor make it allocate more
-//! than the input is worth. What a thread allocates is counted by the allocator itself.
+//! Feeds malformed AOFs and manifests to the readers, which must not panic or allocate out of proportion to the input.
+//! The allocator measures each thread's allocations.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a setup failure should fail the test")]
 
 use aof::{Appender, Manifest, survey};
 use base::disk::memory::MemoryDisk;
@@ -14,25 +14,25 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// How many damaged inputs are tried in a short run, and in a long one.
+/// The number of corrupt inputs in a short run and in a long run.
 const MUTATIONS: [u64; 2] = [50_000, 1_000_000];
-/// What may be allocated for each byte of input, and for any input at all.
+/// The allocation budget per input byte, and the fixed budget per input.
 const PER_BYTE: u64 = 16;
-const AT_ALL: u64 = 1024 * 1024;
+const FIXED_BUDGET: u64 = 1024 * 1024;
 
 fn mutations() -> u64 {
     MUTATIONS[usize::from(std::env::var_os("PROPTEST_CASES").is_some())]
 }
 
-/// Flips, cuts, inserts and repeats.
+/// Randomly flips, truncates, inserts and repeats bytes.
 fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     const BYTES: &[u8] = b"*$#\r\n0123456789-\0\xffSUMTS: abfile\"\\";
     for _ in 0..=random.below(3) {
         let at = usize::try_from(random.below(bytes.len() as u64 + 1)).unwrap();
-        let drawn = BYTES[usize::try_from(random.below(BYTES.len() as u64)).unwrap()];
+        let random_byte = BYTES[usize::try_from(random.below(BYTES.len() as u64)).unwrap()];
         match random.below(5) {
             0 => bytes.truncate(at),
-            1 => bytes.insert(at, drawn),
+            1 => bytes.insert(at, random_byte),
             2 => {
                 let end = (at + 40).min(bytes.len());
                 let piece = bytes[at..end].to_vec();
@@ -40,14 +40,14 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
             }
             _ => {
                 if let Some(byte) = bytes.get_mut(at) {
-                    *byte = drawn;
+                    *byte = random_byte;
                 }
             }
         }
     }
 }
 
-/// A file as it is written here, with sums, notes and a transaction.
+/// Returns a file as Redoubt writes it, with checksums, timestamps and a transaction.
 fn sample() -> Vec<u8> {
     let (disk, path) = (MemoryDisk::default(), Path::new("/d/a"));
     let mut appender = Appender::create(&disk, path).unwrap();
@@ -65,18 +65,18 @@ fn sample() -> Vec<u8> {
     disk.bytes(path).unwrap()
 }
 
-/// What `read` allocates must be worth `bytes`.
+/// Asserts that `read` stays within the allocation budget for `bytes`.
 fn check(bytes: &[u8], read: impl FnOnce(&[u8])) {
     let allocated = thread::allocatedp::read().unwrap();
     let before = allocated.get();
     read(bytes);
     let spent = allocated.get() - before;
-    let allowed = PER_BYTE * bytes.len() as u64 + AT_ALL;
+    let allowed = PER_BYTE * bytes.len() as u64 + FIXED_BUDGET;
     assert!(spent <= allowed, "{spent} bytes for {}: {}", bytes.len(), bytes.escape_ascii());
 }
 
 #[test]
-fn damaged_files_are_read_as_far_as_they_are_whole() {
+fn corrupt_files_are_read_up_to_their_valid_prefix() {
     let (sample, mut random) = (sample(), Random::from_seed(1));
     let (mut whole, mut damaged) = (0, 0);
     for _ in 0..mutations() {
@@ -84,8 +84,8 @@ fn damaged_files_are_read_as_far_as_they_are_whole() {
         mutate(&mut bytes, &mut random);
         check(&bytes, |bytes| {
             let found = survey(bytes, 0, None, None);
-            assert!(found.whole_until <= bytes.len() as u64);
-            let kept = &bytes[..usize::try_from(found.whole_until).unwrap()];
+            assert!(found.valid_until <= bytes.len() as u64);
+            let kept = &bytes[..usize::try_from(found.valid_until).unwrap()];
             let again = survey(kept, 0, None, None);
             if found.damage.is_some() {
                 damaged += 1;

@@ -10,8 +10,8 @@ use crate::output;
 use crate::progress::Progress;
 use crate::segment::{CRC, Checksum};
 use crate::source::Source;
+use crate::status;
 use crate::store::{Store, Upload};
-use crate::told;
 use crate::watermark::Watermark;
 use crate::writer::LogWriter;
 use base::{HostPort, Millis, Offset, RunId, clock};
@@ -19,7 +19,7 @@ use psync::replica::{Action, Replica, ReplicaSettings, Resume};
 use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
-use wireclient::{Client, ClientError, Way, info};
+use wireclient::{Client, ClientError, ConnectionConfig, info};
 
 /// The interval between two segments, which keeps the recovery point less than a second behind.
 const UPLOAD_PERIOD: Millis = Millis(500);
@@ -54,7 +54,7 @@ struct Current {
 
 pub(crate) struct Chain {
     store: Store,
-    way: Way,
+    way: ConnectionConfig,
     source: Source,
     machine: Replica,
     connection: Option<(HostPort, Client)>,
@@ -66,7 +66,7 @@ pub(crate) struct Chain {
     next_query: Millis,
     /// [`Source::mapped`] at the last upload.
     mapped: Millis,
-    status: told::Progress,
+    status: status::ShardStatus,
     /// The total time without a connection.
     disconnected: Millis,
     /// Why the last connection failed.
@@ -97,7 +97,12 @@ impl Current {
 
 impl Chain {
     /// Starts reading from `source`. It continues the log of `last` if the server still has the stream after it.
-    pub(crate) fn new(store: Store, way: Way, source: Source, last: Option<&Backup>) -> Chain {
+    pub(crate) fn new(
+        store: Store,
+        way: ConnectionConfig,
+        source: Source,
+        last: Option<&Backup>,
+    ) -> Chain {
         // Without a port it is never promoted.
         let mut machine = Replica::new(ReplicaSettings {
             listening_port: 0,
@@ -122,7 +127,7 @@ impl Chain {
             next_upload: Millis(0),
             next_query: Millis(0),
             mapped: Millis(0),
-            status: told::Progress { name, ..told::Progress::default() },
+            status: status::ShardStatus { name, ..status::ShardStatus::default() },
             disconnected: Millis(0),
             last_error: String::new(),
         }
@@ -139,7 +144,7 @@ impl Chain {
         (self.connection.is_none() && self.disconnected >= limit).then_some(&self.last_error)
     }
 
-    pub(crate) fn status(&self) -> &told::Progress {
+    pub(crate) fn status(&self) -> &status::ShardStatus {
         &self.status
     }
 
@@ -265,7 +270,7 @@ impl Chain {
                 | Action::DisconnectForSnapshot
                 | Action::Log(..)
                 | Action::Persist { .. }
-                | Action::HandOver(_) => {}
+                | Action::Switchover(_) => {}
             }
         }
         Ok(())
@@ -357,7 +362,7 @@ impl Chain {
         incoming.upload.write_all(bytes).map_err(failed)?;
         incoming.checksum.update(bytes);
         incoming.snapshot.bytes += bytes.len() as u64;
-        incoming.progress.tell(incoming.snapshot.bytes);
+        incoming.progress.report(incoming.snapshot.bytes);
         Ok(())
     }
 
@@ -383,16 +388,16 @@ impl Chain {
         let writer = self.current.as_ref().map(|current| &current.writer);
         let timeout = STEP_TIMEOUTS[usize::from(writer.is_some_and(LogWriter::is_running))];
         // A command that is larger than the buffer's limit must still be received in full.
-        let has_room = writer.is_none_or(|writer| writer.is_idle() || !writer.log.is_full());
+        let has_capacity = writer.is_none_or(|writer| writer.is_idle() || !writer.log.is_full());
         let Some((_, client)) =
-            self.connection.as_mut().filter(|_| self.machine.wants_bytes() && has_room)
+            self.connection.as_mut().filter(|_| self.machine.wants_bytes() && has_capacity)
         else {
             return thread::sleep(timeout);
         };
         match client.set_read_timeout(Some(timeout)).and_then(|()| client.receive_raw(READ_BYTES)) {
             Ok(bytes) => {
-                self.status.heard = clock::monotonic();
-                self.machine.handle_bytes(self.status.heard, &bytes);
+                self.status.last_contact = clock::monotonic();
+                self.machine.handle_bytes(self.status.last_contact, &bytes);
             }
             Err(ClientError::TimedOut) => {}
             Err(error) => self.lose(&error),

@@ -2,7 +2,7 @@
 //!
 //! Memory and disk hold one source at a time.
 
-use crate::maps::{self, Map, Take};
+use crate::maps::{self, Map, RestorePart};
 use crate::output;
 use crate::scratch::ScratchServer;
 use crate::search::{self, Pattern};
@@ -18,7 +18,7 @@ use std::ffi::OsString;
 /// A command that a client has sent to all shards reaches them within this time.
 const BROADCAST_MAX: Millis = Millis(60_000);
 
-/// The state that a restore is asked for.
+/// The requested state of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Goal {
     /// The latest state if absent.
@@ -30,16 +30,16 @@ pub(crate) struct Goal {
 /// Data to restore.
 pub(crate) enum Source {
     /// A backup, with the slots to take from it if it is a shard's.
-    Backup(Box<Selection>, Option<Take>),
+    Backup(Box<Selection>, Option<RestorePart>),
     /// An RDB file, by its path or URL.
     File(OsString),
 }
 
 impl Source {
-    fn load(&self) -> Result<(ScratchServer, Option<&Take>), String> {
+    fn load(&self) -> Result<(ScratchServer, Option<&RestorePart>), String> {
         Ok(match self {
-            Source::Backup(selection, take) => {
-                (ScratchServer::restore(selection, &env::temp_dir())?, take.as_ref())
+            Source::Backup(selection, part) => {
+                (ScratchServer::restore(selection, &env::temp_dir())?, part.as_ref())
             }
             Source::File(address) => (ScratchServer::import(address, &env::temp_dir())?, None),
         })
@@ -76,36 +76,36 @@ pub(crate) fn select_shards(
     goal: &Goal,
 ) -> Result<Vec<Source>, String> {
     let (moment, fixed) = cluster_moment(store, maps, goal)?;
-    let takes = maps::plan(maps, moment.last)
+    let parts = maps::plan(maps, moment.last)
         .ok_or_else(|| unreachable(moment, "there is no backup that old"))?;
     let (mut sources, mut missing) = (Vec::new(), Vec::new());
-    for take in takes {
-        let shard = store.within(&take.folder);
-        let selection = match fixed.get(&take.folder).filter(|_| take.until == moment.last) {
+    for part in parts {
+        let shard = store.within(&part.directory);
+        let selection = match fixed.get(&part.directory).filter(|_| part.until == moment.last) {
             Some(selection) => Some(selection.clone()),
-            None if take.only_absent || goal.time.is_none() || goal.before.is_some() => {
-                Selection::at(&shard, Moment::exactly(take.until))?
+            None if part.only_absent || goal.time.is_none() || goal.before.is_some() => {
+                Selection::at(&shard, Moment::exactly(part.until))?
             }
             None => Selection::at_or_wait(&shard, moment)?,
         };
-        let is_required = !take.only_absent && goal.time.is_some() && goal.before.is_none();
+        let is_required = !part.only_absent && goal.time.is_some() && goal.before.is_none();
         match selection {
             Some(Selection { shortfall: Some(reason), .. }) if is_required => {
-                return Err(unreachable(moment, &format!("for {}, {reason}", take.folder)));
+                return Err(unreachable(moment, &format!("for {}, {reason}", part.directory)));
             }
-            Some(selection) => sources.push((selection, take)),
-            None if take.only_absent => {}
-            None => missing.push(take),
+            Some(selection) => sources.push((selection, part)),
+            None if part.only_absent => {}
+            None => missing.push(part),
         }
     }
     // A shard that has just received its first slots may have no backup yet; then their previous owner has the keys.
-    let is_taken = |slot: u16| sources.iter().any(|(_, take)| take.slots.contains(slot));
-    if let Some(take) = missing.iter().find(|take| !take.slots.iter().all(is_taken)) {
-        return Err(unreachable(moment, &format!("{} has no backup that old", take.folder)));
+    let is_covered = |slot: u16| sources.iter().any(|(_, part)| part.slots.contains(slot));
+    if let Some(part) = missing.iter().find(|part| !part.slots.iter().all(is_covered)) {
+        return Err(unreachable(moment, &format!("{} has no backup that old", part.directory)));
     }
     Ok(sources
         .into_iter()
-        .map(|(selection, take)| Source::Backup(Box::new(selection), Some(take)))
+        .map(|(selection, part)| Source::Backup(Box::new(selection), Some(part)))
         .collect())
 }
 
@@ -141,7 +141,7 @@ fn cluster_moment(
     if let Some(moment) = goal.time {
         return Ok((moment, fixed));
     }
-    for shard in maps.last().iter().flat_map(|map| map.folders()) {
+    for shard in maps.last().iter().flat_map(|map| map.directories()) {
         fixed.extend(
             Selection::latest(&store.within(shard))?.map(|selection| (shard.to_owned(), selection)),
         );
@@ -161,18 +161,18 @@ pub(crate) fn restore(
     let unchanged = |error| format!("{error}\nNothing has been deleted.");
     if flush {
         for source in sources.iter().skip(1) {
-            let (mut scratch, take) = source.load().map_err(unchanged)?;
-            servers.probe(&mut scratch, take).map_err(unchanged)?;
+            let (mut scratch, part) = source.load().map_err(unchanged)?;
+            servers.probe(&mut scratch, part).map_err(unchanged)?;
         }
     }
     let (evicted, mut count) = (servers.evicted_keys()?, 0);
     for (index, source) in sources.iter().enumerate() {
-        let (mut scratch, take) = source.load()?;
+        let (mut scratch, part) = source.load()?;
         if flush && index == 0 {
-            servers.probe(&mut scratch, take).map_err(unchanged)?;
+            servers.probe(&mut scratch, part).map_err(unchanged)?;
             servers.flush(&mut scratch)?;
         }
-        count += servers.fill(&mut scratch, take)?;
+        count += servers.fill(&mut scratch, part)?;
     }
     let (names, evicted) = (servers.names(), servers.evicted_keys()?.saturating_sub(evicted));
     if evicted > 0 {
@@ -185,7 +185,7 @@ pub(crate) fn restore(
         Source::File(_) => None,
     });
     Ok(match times.max().map(time::seconds) {
-        Some(time) => format!("{names} took {count} keys, as they were at {time}\n"),
-        None => format!("{names} took {count} keys, from {} files\n", sources.len()),
+        Some(time) => format!("{names}: restored {count} keys, as of {time}\n"),
+        None => format!("{names}: restored {count} keys, from {} files\n", sources.len()),
     })
 }

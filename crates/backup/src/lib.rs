@@ -37,10 +37,10 @@ mod segment;
 mod selection;
 mod servers;
 mod source;
+mod status;
 mod store;
 mod sync;
 mod time;
-mod told;
 mod verification;
 mod watermark;
 mod writer;
@@ -52,7 +52,7 @@ use output::{print, warn};
 use servers::Servers;
 use std::ffi::{OsStr, OsString};
 use store::{Location, Store};
-use wireclient::Way;
+use wireclient::ConnectionConfig;
 
 /// The exit code for an invalid command line.
 const USAGE_ERROR: i32 = 2;
@@ -99,7 +99,7 @@ fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
     match task {
         Task::Run(options) => run::run(location, options).map(|()| String::new()),
         Task::Sync { from, login, timeout } => {
-            sync::run(&location.open()?, &Way::new(login)?, from, *timeout)
+            sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
         }
         Task::Rekey(key_file) => {
             location.change_key(key_file)?;
@@ -141,7 +141,7 @@ fn restore(
         (Target::Path(path), None) => restore::to_path(&gather::select(store, goal)?, path),
         (Target::Path(_), Some(map)) => {
             let shards: Vec<_> =
-                map.folders().map(|shard| format!("  {}/{shard}", address.display())).collect();
+                map.directories().map(|shard| format!("  {}/{shard}", address.display())).collect();
             Err(format!(
                 "{} holds a cluster. Restore it into the HOST:PORT of a running group or cluster, or restore one shard at \
                  a time into files:\n{}",
@@ -160,6 +160,7 @@ fn restore(
 }
 
 fn restore_into(sources: &[Source], destination: &Destination) -> Result<String, String> {
-    let servers = Servers::find(Way::new(&destination.login)?, destination.address.clone())?;
+    let servers =
+        Servers::find(ConnectionConfig::new(&destination.login)?, destination.address.clone())?;
     gather::restore(sources, servers, destination.flush)
 }

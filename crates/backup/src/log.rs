@@ -92,7 +92,7 @@ impl Log {
         while let Ok(Some(record)) = records.next_record() {
             has_change |=
                 matches!(&record, Record::Request(arguments) if segment::is_change(arguments));
-            let end = usize::try_from(records.whole_until()).ok()?;
+            let end = usize::try_from(records.valid_until()).ok()?;
             if end == len {
                 // A transaction is open.
                 continue;

@@ -1,19 +1,20 @@
-//! Which shards a cluster had, and whose slots were whose: what tells a restore where to look for a key.
+//! Slot maps: the shards of a cluster and their slots over time. A restore uses them to find the backup that holds a
+//! key.
 //!
 //! ```text
-//! shard-0f3a5b7c9d1e/...                 the backups of one shard: a store like any other
-//! slots/20261224T020304.512Z             the shards from that moment on, a line for each
+//! shard-0f3a5b7c9d1e/...                 the backups of one shard, with the layout of any other store
+//! slots/20261224T020304.512Z             the shards from that time on, one line each
 //!     time 1798077784512 1798077784095
 //!     shard-0f3a5b7c9d1e 0-5460 5462 [5463]
 //!     shard-2b4d6f8091a2 behind-1798077784512 5461 5463-16383
 //! ```
 //!
-//! The second time is that of the look before, when nothing of this was so. Slots in brackets are open: their keys are
-//! moving one by one, to this shard or away. A shard is behind since the first look whose slots it had got by then while its
-//! backup does not have everything yet that came with them.
+//! The second time is that of the previous poll, which still saw the previous map. Slots in brackets are being imported
+//! or migrated key by key. `behind-TIME` is the earliest poll at which the shard had gained slots whose keys are not
+//! all in its backup yet.
 //!
-//! Nothing is kept of a shard before somebody has looked whose slots are whose since it came: so the newest of these knows
-//! of every move that is in the logs.
+//! A change is stored only after the slot ownership has been polled since the change arrived. The newest map therefore
+//! reflects every migration that is in the logs.
 
 use crate::naming::{self, SHARD};
 use crate::parallel;
@@ -24,34 +25,34 @@ use std::fmt::{self, Write as _};
 use std::io;
 use wireclient::slots::Slots;
 
-/// The folder of these.
-pub(crate) const FOLDER: &str = "slots";
-/// What one shard has sent to another is in the backup of both by then.
-const APART: Millis = Millis(2_000);
+/// The directory of the slot maps.
+pub(crate) const DIRECTORY: &str = "slots";
+/// The time within which a key that one shard migrates to another is reflected in the backups of both.
+const MIGRATION_LAG_MAX: Millis = Millis(2_000);
 
-/// A shard at some moment.
+/// The slots of one shard in a slot map.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Line {
-    pub(crate) folder: String,
+pub(crate) struct ShardSlots {
+    pub(crate) directory: String,
     pub(crate) slots: Slots,
-    /// Slots whose keys are moving one by one, to it or away.
+    /// The slots that are being imported or migrated key by key.
     pub(crate) open: Slots,
-    /// Its backup does not have yet what came with the slots that it has got since.
+    /// The shard's backup is still missing keys of the slots that it has gained since this time.
     pub(crate) behind: Option<Millis>,
 }
 
-/// The shards from some moment on.
+/// The shards of a cluster from `time` on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Map {
     pub(crate) time: Millis,
-    /// Until then it was otherwise.
+    /// The last time at which the previous map was observed.
     pub(crate) since: Millis,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<ShardSlots>,
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for ShardSlots {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.folder)?;
+        out.write_str(&self.directory)?;
         if let Some(since) = self.behind {
             write!(out, " behind-{since}")?;
         }
@@ -62,19 +63,19 @@ impl fmt::Display for Line {
     }
 }
 
-impl Line {
-    fn parse(text: &str) -> Option<Line> {
-        let mut words = text.split(' ');
-        let folder = words.next().filter(|name| name.starts_with(SHARD))?.to_owned();
+impl ShardSlots {
+    fn parse(text: &str) -> Option<ShardSlots> {
+        let mut tokens = text.split(' ');
+        let directory = tokens.next().filter(|name| name.starts_with(SHARD))?.to_owned();
         let (slots, open) = (Slots::default(), Slots::default());
-        let mut line = Line { folder, slots, open, behind: None };
-        for word in words {
-            if let Some(since) = word.strip_prefix("behind-") {
+        let mut line = ShardSlots { directory, slots, open, behind: None };
+        for token in tokens {
+            if let Some(since) = token.strip_prefix("behind-") {
                 line.behind = Some(Millis(since.parse().ok()?));
-            } else if let Some(slot) = word.strip_prefix('[') {
+            } else if let Some(slot) = token.strip_prefix('[') {
                 line.open.insert(slot.strip_suffix(']')?.parse().ok()?);
             } else {
-                let (first, last) = word.split_once('-').unwrap_or((word, word));
+                let (first, last) = token.split_once('-').unwrap_or((token, token));
                 let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
                 (first..=last).for_each(|slot| line.slots.insert(slot));
             }
@@ -84,12 +85,12 @@ impl Line {
 }
 
 impl Map {
-    /// The name of its object.
+    /// Returns the name of the map's object.
     pub(crate) fn object(&self) -> String {
-        format!("{FOLDER}/{}", naming::name(self.time))
+        format!("{DIRECTORY}/{}", naming::name(self.time))
     }
 
-    /// Keeps it.
+    /// Writes the map to `store`.
     pub(crate) fn put(&self, store: &Store) -> io::Result<()> {
         let mut text = format!("time {} {}\n", self.time.0, self.since.0);
         for line in &self.lines {
@@ -103,22 +104,22 @@ impl Map {
         let mut lines = text.lines();
         let (time, since) = lines.next()?.strip_prefix("time ")?.split_once(' ')?;
         let (time, since) = (Millis(time.parse().ok()?), Millis(since.parse().ok()?));
-        Some(Map { time, since, lines: lines.map(Line::parse).collect::<Option<_>>()? })
+        Some(Map { time, since, lines: lines.map(ShardSlots::parse).collect::<Option<_>>()? })
     }
 
-    /// The folders of its shards.
-    pub(crate) fn folders(&self) -> impl Iterator<Item = &str> {
-        self.lines.iter().map(|line| line.folder.as_str())
+    /// Returns the directories of the map's shards.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = &str> {
+        self.lines.iter().map(|line| line.directory.as_str())
     }
 
-    pub(crate) fn line(&self, folder: &str) -> Option<&Line> {
-        self.lines.iter().find(|line| line.folder == folder)
+    pub(crate) fn line(&self, directory: &str) -> Option<&ShardSlots> {
+        self.lines.iter().find(|line| line.directory == directory)
     }
 }
 
-/// All that `store` has, the oldest first; none if it holds no cluster's backups.
+/// Reads all slot maps, oldest first. Returns an empty list if `store` does not hold a cluster.
 pub(crate) fn read(store: &Store) -> io::Result<Vec<Map>> {
-    let store = store.within(FOLDER);
+    let store = store.within(DIRECTORY);
     let mut names = store.list()?.objects;
     names.retain(|name| naming::time_of(name).is_some());
     // Retention may remove an old map after the listing.
@@ -127,7 +128,7 @@ pub(crate) fn read(store: &Store) -> io::Result<Vec<Map>> {
 
 /// The directories of all shards in `maps`; for a group, only the store itself.
 pub(crate) fn shards(maps: &[Map]) -> Vec<String> {
-    let shards: BTreeSet<&str> = maps.iter().flat_map(Map::folders).collect();
+    let shards: BTreeSet<&str> = maps.iter().flat_map(Map::directories).collect();
     if shards.is_empty() {
         vec![String::new()]
     } else {
@@ -135,64 +136,65 @@ pub(crate) fn shards(maps: &[Map]) -> Vec<String> {
     }
 }
 
-/// What a restore takes of one shard.
+/// The data to restore from one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Take {
-    pub(crate) folder: String,
-    /// The shard as it was then.
+pub(crate) struct RestorePart {
+    pub(crate) directory: String,
+    /// The time to which the shard is restored.
     pub(crate) until: Millis,
-    /// The keys of these.
+    /// The slots whose keys are restored.
     pub(crate) slots: Slots,
-    /// Only what no take before has brought.
+    /// Whether to restore only keys that no earlier part has restored.
     pub(crate) only_absent: bool,
 }
 
-/// What has to be taken of which shard, one after the other, for the cluster as it was at `until`; `None` if nothing is
-/// known of that time.
+/// Returns the parts to restore, in order, for the state of the cluster at `until`. Returns `None` if no map is that
+/// old.
 ///
-/// That is each shard's own slots. While a slot moves, its keys may be gone in the backup of the one shard and not yet
-/// there in that of the other. So whatever the new owner has is taken too, and for the rest what the old one had just
-/// before. A key that was deleted in that moment may come back; none is lost.
-pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<Take>> {
+/// Each shard contributes its own slots. While a slot is migrating, its keys may be missing from the backups of both
+/// the source and the target. So the plan also restores the keys that the new owner has, and then the remaining keys
+/// that the old owner had just before. A key that was deleted during the migration may reappear, but no key is lost.
+pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<RestorePart>> {
     let count = maps.partition_point(|map| map.time <= until);
     let current = maps.get(..count)?.last()?;
     let mut moves = Moves::default();
-    let earlier = Millis(until.0.saturating_sub(APART.0));
+    let earlier = Millis(until.0.saturating_sub(MIGRATION_LAG_MAX.0));
     for (at, after) in maps.iter().enumerate() {
         let is_in_force = maps.get(at + 1).is_none_or(|next| next.time > earlier);
         if after.since > until {
             break;
         }
         for line in after.lines.iter().filter(|line| is_in_force && !line.open.is_empty()) {
-            moves.note(&line.folder, &line.folder, earlier, &line.open);
+            moves.record(&line.directory, &line.directory, earlier, &line.open);
         }
         let Some(before) = at.checked_sub(1).and_then(|before| maps.get(before)) else { continue };
         for to in &after.lines {
-            let behind = current.line(&to.folder).and_then(|line| line.behind);
+            let behind = current.line(&to.directory).and_then(|line| line.behind);
             if after.time > until || behind.is_some_and(|since| since <= after.time) {
-                for from in before.lines.iter().filter(|from| from.folder != to.folder) {
+                for from in before.lines.iter().filter(|from| from.directory != to.directory) {
                     let slots = from.slots.iter().filter(|slot| to.slots.contains(*slot));
-                    moves.note(&from.folder, &to.folder, after.since, &slots.collect());
+                    moves.record(&from.directory, &to.directory, after.since, &slots.collect());
                 }
             }
         }
     }
-    let take = |folder: &str, until, slots: Slots, only_absent| {
-        let folder = folder.to_owned();
-        (!slots.is_empty()).then_some(Take { folder, until, slots, only_absent })
+    let take = |directory: &str, until, slots: Slots, only_absent| {
+        let directory = directory.to_owned();
+        (!slots.is_empty()).then_some(RestorePart { directory, until, slots, only_absent })
     };
-    let own = current.lines.iter().map(|line| take(&line.folder, until, line.slots.clone(), false));
-    let come = moves.to.iter().map(|(folder, slots)| {
-        let has = |slot: u16| current.line(folder).is_some_and(|line| line.slots.contains(slot));
-        take(folder, until, slots.iter().filter(|slot| !has(*slot)).collect(), true)
+    let own =
+        current.lines.iter().map(|line| take(&line.directory, until, line.slots.clone(), false));
+    let gained = moves.to.iter().map(|(directory, slots)| {
+        let has = |slot: u16| current.line(directory).is_some_and(|line| line.slots.contains(slot));
+        take(directory, until, slots.iter().filter(|slot| !has(*slot)).collect(), true)
     });
-    // The latest first: a slot may have moved on at once.
-    let gone = moves.from.iter().rev();
-    let gone = gone.map(|((time, folder), slots)| take(folder, *time, slots.clone(), true));
-    Some(own.chain(come).chain(gone).flatten().collect())
+    // Latest first, because a slot may have been migrated again immediately.
+    let lost = moves.from.iter().rev();
+    let lost = lost.map(|((time, directory), slots)| take(directory, *time, slots.clone(), true));
+    Some(own.chain(gained).chain(lost).flatten().collect())
 }
 
-/// Who has got which slots, and who had which, and when.
+/// The slots that each shard has gained, and the slots that each shard owned before, with the time.
 #[derive(Default)]
 struct Moves<'m> {
     to: BTreeMap<&'m str, Slots>,
@@ -200,7 +202,7 @@ struct Moves<'m> {
 }
 
 impl<'m> Moves<'m> {
-    fn note(&mut self, from: &'m str, to: &'m str, at: Millis, slots: &Slots) {
+    fn record(&mut self, from: &'m str, to: &'m str, at: Millis, slots: &Slots) {
         if slots.is_empty() {
             return;
         }
@@ -213,9 +215,10 @@ impl<'m> Moves<'m> {
     }
 }
 
-/// The maps that moments since `since` need: that of the moment, and the one before it.
+/// Returns the maps that are needed to restore any time from `since` on, which include the map before the one in effect
+/// then.
 pub(crate) fn needed(maps: &[Map], since: Millis) -> &[Map] {
-    let count = maps.partition_point(|map| map.time + APART <= since);
+    let count = maps.partition_point(|map| map.time + MIGRATION_LAG_MAX <= since);
     maps.get(count.saturating_sub(2)..).unwrap_or_default()
 }
 
@@ -225,31 +228,32 @@ mod tests {
     use crate::store::memory::Memory;
 
     fn map(time: u64, lines: &[&str]) -> Map {
-        let lines = lines.iter().map(|line| Line::parse(line).unwrap()).collect();
+        let lines = lines.iter().map(|line| ShardSlots::parse(line).unwrap()).collect();
         Map { time: Millis(time), since: Millis(time - 500), lines }
     }
 
     #[test]
-    fn a_map_comes_back_as_it_was_kept() {
+    fn map_round_trips_through_the_store() {
         let (_, store) = Memory::store();
-        let kept = map(5_000, &["shard-a 0-5 7 [8] [9]", "shard-b behind-4000 8-16383", "shard-c"]);
-        kept.put(&store).unwrap();
+        let stored =
+            map(5_000, &["shard-a 0-5 7 [8] [9]", "shard-b behind-4000 8-16383", "shard-c"]);
+        stored.put(&store).unwrap();
         store.put("slots/other", b"x").unwrap();
-        assert_eq!(read(&store).unwrap(), [kept]);
+        assert_eq!(read(&store).unwrap(), [stored]);
     }
 
     #[test]
-    fn what_is_on_its_way_is_looked_for_at_both_ends() {
+    fn migrating_slots_are_restored_from_source_and_target() {
         let maps = [
             map(10_000, &["shard-a behind-10000 0-9", "shard-b behind-10000 10-19"]),
             map(11_000, &["shard-a 0-9", "shard-b 10-19"]),
-            // 0 to 4 go to b, whose backup has them a second later.
+            // Slots 0 to 4 move to b, whose backup has them 1 s later.
             map(50_000, &["shard-a 5-9", "shard-b behind-50000 0-4 10-19"]),
             map(51_000, &["shard-a 5-9", "shard-b 0-4 10-19"]),
-            // 7 goes to b key by key.
+            // Slot 7 moves to b key by key.
             map(90_000, &["shard-a 5-9 [7]", "shard-b 0-4 10-19 [7]"]),
             map(99_000, &["shard-a 5-6 8-9", "shard-b 0-4 7 10-19"]),
-            // It was not looked for long, and c does not come to an end.
+            // There was no poll for a long time, and the backup of c never catches up.
             map(
                 200_000,
                 &["shard-a behind-200000 5-6", "shard-b 0-4 7 10-19", "shard-c behind-200000 8-9"],
@@ -257,10 +261,10 @@ mod tests {
         ];
         let found = |until: u64| {
             let takes = plan(&maps, Millis(until)).unwrap_or_default();
-            let text = |take: Take| {
-                let Take { folder, until, slots, only_absent } = take;
+            let text = |take: RestorePart| {
+                let RestorePart { directory, until, slots, only_absent } = take;
                 let sign = if only_absent { "+" } else { "" };
-                format!("{sign}{}@{} {slots}", &folder[SHARD.len()..], until.0)
+                format!("{sign}{}@{} {slots}", &directory[SHARD.len()..], until.0)
             };
             takes.into_iter().map(text).collect::<Vec<_>>().join(" ")
         };
@@ -280,22 +284,26 @@ mod tests {
     }
 
     #[test]
-    fn what_moves_again_at_once_is_looked_for_where_it_was_last() {
+    fn slots_migrated_twice_are_restored_from_the_latest_owner_first() {
         let maps = [
             map(10_000, &["shard-a 0-9", "shard-b 10-19"]),
             map(20_000, &["shard-a 0-4", "shard-b behind-20000 5-19"]),
             map(20_500, &["shard-a behind-20500 2-5", "shard-b behind-20000 0-1 6-19"]),
         ];
         let takes = plan(&maps, Millis(21_000)).unwrap();
-        let gone = takes.iter().filter(|take| take.only_absent && take.until < Millis(21_000));
-        let found: Vec<_> =
-            gone.map(|take| (take.folder.as_str(), take.until.0, take.slots.to_string())).collect();
+        let lost = takes.iter().filter(|take| take.only_absent && take.until < Millis(21_000));
+        let found: Vec<_> = lost
+            .map(|take| (take.directory.as_str(), take.until.0, take.slots.to_string()))
+            .collect();
         let expected = [
             ("shard-b", 20_000, "[5]"),
             ("shard-a", 20_000, "[0-1]"),
             ("shard-a", 19_500, "[5-9]"),
         ];
-        assert_eq!(found, expected.map(|(folder, time, slots)| (folder, time, slots.to_owned())));
+        assert_eq!(
+            found,
+            expected.map(|(directory, time, slots)| (directory, time, slots.to_owned()))
+        );
     }
 
     #[test]

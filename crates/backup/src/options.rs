@@ -81,7 +81,7 @@ pub(crate) fn help() -> String {
     [HELP, Login::HELP, HELP_END].concat()
 }
 
-/// What the command line requests.
+/// A parsed command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Store { address: OsString, key_file: Option<PathBuf>, task: Task },

@@ -1,54 +1,57 @@
-//! How far a snapshot has come, for whoever looks at a terminal.
+//! Shows the progress of a snapshot transfer on a terminal.
 
 use base::{Millis, clock};
 use std::io::{self, IsTerminal, Write};
 use wireclient::bytes;
 
-/// Between two lines.
+/// The minimum interval between two updates.
 const PERIOD: Millis = Millis(200);
 
-/// A line that is written anew, or none where nobody sees it.
+/// A progress line that is updated in place. It is not shown if standard error is not a terminal.
 pub(crate) struct Progress {
-    /// How long the snapshot is, if the server has told.
+    /// The size of the snapshot in bytes, if the server has reported it.
     total: Option<u64>,
-    /// When it was last written; `None` without a terminal.
-    drawn: Option<Millis>,
+    /// The time of the last update; `None` without a terminal.
+    last_update: Option<Millis>,
 }
 
 impl Progress {
     pub(crate) fn new(total: Option<u64>) -> Progress {
-        Progress { total, drawn: io::stderr().is_terminal().then_some(Millis(0)) }
+        Progress { total, last_update: io::stderr().is_terminal().then_some(Millis(0)) }
     }
 
-    /// Notes that `kept` bytes are in the store.
-    pub(crate) fn tell(&mut self, kept: u64) {
+    /// Reports that `stored` bytes are in the store.
+    pub(crate) fn report(&mut self, stored: u64) {
         let now = clock::monotonic();
-        let Some(_) = self.drawn.filter(|drawn| now.since(*drawn) >= PERIOD) else { return };
-        self.drawn = Some(now);
-        write(&format!("\r{}\x1b[K", text(kept, self.total)));
+        let Some(_) = self.last_update.filter(|last_update| now.since(*last_update) >= PERIOD)
+        else {
+            return;
+        };
+        self.last_update = Some(now);
+        write(&format!("\r{}\x1b[K", text(stored, self.total)));
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.drawn.is_some_and(|drawn| drawn > Millis(0)) {
+        if self.last_update.is_some_and(|last_update| last_update > Millis(0)) {
             write("\r\x1b[K");
         }
     }
 }
 
-fn text(kept: u64, total: Option<u64>) -> String {
+fn text(stored: u64, total: Option<u64>) -> String {
     match total.filter(|total| *total > 0) {
         Some(total) => {
-            let percent = u128::from(kept) * 100 / u128::from(total);
-            format!("snapshot: {} of {}, {percent} %", bytes(kept), bytes(total))
+            let percent = u128::from(stored) * 100 / u128::from(total);
+            format!("snapshot: {} of {}, {percent} %", bytes(stored), bytes(total))
         }
-        None => format!("snapshot: {}", bytes(kept)),
+        None => format!("snapshot: {}", bytes(stored)),
     }
 }
 
 fn write(text: &str) {
-    // A terminal that is gone needs no line.
+    // A closed terminal must not stop the backup.
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
@@ -57,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_told_if_the_length_is_known() {
+    fn percentage_is_shown_if_the_length_is_known() {
         assert_eq!(text(1 << 20, None), "snapshot: 1 MB");
         assert_eq!(text(1 << 20, Some(0)), "snapshot: 1 MB");
         assert_eq!(text(1 << 20, Some(4 << 20)), "snapshot: 1 MB of 4 MB, 25 %");

@@ -8,7 +8,7 @@ use crate::scratch::ScratchServer;
 use crate::segment::CRC;
 use crate::selection::Selection;
 use crate::time;
-use aof::{Directory, Manifest, Note};
+use aof::{Annotation, Directory, Manifest};
 use base::disk::SystemDisk;
 use rdb::Fields;
 use std::fs::{self, DirBuilder, File};
@@ -123,7 +123,7 @@ fn copy_log(selection: &Selection, output: &mut impl Write) -> io::Result<()> {
         chunk.commands(|command| {
             if std::mem::replace(&mut second, chunk.time.0 / 1000) != second {
                 let mut annotation = Vec::new();
-                Note::Time(second).write(&mut annotation);
+                Annotation::Time(second).write(&mut annotation);
                 output.write_all(&annotation)?;
             }
             output.write_all(command.bytes)

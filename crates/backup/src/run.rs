@@ -9,8 +9,8 @@ use crate::naming;
 use crate::options::Run;
 use crate::output::{print, warn};
 use crate::source::Source;
+use crate::status::{BackupStatus, ShardStatus};
 use crate::store::{Location, Store};
-use crate::told::{Progress, Told};
 use crate::verification::Summary;
 use crate::{cluster, retention};
 use base::{Millis, clock};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Duration;
-use wireclient::Way;
+use wireclient::ConnectionConfig;
 
 /// The interval between two checks of the other threads.
 pub(crate) const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -67,26 +67,26 @@ impl Worker<'_> {
     }
 }
 
-/// What all shards have in common.
+/// The context that all shards share.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'j> {
-    pub(crate) way: &'j Way,
+    pub(crate) way: &'j ConnectionConfig,
     pub(crate) options: &'j Run,
-    pub(crate) told: &'j Told,
+    pub(crate) status: &'j BackupStatus,
 }
 
 /// Makes backups until a signal arrives or another process takes the store over.
 pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
-    let way = Way::new(&options.login)?;
+    let way = ConnectionConfig::new(&options.login)?;
     let (store, lease) = location.open_exclusive()?;
     let stops = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         let registered = signal_hook::flag::register(signal, Arc::clone(&stops));
         registered.map_err(|error| format!("cannot handle signals: {error}"))?;
     }
-    let told = Arc::new(Told::default());
-    options.listen.iter().try_for_each(|port| told.serve(*port))?;
-    let job = Job { way: &way, options, told: &told };
+    let status = Arc::new(BackupStatus::default());
+    options.listen.iter().try_for_each(|port| status.serve(*port))?;
+    let job = Job { way: &way, options, status: &status };
     let result = thread::scope(|scope| {
         scope.spawn(|| {
             while !stops.load(Ordering::Acquire) && lease.successor().is_none() {
@@ -94,12 +94,13 @@ pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
             }
             stops.store(true, Ordering::Release);
         });
-        let result = cluster::is_wanted(&store, &way, options, &stops).and_then(|is_cluster| {
-            if is_cluster {
-                return cluster::run(&store, job, &stops);
-            }
-            follow(&store, "", &Source::Group(vec![options.from.clone()]), job, &stops)
-        });
+        let result =
+            cluster::is_cluster_backup(&store, &way, options, &stops).and_then(|is_cluster| {
+                if is_cluster {
+                    return cluster::run(&store, job, &stops);
+                }
+                back_up(&store, "", &Source::Group(vec![options.from.clone()]), job, &stops)
+            });
         stops.store(true, Ordering::Release);
         result
     });
@@ -109,7 +110,7 @@ pub(crate) fn run(location: Location<'_>, options: &Run) -> Result<(), String> {
 }
 
 /// Makes backups of a group, or of the shard called `shard`, until `stops` is set.
-pub(crate) fn follow(
+pub(crate) fn back_up(
     store: &Store,
     shard: &str,
     source: &Source,
@@ -128,7 +129,7 @@ pub(crate) fn follow(
         supervisor.workers.into_iter().map(Worker::join).fold(result, Result::and)
     });
     if job.options.once.is_some() {
-        // Also after a failure, so that the next attempt finds room on a full disk.
+        // Also after a failure, so that the next attempt has free space on a full disk.
         apply_retention(store, job.options, || false);
     }
     result
@@ -164,7 +165,7 @@ fn apply_retention(store: &Store, options: &Run, is_stopped: impl Fn() -> bool) 
 fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
     let (mut next, mut newest) = (Millis(0), String::new());
     while !has_ended.load(Ordering::Acquire) {
-        let (now, name) = (clock::monotonic(), job.told.of(shard).name);
+        let (now, name) = (clock::monotonic(), job.status.of(shard).name);
         let has_changed = !newest.is_empty() && name != newest;
         newest = name;
         if now >= next || has_changed {
@@ -172,7 +173,10 @@ fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
             apply_retention(store, job.options, || has_ended.load(Ordering::Acquire));
             // If the store cannot be read, the metric keeps its value and ages.
             if let Some(Ok(summary)) = job.options.listen.map(|_| Summary::load(store)) {
-                job.told.note(shard, &Progress { verified: summary.time, ..Progress::default() });
+                job.status.record(
+                    shard,
+                    &ShardStatus { verified: summary.time, ..ShardStatus::default() },
+                );
             }
         }
         thread::sleep(POLL_PERIOD);
@@ -191,7 +195,7 @@ struct Supervisor<'scope, 'env> {
 
 impl Supervisor<'_, '_> {
     fn run(&mut self, stops: &AtomicBool) -> Result<(), String> {
-        let Job { options, told, .. } = self.job;
+        let Job { options, status, .. } = self.job;
         let (mut retry_at, mut delay, mut is_complete) = (Millis(0), RETRY_DELAY, false);
         while !stops.load(Ordering::Acquire) {
             thread::sleep(POLL_PERIOD);
@@ -217,7 +221,7 @@ impl Supervisor<'_, '_> {
             }
             let has_backup = self.workers.last().is_some_and(|worker| worker.stored() > 0);
             is_complete |= has_backup;
-            let last_snapshot = naming::time_of(&told.of(self.shard).name).unwrap_or_default();
+            let last_snapshot = naming::time_of(&status.of(self.shard).name).unwrap_or_default();
             match &self.workers[..] {
                 // A shard continues until all shards are complete, because slots may move between them.
                 [_] if options.once.is_some() && has_backup && self.shard.is_empty() => break,
@@ -241,7 +245,7 @@ impl Supervisor<'_, '_> {
 
     /// Starts a worker that continues `last`, or that takes a snapshot.
     fn start(&mut self, last: Option<&Backup>) {
-        let Job { way, options, told } = self.job;
+        let Job { way, options, status } = self.job;
         let (shard, shared) = (self.shard, Arc::new(Shared::default()));
         let mut chain = Chain::new(self.store.clone(), way.clone(), self.source.clone(), last);
         let state = Arc::clone(&shared);
@@ -257,7 +261,7 @@ impl Supervisor<'_, '_> {
                         limit.0 / 1000
                     )));
                 }
-                told.note(shard, chain.status());
+                status.record(shard, chain.status());
                 let stored = chain.stored().map_or(0, |(_, offset)| offset.0 + 1);
                 if let Some((name, _)) = chain.stored().filter(|(name, _)| *name != announced) {
                     name.clone_into(&mut announced);
@@ -283,8 +287,9 @@ fn retire(previous: &Worker<'_>, next: &Worker<'_>) {
     }
 }
 
-/// Whether a log that is stored up to `own` can end, given that the next one is stored from `start` to `end`: there is no
-/// gap between them, and the next has everything. A log whose history is over has nothing to add.
+/// Returns whether a log that is stored up to `own` can be closed, given that the next one is stored from `start` to
+/// `end`: there is no gap between them, and the next has caught up. A log whose replication history has ended has
+/// nothing to add.
 fn is_replaced(own: u64, start: u64, end: u64) -> bool {
     own == 0 || (start..=end).contains(&own)
 }

@@ -47,7 +47,7 @@ struct Entry<'a> {
     command: Command<'a>,
 }
 
-/// DEL and UNLINK are the same accident, and the server may replicate one as the other.
+/// Normalizes a command name. UNLINK counts as DEL, because the server may replicate one as the other.
 fn canonical(name: &[u8]) -> Vec<u8> {
     if name.eq_ignore_ascii_case(b"UNLINK") { b"DEL".to_vec() } else { name.to_ascii_uppercase() }
 }

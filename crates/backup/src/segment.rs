@@ -158,7 +158,7 @@ impl Chunk<'_> {
     ) -> io::Result<()> {
         let mut records = Records::new(self.bytes, 0);
         loop {
-            let (start, boundary) = (records.offset(), self.offset + records.whole_until());
+            let (start, boundary) = (records.offset(), self.offset + records.valid_until());
             let record = records.next_record().map_err(|error| damaged(&error.to_string()))?;
             let [start, end] =
                 [start, records.offset()].map(|at| usize::try_from(at).unwrap_or(usize::MAX));

@@ -1,10 +1,10 @@
-//! Servers that run, and take what is restored: the primary of a group, or those of a cluster, whatever its number of
-//! shards. Replicas follow.
+//! Running servers as the target of a restore: the primary of a group, or the primaries of a cluster with any number of
+//! shards. Replicas receive the data through replication.
 //!
-//! Each key is written as any client would write it, so clients see the data come, and servers may be stock's. What was
-//! written stays if something fails, and is written again the next time.
+//! Keys are written with ordinary commands, so clients see them as they arrive and the servers may run Redis. After a
+//! failure, the keys written so far remain and are overwritten by the next attempt.
 
-use crate::maps::Take;
+use crate::maps::RestorePart;
 use crate::scratch::{Key, ScratchServer};
 use crate::source;
 use base::{HostPort, Millis, clock};
@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 use wireclient::slots::has_moved;
-use wireclient::{Client, ClientError, Way, info, member};
+use wireclient::{Client, ClientError, ConnectionConfig, info, member};
 
-/// How long a server may take to answer.
-const PATIENCE: Duration = Duration::from_mins(1);
-/// How long a slot may take to change hands.
+/// How long a server may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a slot migration may take.
 const MOVE_MS_MAX: u64 = 60_000;
-/// Between two looks whether it has.
-const LOOK: Duration = Duration::from_millis(200);
+/// The interval between two retries during a slot migration.
+const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// The RDB type of a module's value.
 const MODULE_TYPE: u8 = 7;
@@ -29,10 +29,10 @@ const PROBE_TTL_MS: &[u8] = b"10000";
 
 /// The primaries of a group or cluster.
 pub(crate) struct Servers {
-    way: Way,
+    way: ConnectionConfig,
     from: HostPort,
     primaries: Vec<Primary>,
-    /// The place of each slot's primary among them; none outside of clusters.
+    /// For each slot, the index of its owner in `primaries`. Empty outside a cluster.
     owners: Vec<usize>,
     db: u32,
 }
@@ -43,10 +43,10 @@ struct Primary {
 }
 
 impl Primary {
-    /// Says `words`, which must be taken.
-    fn tell(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        let answer = self.client.call(words).map_err(|error| self.lost(&error))?;
-        answer.as_error().map_or(Ok(()), |text| Err(self.refused(words[0], &text)))
+    /// Runs a command, and fails if the server replies with an error.
+    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        let reply = self.client.call(arguments).map_err(|error| self.lost(&error))?;
+        reply.as_error().map_or(Ok(()), |text| Err(self.refused(arguments[0], &text)))
     }
 
     fn lost(&self, error: &ClientError) -> String {
@@ -58,23 +58,23 @@ impl Primary {
     }
 
     fn refused(&self, what: &[u8], text: &str) -> String {
-        format!("{} refuses {}: {text}", self.address, what.escape_ascii())
+        format!("{} rejected {}: {text}", self.address, what.escape_ascii())
     }
 }
 
 impl Servers {
-    /// Those of the group or cluster that `from` belongs to, which may be a sentinel.
+    /// Connects to the primaries of the group or cluster that `from` belongs to. `from` may be a sentinel.
     ///
     /// # Errors
-    /// One line about who cannot be reached, or is lacking.
-    pub(crate) fn find(way: Way, from: HostPort) -> Result<Servers, String> {
+    /// Returns an error if a server is unreachable or a slot has no owner.
+    pub(crate) fn find(way: ConnectionConfig, from: HostPort) -> Result<Servers, String> {
         let (addresses, owners) = match way.ask(&from, &["CLUSTER", "NODES"]) {
-            Ok(told) => served(&told.as_text().unwrap_or_default(), &from)?,
-            // It is in no cluster, or a sentinel.
+            Ok(nodes) => slot_owners(&nodes.as_text().unwrap_or_default(), &from)?,
+            // The server is not a cluster node, or it is a sentinel.
             Err(_) => (vec![source::find_group(&way, &from)?.primary], Vec::new()),
         };
         let connect = |address: HostPort| {
-            let client = way.connect(&address, PATIENCE);
+            let client = way.connect(&address, REPLY_TIMEOUT);
             let client = client.map_err(|error| format!("{address}: {error}"))?;
             Ok(Primary { address, client })
         };
@@ -82,14 +82,14 @@ impl Servers {
         Ok(Servers { way, from, primaries, owners, db: 0 })
     }
 
-    /// Their addresses.
+    /// Returns the addresses of the primaries, separated by commas.
     pub(crate) fn names(&self) -> String {
         let names = self.primaries.iter().map(|primary| primary.address.to_string());
         names.collect::<Vec<_>>().join(", ")
     }
 
-    fn tell(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        self.primaries.iter_mut().try_for_each(|primary| primary.tell(words))
+    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        self.primaries.iter_mut().try_for_each(|primary| primary.execute(arguments))
     }
 
     /// The total number of keys that the primaries have evicted. A user without INFO sees none.
@@ -109,7 +109,7 @@ impl Servers {
     pub(crate) fn probe(
         &mut self,
         scratch: &mut ScratchServer,
-        part: Option<&Take>,
+        part: Option<&RestorePart>,
     ) -> Result<(), String> {
         let mut probed = BTreeSet::new();
         self.scan(scratch, part, |servers, scratch, keys| {
@@ -126,8 +126,8 @@ impl Servers {
                 let primary = &mut servers.primaries[owner];
                 let reply = primary.client.call(&[&b"RESTORE"[..], &name, PROBE_TTL_MS, payload]);
                 match reply.map_err(|error| primary.lost(&error))?.as_error() {
-                    None => primary.tell(&[b"DEL", &name]),
-                    // The flush makes room.
+                    None => primary.execute(&[b"DEL", &name]),
+                    // The flush will free memory.
                     Some(text) if text.starts_with("OOM") || has_moved(text.as_bytes()) => Ok(()),
                     Some(text) => Err(primary.refused_key(&key, &text)),
                 }
@@ -150,14 +150,14 @@ impl Servers {
         }
         // This is atomic, so it comes first: a server that rejects the libraries keeps its data. A full server rejects
         // the command as such, and gets the libraries after the flush.
-        match self.tell(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
+        match self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
             Err(error) if !error.contains(": OOM") && !error.contains("already exists") => {
                 return Err(format!("{error}. Nothing has been deleted."));
             }
             _ => {}
         }
-        self.tell(&[b"FLUSHALL", b"SYNC"])?;
-        self.tell(&[b"FUNCTION", b"FLUSH"])
+        self.execute(&[b"FLUSHALL", b"SYNC"])?;
+        self.execute(&[b"FUNCTION", b"FLUSH"])
     }
 
     /// Writes the keys and libraries of `scratch`, replacing those of the same names, and returns the number of keys. Of a
@@ -165,11 +165,11 @@ impl Servers {
     pub(crate) fn fill(
         &mut self,
         scratch: &mut ScratchServer,
-        part: Option<&Take>,
+        part: Option<&RestorePart>,
     ) -> Result<usize, String> {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent {
-            self.tell(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
+            self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
         }
         let mut count = 0;
         self.scan(scratch, part, |servers, scratch, keys| {
@@ -183,7 +183,7 @@ impl Servers {
     fn scan(
         &mut self,
         scratch: &mut ScratchServer,
-        part: Option<&Take>,
+        part: Option<&RestorePart>,
         mut visit: impl FnMut(&mut Servers, &mut ScratchServer, Vec<Key>) -> Result<(), String>,
     ) -> Result<(), String> {
         scratch.scan(|scratch, db, mut keys| {
@@ -204,24 +204,24 @@ impl Servers {
 
     fn select(&mut self, db: u32) -> Result<(), String> {
         self.db = db;
-        let selected = self.tell(&[b"SELECT", db.to_string().as_bytes()]);
+        let selected = self.execute(&[b"SELECT", db.to_string().as_bytes()]);
         selected.map_err(|error| format!("cannot restore database {db}: {error}"))
     }
 
-    /// Writes `keys`; those whose slot changes hands as soon as it has. Gives how many were taken.
+    /// Writes `keys`, retrying those in migrating slots until the migration ends. Returns the number of keys written.
     fn write_all(
         &mut self,
         scratch: &mut ScratchServer,
         keys: Vec<Key>,
         only_absent: bool,
     ) -> Result<usize, String> {
-        let began = clock::monotonic();
+        let started = clock::monotonic();
         let (mut count, mut left) = self.write(scratch, keys, only_absent)?;
         while !left.is_empty() {
-            if clock::monotonic().since(began) > Millis(MOVE_MS_MAX) {
+            if clock::monotonic().since(started) > Millis(MOVE_MS_MAX) {
                 return Err("Timed out waiting for slot migrations to finish".to_owned());
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_PERIOD);
             let db = self.db;
             *self = Servers::find(self.way.clone(), self.from.clone())?;
             self.select(db)?;
@@ -232,7 +232,7 @@ impl Servers {
         Ok(count)
     }
 
-    /// Writes `keys`. Gives how many were taken, and those whose slot changes hands.
+    /// Writes `keys`. Returns the number of keys written, and the keys whose slot is migrating.
     fn write(
         &mut self,
         scratch: &mut ScratchServer,
@@ -244,18 +244,18 @@ impl Servers {
             let owner = self.owner(&key);
             let primary = &mut self.primaries[owner];
             let until = until.to_string();
-            let words: [&[u8]; 6] =
+            let arguments: [&[u8]; 6] =
                 [b"RESTORE", &key, until.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
-            let words = words.get(..if only_absent { 5 } else { 6 }).unwrap_or_default();
-            primary.client.send(words).map_err(|error| primary.lost(&error))?;
+            let arguments = arguments.get(..if only_absent { 5 } else { 6 }).unwrap_or_default();
+            primary.client.send(arguments).map_err(|error| primary.lost(&error))?;
             sent[owner].push(key);
             Ok(())
         })?;
         let (mut count, mut moving) = (0, Vec::new());
         for (primary, keys) in self.primaries.iter_mut().zip(sent) {
             for key in keys {
-                let answer = primary.client.receive().map_err(|error| primary.lost(&error))?;
-                match answer.as_error() {
+                let reply = primary.client.receive().map_err(|error| primary.lost(&error))?;
+                match reply.as_error() {
                     None => count += 1,
                     Some(text) if only_absent && text.starts_with("BUSYKEY") => {}
                     Some(text) if has_moved(text.as_bytes()) => {
@@ -269,10 +269,11 @@ impl Servers {
     }
 }
 
-/// Who has slots, by what CLUSTER NODES says at `from`, and the place of each slot's owner among them.
-fn served(told: &str, from: &HostPort) -> Result<(Vec<HostPort>, Vec<usize>), String> {
-    let members =
-        member::read(told).ok_or_else(|| format!("{from} does not describe its cluster"))?;
+/// Parses the CLUSTER NODES reply of `from`. Returns the primaries with slots, and the index of each slot's owner among
+/// them.
+fn slot_owners(nodes: &str, from: &HostPort) -> Result<(Vec<HostPort>, Vec<usize>), String> {
+    let members = member::read(nodes)
+        .ok_or_else(|| format!("{from} sent an invalid reply to CLUSTER NODES"))?;
     let (mut addresses, mut owners) = (Vec::new(), vec![None; usize::from(SLOT_COUNT)]);
     for member in members.iter().filter(|member| !member.slots.is_empty()) {
         for slot in member.slots.iter() {
@@ -280,12 +281,12 @@ fn served(told: &str, from: &HostPort) -> Result<(Vec<HostPort>, Vec<usize>), St
                 *owner = Some(addresses.len());
             }
         }
-        // A node that nobody has met does not know its own.
+        // A node that has not met another node does not report its own address.
         let host = if member.host.is_empty() { &from.host } else { &member.host };
         addresses.push(HostPort::new(host.as_str(), member.port));
     }
     match owners.iter().position(Option::is_none) {
-        Some(slot) => Err(format!("nobody in the cluster serves slot {slot}")),
+        Some(slot) => Err(format!("no node in the cluster serves slot {slot}")),
         None => Ok((addresses, owners.into_iter().flatten().collect())),
     }
 }
@@ -298,13 +299,13 @@ mod tests {
     fn every_slot_of_a_cluster_has_its_primary() {
         let line =
             |at: &str, slots| format!("{} {at} master - 0 0 1 connected {slots}\n", "a".repeat(40));
-        let whole =
+        let complete =
             line(":7@8", "0-5000 5002-16383") + &line("b:9@10", "5001") + &line("c:1@2", "");
         let from = HostPort::new("::1", 7);
-        let (addresses, owners) = served(&whole, &from).unwrap();
+        let (addresses, owners) = slot_owners(&complete, &from).unwrap();
         assert_eq!(addresses, [HostPort::new("::1", 7), HostPort::new("b", 9)]);
         assert_eq!((owners.len(), owners[5000], owners[5001]), (16384, 0, 1));
-        let error = served(&line("a:7@8", "0-5000 5002-16383"), &from).unwrap_err();
+        let error = slot_owners(&line("a:7@8", "0-5000 5002-16383"), &from).unwrap_err();
         assert!(error.ends_with("slot 5001"), "{error}");
     }
 }

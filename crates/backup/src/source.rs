@@ -7,7 +7,7 @@ use base::{HostPort, Millis};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use wireclient::{Client, Group, Way, info};
+use wireclient::{Client, ConnectionConfig, Group, info};
 
 /// How long a connection may take to be established, and a server to accept a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ impl Source {
         }
     }
 
-    /// What had been received at the returned monotonic time may be stored at `now`.
+    /// Returns the monotonic time up to which received data may be stored at `now`.
     pub(crate) fn released(&self, now: Millis) -> Millis {
         match self {
             Source::Group(_) => now,
@@ -79,7 +79,7 @@ impl Source {
     }
 
     /// Connects to the first suitable server. The error is that of the last one.
-    pub(crate) fn connect(&mut self, way: &Way) -> Result<(HostPort, Client), String> {
+    pub(crate) fn connect(&mut self, way: &ConnectionConfig) -> Result<(HostPort, Client), String> {
         let connect = |server: &HostPort| {
             way.connect(server, TIMEOUT).map_err(|error| format!("{server}: {error}"))
         };
@@ -131,7 +131,7 @@ fn first<T>(
 }
 
 /// Finds the group of a server or sentinel. A user that may not run ROLE uses INFO instead.
-pub(crate) fn find_group(way: &Way, from: &HostPort) -> Result<Group, String> {
+pub(crate) fn find_group(way: &ConnectionConfig, from: &HostPort) -> Result<Group, String> {
     let replication = |server: &HostPort| {
         let reply = way.ask(server, &["INFO", "replication"])?;
         Ok::<_, String>(reply.as_text().unwrap_or_default().into_owned())

@@ -11,7 +11,7 @@ use base::{HostPort, Millis, Offset, clock};
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
-use wireclient::{Way, info};
+use wireclient::{ConnectionConfig, info};
 
 /// The interval between two polls of the store.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -19,7 +19,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Waits for at most `timeout`, and returns the message for the user.
 pub(crate) fn run(
     store: &Store,
-    way: &Way,
+    way: &ConnectionConfig,
     from: &HostPort,
     timeout: Millis,
 ) -> Result<String, String> {
@@ -43,7 +43,7 @@ pub(crate) fn run(
 /// primary's offset becomes the target.
 fn check(
     store: &Store,
-    way: &Way,
+    way: &ConnectionConfig,
     from: &HostPort,
     targets: &mut BTreeMap<String, Offset>,
 ) -> Result<(), String> {
@@ -53,7 +53,7 @@ fn check(
     for (replid, offset) in &primaries {
         targets.entry(replid.clone()).or_insert(*offset);
     }
-    let shards = maps.last().map_or(vec![""], |map| map.folders().collect());
+    let shards = maps.last().map_or(vec![""], |map| map.directories().collect());
     let mut stored = BTreeMap::new();
     for shard in shards {
         let end = Selection::latest(&store.within(shard))?.map(|selection| selection.backup.end);
@@ -68,7 +68,7 @@ fn check(
     })
 }
 
-fn primary(way: &Way, from: &HostPort) -> Result<(String, Offset), String> {
+fn primary(way: &ConnectionConfig, from: &HostPort) -> Result<(String, Offset), String> {
     let primary = source::find_group(way, from)?.primary;
     let reply = way.ask(&primary, &["INFO", "replication"])?;
     let text = reply.as_text().unwrap_or_default();
@@ -79,8 +79,11 @@ fn primary(way: &Way, from: &HostPort) -> Result<(String, Offset), String> {
     Ok((replid.to_owned(), Offset(offset.unsigned_abs())))
 }
 
-fn cluster_primaries(way: &Way, from: &HostPort) -> Result<Vec<(String, Offset)>, String> {
-    let primaries = Watcher::new(way, from.clone()).look()?;
+fn cluster_primaries(
+    way: &ConnectionConfig,
+    from: &HostPort,
+) -> Result<Vec<(String, Offset)>, String> {
+    let primaries = Watcher::new(way, from.clone()).poll()?;
     let serving = primaries
         .into_iter()
         .filter(|primary| !(primary.slots.is_empty() && primary.open.is_empty()));

@@ -7,7 +7,7 @@
 use base::{HostPort, Millis, Offset, clock};
 use std::collections::VecDeque;
 use std::time::Duration;
-use wireclient::{Client, Way, info};
+use wireclient::{Client, ConnectionConfig, info};
 
 /// How long the server may take to reply. The stream is not read meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ impl Watermark {
     }
 
     /// Queries the server, unless the stream has yet to reach the previous mark.
-    pub(crate) fn query(&mut self, way: &Way) {
+    pub(crate) fn query(&mut self, way: &ConnectionConfig) {
         if self.pending.is_none() {
             let time = clock::unix();
             self.pending = self.server_offset(way).map(|offset| (time, offset));
@@ -96,7 +96,7 @@ impl Watermark {
         passed.last().map(|(time, _)| time)
     }
 
-    fn server_offset(&mut self, way: &Way) -> Option<Offset> {
+    fn server_offset(&mut self, way: &ConnectionConfig) -> Option<Offset> {
         let mut client =
             self.client.take().or_else(|| way.connect(self.server.as_ref()?, TIMEOUT).ok())?;
         let reply = client.call(&["INFO", "replication"]).ok()?;

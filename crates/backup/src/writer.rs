@@ -25,7 +25,7 @@ const REPORT_PERIOD: Millis = Millis(60_000);
 /// The size of the writes to the store.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// What one upload writes.
+/// The objects that one upload writes.
 struct Upload {
     batch: Option<Batch>,
     position: Option<Position>,

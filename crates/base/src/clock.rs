@@ -1,7 +1,7 @@
-//! The two clocks of the machine, the only place that reads them.
+//! The monotonic and Unix clocks. No other module reads the system clocks.
 //!
-//! Durations are measured with the boot-time monotonic clock (it counts suspends); instants that are
-//! stored or shown (key expiry, LASTSAVE, TIME) use the Unix clock.
+//! Durations are measured with the boot-time monotonic clock, which includes time spent suspended. Timestamps that are
+//! stored or displayed (key expiry, LASTSAVE, TIME) use the Unix clock.
 
 use crate::Millis;
 use rustix::time::{ClockId, Timespec, clock_gettime};
@@ -10,45 +10,44 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static START_US: LazyLock<u64> = LazyLock::new(|| micros(ClockId::Boottime));
 
-/// Microseconds that [`pass`] has let go by.
+/// Total microseconds added by [`pass`].
 static PASSED_US: AtomicU64 = AtomicU64::new(0);
 
-/// Lets time go by at once, on both clocks and for the whole process: tests of what depends on time need
-/// not wait for it.
+/// Advances both clocks for the entire process, so that time-dependent tests do not have to sleep.
 pub fn pass(span: Millis) {
     PASSED_US.fetch_add(span.0 * 1000, Ordering::Relaxed);
 }
 
-/// A clock's reading. About 20 ns; no system call.
+/// Reads a clock, in microseconds. Takes about 20 ns and makes no system call.
 fn micros(clock: ClockId) -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(clock);
     let read_us = tv_sec.unsigned_abs() * 1_000_000 + tv_nsec.unsigned_abs() / 1000;
     read_us + PASSED_US.load(Ordering::Relaxed)
 }
 
-/// Milliseconds since this process first asked. Never goes back, and counts suspends.
+/// Returns the milliseconds since this process first read the clock. Monotonic; includes time spent suspended.
 pub fn monotonic() -> Millis {
     Millis(monotonic_us() / 1000)
 }
 
-/// Microseconds since this process first asked. Never goes back, and counts suspends.
+/// Returns the microseconds since this process first read the clock. Monotonic; includes time spent suspended.
 pub fn monotonic_us() -> u64 {
     let start = *START_US;
     micros(ClockId::Boottime).saturating_sub(start)
 }
 
-/// Microseconds that the calling thread has run on a processor. A system call.
+/// Returns the CPU time of the calling thread, in microseconds. Makes a system call.
 pub fn thread_cpu_us() -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::ThreadCPUTime);
     tv_sec.unsigned_abs() * 1_000_000 + tv_nsec.unsigned_abs() / 1000
 }
 
-/// Milliseconds since the Unix epoch.
+/// Returns the milliseconds since the Unix epoch.
 pub fn unix() -> Millis {
     Millis(unix_us() / 1000)
 }
 
-/// Microseconds since the Unix epoch.
+/// Returns the microseconds since the Unix epoch.
 pub fn unix_us() -> u64 {
     micros(ClockId::Realtime)
 }

@@ -1,8 +1,9 @@
-//! The disk, as the code that keeps data on it sees it.
+//! The file system interface of the persistence code.
 //!
-//! Snapshots and append-only files reach the disk through [`Disk`] alone, so that a test can put one in
-//! its place that fails, forgets and tears ([`memory::MemoryDisk`]). The calls are those whose order
-//! decides what survives: bytes are durable once their file was synced, a name once its directory was.
+//! Snapshots and append-only files access the disk only through [`Disk`], so that tests can substitute an
+//! implementation that injects errors, lost writes and torn writes ([`memory::MemoryDisk`]). The interface consists of
+//! the calls whose order determines durability: data is durable once its file is synced, and a file name once its
+//! directory is synced.
 
 pub mod memory;
 
@@ -15,119 +16,120 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-/// The numbers by which statfs(2) tells tmpfs and ramfs.
+/// The file system types that statfs(2) reports for tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// A file that is written from its end on.
+/// A file that is open for appending.
 pub trait DiskFile: Write + Debug + Send {
-    /// Makes its bytes durable. After an error it is not known which are: the file is suspect.
+    /// Makes the written data durable. After an error, it is unknown which data is durable, and the file cannot be
+    /// trusted.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn sync(&mut self) -> io::Result<()>;
 
-    /// Has its bytes written soon, so that the next sync finds little to do. Nothing is durable before that.
+    /// Starts writeback, so that the next sync has less to do. The data is not durable until that sync.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn begin_sync(&mut self) -> io::Result<()> {
         self.sync()
     }
 
-    /// Cuts it to `length` bytes; what is written next goes behind them.
+    /// Truncates the file to `length` bytes. The next write starts at that offset.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn truncate(&mut self, length: u64) -> io::Result<()>;
 }
 
-/// A file without a name: it is gone when its owner is.
+/// An unnamed temporary file, which is deleted when dropped.
 pub trait Scratch: Read + Write + Seek + Debug + Send {}
 
 impl<F: Read + Write + Seek + Debug + Send> Scratch for F {}
 
-/// What a disk tells of a file.
+/// File metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
-    /// Its length.
+pub struct FileMetadata {
+    /// The file size in bytes.
     pub bytes: u64,
     /// Unix time of the last write.
     pub written: Millis,
-    /// Which file it is, whatever its name: a copy is another. Number and time of birth, since numbers are
-    /// used again.
+    /// Identifies the file regardless of its name; a copy has a different ID. Combines the inode number with the
+    /// creation time, because inode numbers are reused.
     pub id: u128,
 }
 
-/// What is asked of a disk.
+/// The file system operations that persistence requires.
 pub trait Disk: Debug + Send + Sync {
-    /// Makes an empty file, in place of the one that may be there.
+    /// Creates an empty file, replacing any existing file.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Opens a file that is there, to write at its end.
+    /// Opens an existing file for appending.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn append(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Opens a file to be read.
+    /// Opens a file for reading.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn read(&self, path: &Path) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Makes a file without a name, to be written and read anywhere, on the disk of `directory`.
+    /// Creates an unnamed, seekable temporary file on the file system of `directory`.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn scratch(&self, directory: &Path) -> io::Result<Box<dyn Scratch>>;
 
-    /// How many bytes files in `directory` can still take; none if they would be held in memory.
+    /// Returns the free space in `directory`, in bytes, or 0 if its file system is backed by memory.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn free_bytes(&self, directory: &Path) -> io::Result<u64>;
 
-    /// What is known of the file at `path`.
+    /// Returns the metadata of the file at `path`.
     ///
     /// # Errors
-    /// Those of the system.
-    fn look(&self, path: &Path) -> io::Result<Facts>;
+    /// Returns any I/O error.
+    fn metadata(&self, path: &Path) -> io::Result<FileMetadata>;
 
-    /// Gives a file, or a directory, another name, in place of a file of that name.
+    /// Renames a file or directory, replacing any file at `to`.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes a directory; one that is there is fine.
+    /// Creates a directory. Succeeds if it already exists.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn make_directory(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a directory, sorted; none if it is not there.
+    /// Returns the sorted names in a directory, or an empty list if the directory does not exist.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn names(&self, directory: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes the names in a directory durable.
+    /// Makes the entries of a directory durable.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Returns any I/O error.
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
 }
 
-/// The disk of this machine.
+/// The host's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemDisk;
 
@@ -137,7 +139,7 @@ impl DiskFile for File {
     }
 
     fn begin_sync(&mut self) -> io::Result<()> {
-        // Before Linux forgets pages, it starts to write them, and does not wait.
+        // On Linux, this advice starts writeback of dirty pages without waiting for it.
         fadvise(&*self, 0, None, Advice::DontNeed).or_else(|_| self.sync_data())
     }
 
@@ -151,7 +153,8 @@ impl DiskFile for File {
 impl Disk for SystemDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = File::create(path)?;
-        // Who looks for files that were left over sees that somebody writes it. Without locks nobody does.
+        // The lock shows the cleanup of leftover files that this file is in use. This is best effort, because the file
+        // system may not support locks.
         let _ = file.try_lock();
         Ok(Box::new(file))
     }
@@ -175,16 +178,16 @@ impl Disk for SystemDisk {
         Ok(if is_memory { 0 } else { system.f_bavail.saturating_mul(block_bytes) })
     }
 
-    fn look(&self, path: &Path) -> io::Result<Facts> {
-        let facts = fs::metadata(path)?;
+    fn metadata(&self, path: &Path) -> io::Result<FileMetadata> {
+        let metadata = fs::metadata(path)?;
         let since_1970 =
             |time: io::Result<SystemTime>| time.ok()?.duration_since(SystemTime::UNIX_EPOCH).ok();
-        let written = since_1970(facts.modified()).unwrap_or_default().as_millis();
-        let born = since_1970(facts.created()).unwrap_or_default().as_nanos();
-        Ok(Facts {
-            bytes: facts.len(),
+        let written = since_1970(metadata.modified()).unwrap_or_default().as_millis();
+        let created = since_1970(metadata.created()).unwrap_or_default().as_nanos();
+        Ok(FileMetadata {
+            bytes: metadata.len(),
             written: Millis(u64::try_from(written).unwrap_or(0)),
-            id: u128::from(facts.ino()) << 64 | born,
+            id: u128::from(metadata.ino()) << 64 | created,
         })
     }
 
@@ -228,8 +231,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_no_room_for_files() {
+    fn memory_file_system_reports_no_free_space() {
         assert_eq!(SystemDisk.free_bytes(Path::new("/dev/shm")).unwrap(), 0);
-        assert!(SystemDisk.free_bytes(Path::new("/no/such/folder")).is_err());
+        assert!(SystemDisk.free_bytes(Path::new("/no/such/directory")).is_err());
     }
 }

@@ -1,19 +1,19 @@
-//! The text of a floating-point number in replies: C's `%.17g`, which every 64-bit double survives.
+//! Formats floating-point numbers for replies like C's `%.17g`, which round-trips every 64-bit double.
 //!
-//! 17 significant digits, trailing zeros dropped; an exponent below -4 or above 16 switches to
-//! `d.ddde+XX` with at least two exponent digits. Infinities are `inf` and `-inf`, a NaN is `nan`.
+//! The format has 17 significant digits, without trailing zeros. An exponent below -4 or above 16 selects `d.ddde+XX`
+//! with at least two exponent digits. Infinities are `inf` and `-inf`, and NaN is `nan`.
 //!
-//! Source: Redis 7.0.15, observed (`ZSCORE` of 0.1 is `0.10000000000000001`); C11, 7.21.6.1.
+//! Source: behavior observed with Redis 7.0.15 (`ZSCORE` of 0.1 is `0.10000000000000001`); C11, 7.21.6.1.
 
-/// Significant digits written.
+/// Number of significant digits.
 const DIGITS: usize = 17;
 
-/// Appends the text of `number`.
+/// Appends `number` with 17 significant digits.
 pub fn write(out: &mut Vec<u8>, number: f64) {
     write_digits(out, number, DIGITS);
 }
 
-/// The same with that many significant digits, at least one: C's `%.Ng`.
+/// Appends `number` with `count` significant digits (at least 1), like C's `%.Ng`.
 pub fn write_digits(out: &mut Vec<u8>, number: f64, count: usize) {
     if number.is_nan() {
         return out.extend_from_slice(b"nan");
@@ -28,8 +28,8 @@ pub fn write_digits(out: &mut Vec<u8>, number: f64, count: usize) {
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let digits: Vec<u8> = mantissa.bytes().filter(u8::is_ascii_digit).collect();
-    let kept = digits.iter().rposition(|digit| *digit != b'0').map_or(1, |last| last + 1);
-    let digits = digits.get(..kept).unwrap_or(&digits);
+    let significant = digits.iter().rposition(|digit| *digit != b'0').map_or(1, |last| last + 1);
+    let digits = digits.get(..significant).unwrap_or(&digits);
     match usize::try_from(exponent) {
         Ok(exponent) if exponent < count => write_plain(out, digits, exponent + 1),
         Err(_) if exponent >= -4 => {
@@ -46,9 +46,9 @@ pub fn write_digits(out: &mut Vec<u8>, number: f64, count: usize) {
     }
 }
 
-/// Writes `digits` with the decimal point after the first `whole` of them, zeros filling what lacks.
-fn write_plain(out: &mut Vec<u8>, digits: &[u8], whole: usize) {
-    match digits.split_at_checked(whole) {
+/// Writes `digits` with the decimal point after the first `integer_digits` digits, padding with zeros if there are fewer.
+fn write_plain(out: &mut Vec<u8>, digits: &[u8], integer_digits: usize) {
+    match digits.split_at_checked(integer_digits) {
         Some((front, [])) => out.extend_from_slice(front),
         Some((front, back)) => {
             out.extend_from_slice(front);
@@ -57,7 +57,7 @@ fn write_plain(out: &mut Vec<u8>, digits: &[u8], whole: usize) {
         }
         None => {
             out.extend_from_slice(digits);
-            out.extend(std::iter::repeat_n(b'0', whole.saturating_sub(digits.len())));
+            out.extend(std::iter::repeat_n(b'0', integer_digits.saturating_sub(digits.len())));
         }
     }
 }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn equals_printf() {
-        // Right column: `printf '%.17g\n' X` of the C library.
+        // The right column is the output of the C library for `printf '%.17g\n' X`.
         let rows: &[(f64, &str)] = &[
             (0.0, "0"),
             (-0.0, "-0"),
@@ -99,7 +99,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_double_survives(number in any::<f64>()) {
+        fn every_double_round_trips(number in any::<f64>()) {
             let mut out = Vec::new();
             write(&mut out, number);
             let back: f64 = String::from_utf8_lossy(&out).parse().unwrap();

@@ -1,39 +1,39 @@
-//! Stock's glob patterns, as KEYS, SCAN MATCH, PSUBSCRIBE, CONFIG GET and ACL key patterns use them.
+//! Redis glob patterns, as used by KEYS, SCAN MATCH, PSUBSCRIBE, CONFIG GET and ACL key patterns.
 //!
-//! | pattern | matches |
+//! | Pattern | Matches |
 //! |---|---|
-//! | `*` | any bytes, also none; but an empty text matches only an empty pattern |
-//! | `?` | one byte |
-//! | `[ab]`, `[a-c]`, `[^a]` | one byte of a class; a class that is not closed ends with the pattern |
-//! | `\x` | `x` itself; a lone `\` at the end is itself |
+//! | `*` | Zero or more bytes. However, an empty text matches only an empty pattern. |
+//! | `?` | One byte. |
+//! | `[ab]`, `[a-c]`, `[^a]` | One byte of a class. An unclosed class extends to the end of the pattern. |
+//! | `\x` | A literal `x`. A trailing `\` matches itself. |
 //!
-//! Inside a class `\` escapes, a reversed range is turned round, bytes compare as signed numbers (as
-//! on the machines stock is mostly built for), and `[a-]` is a range from `a` to `]`.
+//! Inside a class, `\` escapes the next byte, the ends of a reversed range are swapped, bytes compare as signed numbers
+//! (as on the platforms that Redis is usually built for), and `[a-]` is the range from `a` to `]`.
 //!
-//! Every element but `*` takes exactly one byte, so a failed match need only be retried from the
-//! last `*`, one byte further on. That bounds the time by `pattern * text` steps whatever the number
-//! of stars (the recursion of stock's matcher was the matter of CVE-2022-36021 and CVE-2024-31228).
+//! Every element except `*` consumes exactly one byte, so after a mismatch it is enough to retry from the last `*`, one
+//! byte later in the text. This limits matching to `pattern * text` steps regardless of the number of stars. The
+//! recursion in the Redis matcher caused CVE-2022-36021 and CVE-2024-31228.
 //!
-//! Source: Redis documentation, KEYS; behaviour observed with stock 7.0.15.
+//! Source: Redis documentation, KEYS; behavior observed with Redis 7.0.15.
 
-/// Stars that a pattern may need; one that needs more matches nothing, as in stock.
+/// Maximum number of stars in a match. A pattern that needs more matches nothing, as in Redis.
 const STARS_MAX: usize = 1000;
 
-/// Whether `text` has a byte that a pattern gives a meaning to other than itself.
+/// Returns whether `text` contains `*`, `?` or `[`.
 pub fn is_pattern(text: &[u8]) -> bool {
     text.iter().any(|byte| matches!(byte, b'*' | b'?' | b'['))
 }
 
-/// Where to go on after a mismatch: behind the last `*`, one byte further in the text.
+/// The position at which to resume after a mismatch: after the last `*`, one byte later in the text.
 #[derive(Clone, Copy)]
 struct Retry<'a> {
     pattern: &'a [u8],
     text: &'a [u8],
 }
 
-/// Whether all of `text` matches `pattern`; with `nocase`, ASCII letters match in either case.
+/// Returns whether all of `text` matches `pattern`. With `nocase`, ASCII letters match regardless of case.
 ///
-/// O(pattern * text) time, no allocation, no recursion.
+/// Runs in O(pattern * text) time, without allocation or recursion.
 pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
     if text.is_empty() {
         return pattern.is_empty();
@@ -46,7 +46,7 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
             if rest.is_empty() {
                 return true;
             }
-            // Several in a row are one.
+            // Consecutive stars count as one.
             stars += usize::from(rest.first() != Some(&b'*'));
             if stars > STARS_MAX {
                 return false;
@@ -57,8 +57,7 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
         }
         let step = match text.split_first() {
             None if pattern.is_empty() => return true,
-            // Without text only stars could match, and the first was just not one. A later start
-            // would have even less text.
+            // Only a star can match empty text, and the next element is not a star. A retry would have even less text.
             None => return false,
             Some((&byte, text_rest)) => {
                 take_one(pattern, byte, nocase).map(|pattern_rest| (pattern_rest, text_rest))
@@ -76,7 +75,7 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
     }
 }
 
-/// Matches `byte` with the first element of `pattern`, which is not `*`: the pattern behind it.
+/// Matches `byte` against the first element of `pattern`, which is not `*`. Returns the rest of the pattern on a match.
 fn take_one(pattern: &[u8], byte: u8, nocase: bool) -> Option<&[u8]> {
     match pattern {
         [] => None,
@@ -91,7 +90,7 @@ fn take_one(pattern: &[u8], byte: u8, nocase: bool) -> Option<&[u8]> {
     }
 }
 
-/// Whether `byte` is in the class that begins behind `[`, and the pattern behind the class.
+/// Returns whether `byte` is in the class that starts after `[`, and the pattern after the class.
 fn take_class(class: &[u8], byte: u8, nocase: bool) -> (bool, &[u8]) {
     let (negated, mut class) = match class {
         [b'^', rest @ ..] => (true, rest),
@@ -125,7 +124,7 @@ fn same(literal: u8, byte: u8, nocase: bool) -> bool {
 fn in_range(first: u8, last: u8, byte: u8, nocase: bool) -> bool {
     let (first, last) = (first.cast_signed(), last.cast_signed());
     let (low, high) = (first.min(last), first.max(last));
-    // Case is folded after the ends are put in order, so `[Z-a]` without case matches nothing.
+    // Case is folded after the ends are ordered, so `[Z-a]` matches nothing with `nocase`.
     let fold = |byte: i8| {
         if nocase { byte.cast_unsigned().to_ascii_lowercase().cast_signed() } else { byte }
     };

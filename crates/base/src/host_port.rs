@@ -1,7 +1,7 @@
-//! A host and a port: where something can be reached by TCP, or was last seen.
+//! A TCP endpoint, given as a host and a port.
 //!
-//! The host is kept as its owner wrote it and compared as text; whoever has to know whether two names
-//! lead to one machine asks a resolver first.
+//! The host is stored as written and compared as text. To find out whether two names refer to the same host, the caller
+//! must resolve them first.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,27 +9,27 @@ use std::net::IpAddr;
 /// The longest host name accepted, in bytes (DNS allows 253).
 const HOST_LEN_MAX: usize = 253;
 
-/// A host and a port. Shown as `host:port`, IPv6 in brackets.
+/// A host and a port. Displayed as `host:port`, with IPv6 addresses in brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
-    /// A name or a numeric address, IPv6 without brackets.
+    /// A host name or an IP address. IPv6 addresses have no brackets.
     pub host: String,
     /// The TCP port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// Both together.
+    /// Creates an endpoint from a host and a port.
     pub fn new(host: impl Into<String>, port: u16) -> HostPort {
         HostPort { host: host.into(), port }
     }
 
-    /// False if the host must be resolved.
+    /// Returns whether the host is an IP address, which does not need to be resolved.
     pub fn is_numeric(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok()
     }
 
-    /// `host port`, as `replicaof` and the events of Sentinel have it.
+    /// Formats the endpoint as `host port`, as in `replicaof` and Sentinel events.
     pub fn words(&self) -> String {
         format!("{} {}", self.host, self.port)
     }
@@ -46,7 +46,7 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Reads a host: a numeric address, or with `names` also anything a resolver could be asked.
+/// Parses a host. Accepts an IP address, and also a host name if `names` is true.
 pub fn parse_host(text: &[u8], names: bool) -> Option<String> {
     let text = std::str::from_utf8(text).ok()?;
     if text.parse::<IpAddr>().is_ok() {
@@ -57,7 +57,7 @@ pub fn parse_host(text: &[u8], names: bool) -> Option<String> {
     named.then(|| text.to_owned())
 }
 
-/// Reads a port that somebody listens on: `1..=65535`.
+/// Parses a listening port in `1..=65535`.
 pub fn parse_port(text: &[u8]) -> Option<u16> {
     let port: u16 = std::str::from_utf8(text).ok()?.parse().ok()?;
     (port != 0).then_some(port)
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_stands_in_brackets_before_a_colon_only() {
+    fn ipv6_is_bracketed_only_before_a_colon() {
         for (host, shown, words) in
             [("::1", "[::1]:6379", "::1 6379"), ("10.0.0.1", "10.0.0.1:6379", "10.0.0.1 6379")]
         {

@@ -1,21 +1,21 @@
-//! Identities of 40 hexadecimal digits: run ids, replication ids, node ids.
+//! IDs of 40 hexadecimal digits: run IDs, replication IDs and node IDs.
 
 use crate::random::Random;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// The length of an identity in hexadecimal digits.
+/// The length of an ID in hexadecimal digits.
 pub const ID_LEN: usize = 40;
 
-/// An identity as the wire writes it: 40 lower-case hexadecimal digits.
+/// An ID in its wire format: 40 lowercase hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RunId([u8; ID_LEN]);
 
-/// The identity of a node for life. Written like a run id.
+/// The permanent ID of a node. It has the same format as a run ID.
 pub type NodeId = RunId;
 
 impl RunId {
-    /// A fresh identity drawn from `random`.
+    /// Generates a random ID.
     pub fn generate(random: &mut Random) -> RunId {
         let mut id = [0; ID_LEN];
         for digit in &mut id {
@@ -25,28 +25,29 @@ impl RunId {
         RunId(id)
     }
 
-    /// The identity written in `text`, or `None` if it is not 40 hexadecimal digits.
+    /// Parses an ID. Returns `None` if `text` is not 40 hexadecimal digits.
     pub fn parse(text: &[u8]) -> Option<RunId> {
         let id: [u8; ID_LEN] = text.try_into().ok()?;
         id.iter().all(u8::is_ascii_hexdigit).then_some(RunId(id))
     }
 
-    /// Forty zeros: "no identity", as stock writes an absent second replication id.
+    /// Returns the all-zero ID, which Redis uses for an absent second replication ID.
     pub const fn zero() -> RunId {
         RunId([b'0'; ID_LEN])
     }
 
-    /// The digits.
+    /// Returns the ID as a string.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 }
 
-/// As their texts. Nodes are looked up by their ids with every message of a cluster, and the first digits decide.
+/// Orders IDs lexicographically, 8 bytes at a time. Every cluster message looks up nodes by ID, and the first digits
+/// usually decide.
 impl Ord for RunId {
     fn cmp(&self, other: &RunId) -> Ordering {
-        let (ours, theirs) = (self.0.as_chunks().0.iter(), other.0.as_chunks().0.iter());
-        ours.copied().map(u64::from_be_bytes).cmp(theirs.copied().map(u64::from_be_bytes))
+        let (left, right) = (self.0.as_chunks().0.iter(), other.0.as_chunks().0.iter());
+        left.copied().map(u64::from_be_bytes).cmp(right.copied().map(u64::from_be_bytes))
     }
 }
 
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identities_are_ordered_as_their_texts_whichever_digit_differs() {
+    fn ids_are_ordered_lexicographically() {
         for at in 0..ID_LEN {
             let (mut less, mut more) = ([b'5'; ID_LEN], [b'5'; ID_LEN]);
             less[at..].fill(b'f');

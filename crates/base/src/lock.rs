@@ -1,60 +1,60 @@
-//! Locks with ranks: a thread takes them in ascending order of rank, checked in debug builds.
+//! Ranked locks. A thread must acquire locks in ascending order of rank, which is checked in debug builds.
 //!
-//! The ranks are one table, [`Rank`]; a thread may hold several locks of [`Rank::Shard`] (taken in
-//! ascending shard order by the lock set), never two of any other rank.
+//! [`Rank`] lists all ranks. A thread may hold several locks of [`Rank::Shard`], which the lock set acquires in
+//! ascending shard order, but never two locks of any other rank.
 
 use parking_lot::{MutexGuard as RawGuard, RawMutex, lock_api};
 use std::ops::{Deref, DerefMut};
 
-/// The order in which locks are taken, first to last.
+/// The order in which locks are acquired, from first to last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Rank {
-    /// The turn of those who want the whole keyspace.
-    Gate,
-    /// Held while somebody has the whole keyspace.
-    ClosedGate,
-    /// The file of the cluster, while it is written.
+    /// Serializes threads that request exclusive access to the keyspace.
+    GlobalLock,
+    /// Held while a thread has exclusive access to the keyspace.
+    ClosedGlobalLock,
+    /// The cluster configuration file, while it is written.
     ClusterFile,
-    /// What this node knows of the cluster.
+    /// This node's view of the cluster.
     Cluster,
-    /// Shards of the keyspace, several at once in ascending order.
+    /// Keyspace shards. Several can be held at once, in ascending order.
     Shard,
-    /// A large collection whose key has gone while a snapshot walk still saves it.
+    /// A large collection whose key was removed while a snapshot scan is still saving it.
     Detached,
-    /// What a snapshot walk encodes with.
-    Walk,
-    /// The file of what a snapshot walk has encoded.
+    /// The encoder of a snapshot scan.
+    SnapshotScan,
+    /// The spool file of a snapshot scan.
     SpoolFile,
-    /// What a snapshot walk has encoded, in memory and in its file.
+    /// The encoded output of a snapshot scan, in memory and in the spool file.
     Spool,
     /// The connections of this node's replicas.
     Replicas,
     /// Role, primary address and replica list of the node.
     Replication,
-    /// A file that holds an older part of the stream.
+    /// A file that holds an older part of the replication stream.
     BacklogFile,
-    /// Which files hold the older part of the stream.
+    /// The list of files that hold the older part of the replication stream.
     DiskBacklog,
-    /// The ordered log.
+    /// The replication log.
     Log,
-    /// Connections that wait for keys.
+    /// Clients that are blocked on keys.
     Waiters,
-    /// Keys that clients cache.
+    /// Keys tracked for client-side caching.
     Tracking,
-    /// Channels and patterns.
+    /// Pub/Sub channels and patterns.
     PubSub,
     /// The registry of connections.
     Clients,
-    /// The users.
+    /// The ACL users.
     Users,
-    /// A loop's mailbox.
+    /// The mailbox of an event loop.
     Mailbox,
-    /// The files of certificates, while they are read.
+    /// The certificate files, while they are read.
     Certificates,
     /// Values of settings.
     Settings,
-    /// Counters, slow log and other records that nothing is called under.
+    /// Counters, the slow log and other records. No other code is called while these locks are held.
     Leaf,
 }
 
@@ -65,7 +65,7 @@ pub struct Mutex<T: ?Sized> {
     inner: lock_api::Mutex<RawMutex, T>,
 }
 
-/// Access to what a [`Mutex`] guards, until dropped.
+/// An RAII guard that gives access to the value protected by a [`Mutex`].
 #[derive(Debug)]
 pub struct MutexGuard<'a, T: ?Sized> {
     inner: RawGuard<'a, T>,
@@ -73,35 +73,35 @@ pub struct MutexGuard<'a, T: ?Sized> {
 }
 
 impl<T> Mutex<T> {
-    /// A free lock.
+    /// Creates an unlocked mutex.
     pub const fn new(rank: Rank, value: T) -> Mutex<T> {
         Mutex { rank, inner: lock_api::Mutex::new(value) }
     }
 
-    /// What the lock guarded.
+    /// Consumes the mutex and returns the protected value.
     pub fn into_inner(self) -> T {
         self.inner.into_inner()
     }
 }
 
 impl<T: ?Sized> Mutex<T> {
-    /// Waits for the lock.
+    /// Acquires the lock, blocking until it is available.
     ///
     /// # Panics
-    /// In debug builds, if this thread holds a lock of the same or a later rank.
+    /// In debug builds, panics if this thread holds a lock of the same or a higher rank.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         let held = held::Held::enter(self.rank);
         MutexGuard { inner: self.inner.lock(), _held: held }
     }
 
-    /// Takes the lock if it is free.
+    /// Acquires the lock if it is available.
     #[inline]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         let inner = self.inner.try_lock()?;
         Some(MutexGuard { inner, _held: held::Held::enter(self.rank) })
     }
 
-    /// The guarded value, without locking, for an exclusive owner.
+    /// Returns the protected value without locking, because the mutable borrow is exclusive.
     pub fn get_mut(&mut self) -> &mut T {
         self.inner.get_mut()
     }
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     #[cfg(debug_assertions)]
     #[should_panic(expected = "while Log is held")]
-    fn taking_an_earlier_rank_is_refused() {
+    fn locking_a_lower_rank_panics() {
         let (log, shard) = (Mutex::new(Rank::Log, ()), Mutex::new(Rank::Shard, ()));
         let _log = log.lock();
         let _shard = shard.lock();

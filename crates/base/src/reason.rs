@@ -1,8 +1,9 @@
-//! What the system calls an error: its words alone, as C programs print them.
+//! Formats operating system errors as C programs print them.
 
 use std::io;
 
-/// The text of `error` without what Rust adds to it: the number behind, the words in front of a lookup's.
+/// Returns the message of `error` without the parts that Rust adds: the `(os error N)` suffix and the prefix of DNS
+/// lookup errors.
 pub fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);
@@ -14,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_is_left_out() {
+    fn error_number_is_omitted() {
         assert_eq!(reason(&io::Error::from_raw_os_error(2)), "No such file or directory");
         assert_eq!(reason(&io::Error::other("a full moon")), "a full moon");
         let lookup = "failed to lookup address information: Name or service not known";

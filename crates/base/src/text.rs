@@ -1,64 +1,66 @@
-//! Text as people save it: what their editors mark or change becomes plain lines.
+//! Normalizes text files that were saved by different editors.
 //!
-//! A byte-order mark, UTF-16 and UTF-32, carriage returns alone as line ends and the control-Z of old
-//! editors mean nothing by themselves. Whoever reads a file that people write by hand reads it through
-//! [`plain`], so that no line is lost behind a comment that never ends. Other bytes stay as they are: a
-//! value may be anything.
+//! Byte-order marks, UTF-16 and UTF-32, bare carriage returns as line endings and the trailing Ctrl-Z of old editors
+//! are all accepted. Read every manually edited file through [`plain`], so that a comment with an unrecognized line
+//! ending cannot hide the lines after it. All other bytes are preserved, because a value may contain arbitrary bytes.
 
 use std::fmt;
 
-/// The byte-order mark, as UTF-8 has it.
+/// The byte-order mark in UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
-/// What some editors write behind the last line.
+/// The end-of-file marker that some editors write after the last line.
 const CONTROL_Z: u8 = 0x1a;
 
-/// Text in an encoding that is clear, but broken.
+/// An error for text that is recognized as UTF-16 or UTF-32 but cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokenEncoding(&'static str);
 
 impl fmt::Display for BrokenEncoding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the text seems to be {}, but is not whole: save it as UTF-8", self.0)
+        write!(f, "the text appears to be {} but is truncated or invalid; save it as UTF-8", self.0)
     }
 }
 
 impl std::error::Error for BrokenEncoding {}
 
-/// `bytes` as text whose lines end in `\n` or `\r\n`, without marks. O(bytes).
+/// Converts `bytes` to text whose lines end in `\n` or `\r\n`, without byte-order marks. Runs in O(bytes) time.
 ///
 /// # Errors
-/// [`BrokenEncoding`] if it is UTF-16 or UTF-32 that cannot be read.
+/// Returns [`BrokenEncoding`] if the text is invalid UTF-16 or UTF-32.
 pub fn plain(bytes: &[u8]) -> Result<Vec<u8>, BrokenEncoding> {
-    Ok(match Wide::find(bytes) {
-        Some((Wide::Utf32(unit), rest)) => clean(&utf32(rest, unit)?),
-        Some((Wide::Utf16(unit), rest)) => clean(&utf16(rest, unit)?),
+    Ok(match WideEncoding::find(bytes) {
+        Some((WideEncoding::Utf32(unit), rest)) => clean(&utf32(rest, unit)?),
+        Some((WideEncoding::Utf16(unit), rest)) => clean(&utf16(rest, unit)?),
         None => clean(bytes),
     })
 }
 
-/// Whether text that begins with `bytes` has to go through [`plain`] as a whole, so that lines can be read from it.
-pub fn needs_whole(bytes: &[u8]) -> bool {
+/// Returns whether text that starts with `bytes` must be converted in full by [`plain`] before it can be split into
+/// lines.
+pub fn needs_normalization(bytes: &[u8]) -> bool {
     let has_ends = |end: u8| bytes.contains(&end);
-    Wide::find(bytes).is_some() || bytes.starts_with(MARK) || has_ends(b'\r') && !has_ends(b'\n')
+    WideEncoding::find(bytes).is_some()
+        || bytes.starts_with(MARK)
+        || has_ends(b'\r') && !has_ends(b'\n')
 }
 
-/// An encoding whose letters take several bytes each, and how one unit of it is read.
-enum Wide {
+/// An encoding with multi-byte code units, and the function that decodes one unit.
+enum WideEncoding {
     Utf16(fn([u8; 2]) -> u16),
     Utf32(fn([u8; 4]) -> u32),
 }
 
-impl Wide {
-    /// The one that `bytes` are in, and what follows its mark.
-    fn find(bytes: &[u8]) -> Option<(Wide, &[u8])> {
+impl WideEncoding {
+    /// Detects the encoding of `bytes`, and returns it with the bytes after the byte-order mark.
+    fn find(bytes: &[u8]) -> Option<(WideEncoding, &[u8])> {
         Some(match bytes {
-            [0xff, 0xfe, 0, 0, rest @ ..] => (Wide::Utf32(u32::from_le_bytes), rest),
-            [0, 0, 0xfe, 0xff, rest @ ..] => (Wide::Utf32(u32::from_be_bytes), rest),
-            [0xff, 0xfe, rest @ ..] => (Wide::Utf16(u16::from_le_bytes), rest),
-            [0xfe, 0xff, rest @ ..] => (Wide::Utf16(u16::from_be_bytes), rest),
-            // Without a mark: no other text has a zero beside each of its first letters.
-            [1..=255, 0, 1..=255, 0, ..] => (Wide::Utf16(u16::from_le_bytes), bytes),
-            [0, 1..=255, 0, 1..=255, ..] => (Wide::Utf16(u16::from_be_bytes), bytes),
+            [0xff, 0xfe, 0, 0, rest @ ..] => (WideEncoding::Utf32(u32::from_le_bytes), rest),
+            [0, 0, 0xfe, 0xff, rest @ ..] => (WideEncoding::Utf32(u32::from_be_bytes), rest),
+            [0xff, 0xfe, rest @ ..] => (WideEncoding::Utf16(u16::from_le_bytes), rest),
+            [0xfe, 0xff, rest @ ..] => (WideEncoding::Utf16(u16::from_be_bytes), rest),
+            // No byte-order mark: only UTF-16 text has a zero byte next to each of its first characters.
+            [1..=255, 0, 1..=255, 0, ..] => (WideEncoding::Utf16(u16::from_le_bytes), bytes),
+            [0, 1..=255, 0, 1..=255, ..] => (WideEncoding::Utf16(u16::from_be_bytes), bytes),
             _ => return None,
         })
     }
@@ -70,8 +72,8 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, BrokenEncodi
     if !rest.is_empty() {
         return Err(BROKEN);
     }
-    let letters = char::decode_utf16(units.iter().map(|&pair| unit(pair)));
-    let text: Result<String, _> = letters.collect();
+    let chars = char::decode_utf16(units.iter().map(|&pair| unit(pair)));
+    let text: Result<String, _> = chars.collect();
     Ok(text.map_err(|_| BROKEN)?.into_bytes())
 }
 
@@ -85,23 +87,23 @@ fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Result<Vec<u8>, BrokenEncodi
     Ok(text.ok_or(BROKEN)?.into_bytes())
 }
 
-/// `text` without marks and a last control-Z, with a line end where a carriage return stands alone.
+/// Removes byte-order marks and a trailing Ctrl-Z, and replaces each bare carriage return with a newline.
 fn clean(text: &[u8]) -> Vec<u8> {
     let is_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let last = text.iter().rposition(|byte| !is_end(byte)).map_or(0, |last| last + 1);
     let body = text.get(..last).and_then(|body| body.strip_suffix(&[CONTROL_Z]));
     let mut clean = Vec::with_capacity(text.len());
     for line in body.unwrap_or(text).split_inclusive(|&byte| byte == b'\n') {
-        // Files that were joined have marks in the middle.
+        // Concatenated files have byte-order marks in the middle.
         let line = line.strip_prefix(MARK).unwrap_or(line);
-        // Several in front of a `\n` are one line end that was converted twice.
+        // Several `\r` before a `\n` are a single line ending that was converted twice.
         let ends = if line.ends_with(b"\n") {
             line.iter().rev().take_while(|byte| is_end(byte)).count()
         } else {
             0
         };
-        let (words, end) = line.split_at(line.len() - ends);
-        clean.extend(words.iter().map(|&byte| if byte == b'\r' { b'\n' } else { byte }));
+        let (content, end) = line.split_at(line.len() - ends);
+        clean.extend(content.iter().map(|&byte| if byte == b'\r' { b'\n' } else { byte }));
         clean.extend_from_slice(end);
     }
     clean
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_editors_make_of_a_text_means_the_same() {
+    fn all_encodings_normalize_to_the_same_text() {
         let marked = format!("\u{feff}{TEXT}");
         let utf32 =
             |bytes: fn(u32) -> [u8; 4]| marked.chars().map(u32::from).flat_map(bytes).collect();
@@ -134,15 +136,15 @@ mod tests {
             ("UTF-32, big end first", utf32(u32::to_be_bytes)),
             ("carriage returns alone", TEXT.replace('\n', "\r").into_bytes()),
         ] {
-            assert_eq!(needs_whole(&saved), what != "as it is", "{what}");
+            assert_eq!(needs_normalization(&saved), what != "as it is", "{what}");
             let plain = plain(&saved).unwrap();
             assert_eq!(String::from_utf8_lossy(&plain), TEXT, "{what}");
-            assert!(!needs_whole(&plain), "{what}");
+            assert!(!needs_normalization(&plain), "{what}");
         }
     }
 
     #[test]
-    fn line_ends_and_marks_within_a_text() {
+    fn line_endings_and_byte_order_marks_are_normalized() {
         for (saved, expected) in [
             ("a\r\nb\r\n", "a\r\nb\r\n"),
             ("a\r\r\nb\r\r\n", "a\r\r\nb\r\r\n"),
@@ -159,12 +161,12 @@ mod tests {
             let plain = plain(saved.as_bytes()).unwrap();
             assert_eq!(String::from_utf8_lossy(&plain), expected, "{saved:?}");
         }
-        // Bytes of an older code page.
+        // Bytes in a legacy code page.
         assert_eq!(plain(b"requirepass \xe4\n").unwrap(), b"requirepass \xe4\n");
     }
 
     #[test]
-    fn an_encoding_that_breaks_off_is_named() {
+    fn truncated_encoding_is_reported() {
         for (saved, name) in [
             (&b"\xff\xfea\0b"[..], "UTF-16"),
             (b"\xff\xfe\0\xd8a\0", "UTF-16"),

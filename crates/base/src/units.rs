@@ -1,15 +1,15 @@
-//! Positions and times as types, so that two numbers of different meaning cannot be swapped.
+//! Newtypes for offsets and times, so that numbers with different meanings cannot be mixed up.
 
 use std::fmt;
 use std::ops::{Add, Sub};
 
-/// A point in time or a span, in milliseconds. Which clock it belongs to (monotonic or Unix) is the
-/// business of whoever made it; machines only compare and add.
+/// A timestamp or a duration, in milliseconds. The creator determines the clock (monotonic or Unix); state machines
+/// only compare and add these values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// The span from `earlier` to `self`, zero if `earlier` is later. O(1).
+    /// Returns the duration from `earlier` to `self`, or zero if `earlier` is later. Runs in O(1) time.
     pub fn since(self, earlier: Millis) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))
     }
@@ -35,7 +35,7 @@ impl Add<u64> for Offset {
 
 impl Sub for Offset {
     type Output = u64;
-    /// The distance in bytes, zero if `earlier` is later.
+    /// Returns the distance in bytes, or zero if `earlier` is later.
     fn sub(self, earlier: Offset) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,5 +1,5 @@
-//! A Redis Cluster as what is measured: each connection goes to one of its primaries, and `{tag}` in a request becomes a
-//! word whose slot that one has.
+//! Cluster mode: each connection goes to one primary, and `{tag}` in a request is replaced by a hash tag whose slot
+//! that primary owns.
 
 use crate::options::Options;
 use crate::target::Target;
@@ -11,16 +11,16 @@ use wireclient::Address;
 use wireclient::member::{self, Member};
 use wireclient::slots::SLOTS;
 
-/// A word in braces, which leads a key to a slot.
+/// The contents of a hash tag, which determines the slot of a key.
 pub(crate) type Tag = [u8; 3];
 
-/// The words that lead to each primary, in the order of the targets.
+/// The hash tags of each primary, in the order of the targets.
 type Tags = Arc<Vec<Vec<Tag>>>;
 
-/// The letters of tags: with them there is a word for each slot.
-const LETTERS: &[u8; 62] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+/// The characters used in hash tags. Three of them are enough to reach every slot.
+const ALPHABET: &[u8; 62] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// What is measured: one server, or the primaries of a cluster.
+/// The servers under test: one server, or the primaries of a cluster.
 #[derive(Debug)]
 pub(crate) struct Servers {
     pub(crate) targets: Vec<Target>,
@@ -29,20 +29,20 @@ pub(crate) struct Servers {
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    /// The names of the primaries, in the order of the targets.
+    /// The node IDs of the primaries, in the order of the targets.
     names: Vec<String>,
-    /// A word for each slot.
-    words: Vec<Tag>,
+    /// A hash tag for each slot.
+    slot_tags: Vec<Tag>,
     tags: Mutex<Tags>,
-    /// Held while somebody asks who has which slots.
-    asking: Mutex<()>,
+    /// Held while a thread refreshes the slot map.
+    refresh_lock: Mutex<()>,
 }
 
 impl Servers {
-    /// Finds what `options` name, and tells what a cluster is made of.
+    /// Discovers the servers specified by `options`. For a cluster, prints its primaries.
     ///
     /// # Errors
-    /// Why it cannot be measured.
+    /// Returns a message if a server is unreachable or the cluster configuration is invalid.
     pub(crate) fn find(out: &mut dyn Write, options: &Options) -> Result<Servers, String> {
         let address = match &options.socket {
             Some(path) => Address::Unix(path.clone()),
@@ -75,31 +75,31 @@ impl Servers {
             writeln!(out, "Master {at}: {} {target}", member.id).map_err(print)?;
         }
         writeln!(out).map_err(print)?;
-        let words = words();
-        let tags = Arc::new(members.iter().map(|member| tags_of(member, &words)).collect());
+        let slot_tags = slot_tags();
+        let tags = Arc::new(members.iter().map(|member| tags_of(member, &slot_tags)).collect());
         let cluster = Cluster {
             names: members.into_iter().map(|member| member.id).collect(),
-            words,
+            slot_tags,
             tags: Mutex::new(Rank::Leaf, tags),
-            asking: Mutex::new(Rank::Cluster, ()),
+            refresh_lock: Mutex::new(Rank::Cluster, ()),
         };
         Ok(Servers { targets, cluster: Some(cluster) })
     }
 
-    /// Slots have moved: asks who has them now. While one thread does, the others go on.
+    /// Refreshes the slot map after a redirect. Returns immediately if another thread is already refreshing it.
     ///
     /// # Errors
-    /// Nobody says it.
-    pub(crate) fn look_again(&self) -> Result<(), String> {
+    /// Returns the first error if no node returns the cluster configuration.
+    pub(crate) fn refresh_slots(&self) -> Result<(), String> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
-        let Some(_asking) = cluster.asking.try_lock() else { return Ok(()) };
+        let Some(_guard) = cluster.refresh_lock.try_lock() else { return Ok(()) };
         let mut failure = None;
         for target in &self.targets {
             match primaries(target) {
                 Ok(members) => {
                     let tags = cluster.names.iter().map(|name| {
                         let member = members.iter().find(|member| member.id == *name);
-                        member.map(|member| tags_of(member, &cluster.words)).unwrap_or_default()
+                        member.map(|member| tags_of(member, &cluster.slot_tags)).unwrap_or_default()
                     });
                     *cluster.tags.lock() = Arc::new(tags.collect());
                     return Ok(());
@@ -112,15 +112,15 @@ impl Servers {
 }
 
 impl Cluster {
-    /// The words that lead to each primary at present.
+    /// Returns the current hash tags of each primary.
     pub(crate) fn tags(&self) -> Tags {
         Arc::clone(&self.tags.lock())
     }
 }
 
-/// The primaries that a node knows.
+/// Returns the primaries listed by a node.
 fn primaries(target: &Target) -> Result<Vec<Member>, String> {
-    let reply = target.ask(&["CLUSTER", "NODES"])?;
+    let reply = target.query(&["CLUSTER", "NODES"])?;
     if let Some(text) = reply.as_error() {
         return Err(format!("Cluster node {target} replied with error:\n{text}"));
     }
@@ -130,22 +130,22 @@ fn primaries(target: &Target) -> Result<Vec<Member>, String> {
     Ok(members)
 }
 
-fn tags_of(member: &Member, words: &[Tag]) -> Vec<Tag> {
-    member.slots.iter().filter_map(|slot| words.get(usize::from(slot)).copied()).collect()
+fn tags_of(member: &Member, slot_tags: &[Tag]) -> Vec<Tag> {
+    member.slots.iter().filter_map(|slot| slot_tags.get(usize::from(slot)).copied()).collect()
 }
 
-/// A word for each slot.
-fn words() -> Vec<Tag> {
-    let mut words = vec![[0; 3]; usize::from(SLOTS)];
-    for &first in LETTERS {
-        for &second in LETTERS {
-            for &third in LETTERS {
+/// Computes a hash tag for each slot.
+fn slot_tags() -> Vec<Tag> {
+    let mut slot_tags = vec![[0; 3]; usize::from(SLOTS)];
+    for &first in ALPHABET {
+        for &second in ALPHABET {
+            for &third in ALPHABET {
                 let word = [first, second, third];
-                words[usize::from(Slot::of(&word).0)] = word;
+                slot_tags[usize::from(Slot::of(&word).0)] = word;
             }
         }
     }
-    words
+    slot_tags
 }
 
 #[cfg(test)]
@@ -153,8 +153,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_slot_has_a_word() {
-        for (slot, word) in words().iter().enumerate() {
+    fn each_slot_has_a_hash_tag() {
+        for (slot, word) in slot_tags().iter().enumerate() {
             assert_eq!(usize::from(Slot::of(&[b"k{", &word[..], b"}"].concat()).0), slot);
         }
     }

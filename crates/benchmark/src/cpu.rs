@@ -1,23 +1,23 @@
-//! Processor time: that of the server, from /proc, and our own.
+//! CPU time of the server, read from `/proc`, and of the benchmark itself.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 
-/// Nanoseconds that a process has run so far: the sum over its threads of what the scheduler counted.
-/// `None` if there is no such process, or none that may be looked at.
+/// Returns the CPU time of a process in nanoseconds, summed over its threads, or `None` if the process does not exist
+/// or is not accessible.
 ///
-/// Source: Linux, Documentation/scheduler/sched-stats.rst: the first number of schedstat.
+/// Source: Linux, Documentation/scheduler/sched-stats.rst: the first field of schedstat.
 pub(crate) fn of_process_ns(pid: u32) -> Option<u64> {
     let mut sum = 0;
     for task in fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten() {
-        // A thread may have ended since.
+        // The thread may have exited in the meantime.
         let Ok(text) = fs::read_to_string(task.path().join("schedstat")) else { continue };
         sum += text.split(' ').next()?.parse::<u64>().ok()?;
     }
     Some(sum)
 }
 
-/// Nanoseconds that this process has run so far.
+/// Returns the CPU time of this process in nanoseconds.
 pub(crate) fn own_ns() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let (seconds, rest) = (u64::try_from(time.tv_sec), u64::try_from(time.tv_nsec));
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_passes() {
+    fn cpu_time_increases() {
         let began = (of_process_ns(std::process::id()).unwrap(), own_ns());
         let mut sum = 0_u64;
         while own_ns() - began.1 < 20_000_000 {

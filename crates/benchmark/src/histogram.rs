@@ -1,7 +1,7 @@
-//! Latencies, counted in buckets that are as wide as their third significant digit.
+//! A latency histogram with a precision of 3 significant digits.
 //!
-//! A value stands in a row of 1024 buckets; each row's are twice as wide as those of the row before. The
-//! narrowest are 8 microseconds wide, and the first row has twice as many:
+//! Buckets are arranged in rows of 1024, and the buckets of each row are twice as wide as those of the previous row.
+//! The first row has 2048 buckets of 8 microseconds:
 //!
 //! ```text
 //! 0 .. 16383 us        2048 buckets of 8 us
@@ -9,21 +9,21 @@
 //! 32768 .. 65535 us    1024 buckets of 32 us    and so on, up to 3 s
 //! ```
 //!
-//! These are the buckets, and the edges that are printed, of redis-benchmark 7.0.15 (observed), so that the
-//! figures of both can be compared line by line.
+//! The buckets and the printed bounds are those of redis-benchmark 7.0.15 (observed), so that the results of both tools
+//! can be compared line by line.
 
-/// Bits of the narrowest bucket.
+/// The base-2 logarithm of the narrowest bucket's width.
 const UNIT_BITS: u32 = 3;
-/// Bits of the place in the first row.
+/// The number of bits in a bucket index of the first row.
 const ROW_BITS: u32 = 11;
-/// Buckets of every later row.
+/// The number of buckets in each later row.
 const HALF: u64 = 1 << (ROW_BITS - 1);
-/// Longer latencies count as this.
+/// Higher latencies are clamped to this value.
 const MAX_US: u64 = 3_000_000;
-/// Rows behind the first that `MAX_US` needs.
+/// The number of rows after the first that are needed to reach `MAX_US`.
 const ROWS: u64 = 8;
 
-/// Counted latencies.
+/// The number of samples in each latency bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct Histogram {
     counts: Vec<u64>,
@@ -37,7 +37,7 @@ impl Default for Histogram {
     }
 }
 
-/// The bucket of a latency.
+/// Returns the bucket index of a latency.
 fn bucket(us: u64) -> usize {
     let us = us.min(MAX_US);
     let row = (u64::BITS - us.leading_zeros()).saturating_sub(UNIT_BITS + ROW_BITS);
@@ -45,7 +45,7 @@ fn bucket(us: u64) -> usize {
     usize::try_from(at).unwrap_or(0)
 }
 
-/// The least latency of a bucket, and how many there are.
+/// Returns the lower bound and the width of a bucket.
 fn edges(bucket: usize) -> (u64, u64) {
     let at = bucket as u64;
     let row = (at / HALF).saturating_sub(1);
@@ -59,7 +59,7 @@ fn last_of(bucket: usize) -> u64 {
 }
 
 impl Histogram {
-    /// Counts `count` latencies of `us` microseconds.
+    /// Records `count` samples of `us` microseconds.
     pub(crate) fn record(&mut self, us: u64, count: u64) {
         if let Some(held) = self.counts.get_mut(bucket(us)) {
             *held += count;
@@ -67,7 +67,7 @@ impl Histogram {
         }
     }
 
-    /// Adds what another has counted.
+    /// Adds the samples of `other`.
     pub(crate) fn merge(&mut self, other: &Histogram) {
         for (held, more) in self.counts.iter_mut().zip(&other.counts) {
             *held += more;
@@ -79,7 +79,7 @@ impl Histogram {
         self.counts.iter().copied().enumerate().filter(|(_, count)| *count > 0)
     }
 
-    /// The mean, in microseconds; every latency counts as the middle of its bucket.
+    /// Returns the mean in microseconds, using the midpoint of each bucket.
     pub(crate) fn mean_us(&self) -> f64 {
         let middle = |(bucket, count): (usize, u64)| {
             let (first, width) = edges(bucket);
@@ -88,52 +88,52 @@ impl Histogram {
         self.filled().map(middle).sum::<f64>() / to_float(self.total)
     }
 
-    /// The least, rounded down to its bucket.
+    /// Returns the minimum, rounded down to its bucket's lower bound.
     pub(crate) fn min_us(&self) -> u64 {
         self.filled().next().map_or(0, |(bucket, _)| edges(bucket).0)
     }
 
-    /// The greatest, rounded up to its bucket.
+    /// Returns the maximum, rounded up to its bucket's upper bound.
     pub(crate) fn max_us(&self) -> u64 {
         self.filled().last().map_or(0, |(bucket, _)| last_of(bucket))
     }
 
-    /// What so many percent stay below, and how many those are.
+    /// Returns the latency at a percentile and the cumulative sample count.
     fn at(&self, percent: f64) -> (u64, u64) {
-        let mut seen = 0;
+        let mut cumulative = 0;
         for (bucket, count) in self.filled() {
-            seen += count;
-            if 100.0 * to_float(seen) / to_float(self.total) >= percent {
-                return (last_of(bucket), seen);
+            cumulative += count;
+            if 100.0 * to_float(cumulative) / to_float(self.total) >= percent {
+                return (last_of(bucket), cumulative);
             }
         }
-        (self.max_us(), seen)
+        (self.max_us(), cumulative)
     }
 
-    /// What so many percent stay below, in microseconds.
+    /// Returns the latency at a percentile, in microseconds.
     pub(crate) fn percentile_us(&self, percent: f64) -> u64 {
         self.at(percent).0
     }
 
-    /// Percentiles, each half as far from all as the one before: percent, microseconds, how many.
+    /// Returns the percentiles 0, 50, 75, 87.5 and so on as (percent, microseconds, cumulative count).
     pub(crate) fn halves(&self) -> Vec<(f64, u64, u64)> {
         let (mut lines, mut percent) = (Vec::new(), 0.0);
         if self.total == 0 {
             return lines;
         }
         loop {
-            let (us, seen) = self.at(percent);
-            lines.push((percent, us, seen));
-            if seen == self.total {
-                lines.push((100.0, us, seen));
+            let (us, cumulative) = self.at(percent);
+            lines.push((percent, us, cumulative));
+            if cumulative == self.total {
+                lines.push((100.0, us, cumulative));
                 return lines;
             }
             percent += (100.0 - percent) / 2.0;
         }
     }
 
-    /// How many stay below steps of 0.1 ms up to 2.1 ms, then of 1 ms; steps that add nothing are left
-    /// out, but for the first.
+    /// Returns the cumulative distribution in steps of 0.1 ms up to 2.1 ms, then of 1 ms. Steps without samples are
+    /// omitted, except for the first.
     pub(crate) fn steps(&self) -> Vec<(f64, u64, u64)> {
         let (mut lines, mut level, mut before) = (Vec::new(), 100, None);
         if self.total == 0 {
@@ -141,12 +141,16 @@ impl Histogram {
         }
         loop {
             let upto = bucket(level);
-            let seen: u64 = self.counts.iter().take(upto + 1).sum();
-            if before != Some(seen) {
-                lines.push((100.0 * to_float(seen) / to_float(self.total), last_of(upto), seen));
+            let cumulative: u64 = self.counts.iter().take(upto + 1).sum();
+            if before != Some(cumulative) {
+                lines.push((
+                    100.0 * to_float(cumulative) / to_float(self.total),
+                    last_of(upto),
+                    cumulative,
+                ));
             }
-            before = Some(seen);
-            if seen == self.total {
+            before = Some(cumulative);
+            if cumulative == self.total {
                 return lines;
             }
             level += if level < 2_100 { 100 } else { 1_000 };
@@ -154,7 +158,7 @@ impl Histogram {
     }
 }
 
-/// As a float, for shares and means; counts here are far below 2^53.
+/// Converts a count to a float. The conversion is exact because counts are far below 2^53.
 pub(crate) fn to_float(count: u64) -> f64 {
     #[allow(clippy::cast_precision_loss, reason = "exact below 2^53")]
     let float = count as f64;
@@ -166,8 +170,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edges_are_those_of_stock() {
-        // Latency, and the edge that redis-benchmark prints for it.
+    fn bucket_bounds_match_redis_benchmark() {
+        // A latency and the bucket bound that redis-benchmark prints for it.
         for (us, printed) in [
             (100, 103),
             (200, 207),
@@ -188,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn figures() {
+    fn statistics_are_computed_from_buckets() {
         let mut histogram = Histogram::default();
         histogram.record(500, 1);
         assert_eq!(histogram.halves(), [(0.0, 503, 1), (100.0, 503, 1)]);

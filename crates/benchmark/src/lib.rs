@@ -1,9 +1,9 @@
-//! `redoubt benchmark`: the load generator, with the options and the output of redis-benchmark 7.0.
+//! `redoubt benchmark`: a load generator with the options and output of redis-benchmark 7.0.
 //!
-//! One test runs after the other. A test is a request that many connections send over and over ([`load`]);
-//! its latencies are counted in stock's buckets ([`histogram`]) and printed in stock's lines ([`report`]),
-//! so that figures of both programs compare. Beyond stock, `--cpu PID` tells what a request costs the
-//! server, which a rate on a busy machine does not.
+//! Tests run sequentially. In each test, many connections send one request repeatedly ([`load`]). Latencies are
+//! recorded in the same buckets as in redis-benchmark ([`histogram`]) and printed in the same format ([`report`]), so
+//! the results are comparable. The additional option `--cpu PID` reports the server's CPU time per request, which
+//! throughput on a busy host does not show.
 
 mod batch;
 mod cluster;
@@ -21,7 +21,7 @@ use batch::Batch;
 use cluster::Servers;
 use histogram::{Histogram, to_float};
 use load::{LoadError, Plan, Shared};
-use options::{Asked, Options};
+use options::{Action, Options};
 use report::Report;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -32,25 +32,25 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use workloads::Workload;
 
-/// The longest argument taken from standard input.
+/// The maximum length of an argument read from standard input.
 const INPUT_BYTES_MAX: u64 = 512 << 20;
-/// How often the rate so far is printed.
+/// The interval between progress updates.
 const PROGRESS: Duration = Duration::from_millis(250);
-/// The seed of drawn numbers if none is given is drawn itself; this is that of a run without drawing.
+/// The seed for runs that use no random numbers. Other runs use `--seed` or a random seed.
 const SEED_NONE: u64 = 0;
 
-/// Runs the program, called as `program`, on the process's own streams. `arguments` are the words after its
-/// name; the result is the exit code.
+/// Runs the benchmark on the standard streams and returns the exit code. `program` is the name of the executable, and
+/// `arguments` excludes it.
 pub fn run(program: &str, arguments: &[OsString]) -> i32 {
-    let words: Vec<Vec<u8>> = arguments.iter().map(|word| word.as_bytes().to_vec()).collect();
+    let args: Vec<Vec<u8>> = arguments.iter().map(|arg| arg.as_bytes().to_vec()).collect();
     let out = &mut io::stdout();
-    let result = match options::parse(&words) {
-        Ok(Asked::Help) => return i32::from(write!(out, "{}", help::usage(program)).is_err()),
-        Ok(Asked::Version) => {
+    let result = match options::parse(&args) {
+        Ok(Action::Help) => return i32::from(write!(out, "{}", help::usage(program)).is_err()),
+        Ok(Action::Version) => {
             let version = env!("CARGO_PKG_VERSION");
             return i32::from(writeln!(out, "redoubt benchmark {version}").is_err());
         }
-        Ok(Asked::Run(options)) => run_all(out, &options),
+        Ok(Action::Run(options)) => run_all(out, &options),
         Err(error @ options::OptionError::Invalid(_)) => {
             Err(format!("{error}\n\n{}", help::usage(program)))
         }
@@ -59,7 +59,7 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
     match result {
         Ok(()) => 0,
         Err(text) => {
-            // Nobody can be told that standard error is closed.
+            // There is nowhere to report a failure to write to standard error.
             let _ = out.flush();
             let _ = writeln!(io::stderr(), "{text}");
             1
@@ -78,12 +78,12 @@ fn run_all(out: &mut dyn Write, options: &Options) -> Result<(), String> {
     }
     let options = &options;
     if options.idle {
-        return stay_idle(out, options, &servers);
+        return run_idle(out, options, &servers);
     }
-    let tests = workloads::chosen(options, read_input(options)?);
+    let tests = workloads::selected(options, read_input(options)?);
     let print = |result: io::Result<()>| result.map_err(|error| error.to_string());
     if options.csv {
-        print(writeln!(out, "{}", report::csv_head(options.cpu_of.is_some())))?;
+        print(writeln!(out, "{}", report::csv_header(options.cpu_of.is_some())))?;
     }
     loop {
         for test in &tests {
@@ -104,14 +104,14 @@ fn read_input(options: &Options) -> Result<Option<Vec<u8>>, String> {
     }
     let mut input = Vec::new();
     let read = io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut input);
-    read.map_err(|error| format!("Standard input cannot be read: {error}"))?;
+    read.map_err(|error| format!("Cannot read standard input: {error}"))?;
     Ok(Some(input))
 }
 
-fn stay_idle(out: &mut dyn Write, options: &Options, servers: &Servers) -> Result<(), String> {
+fn run_idle(out: &mut dyn Write, options: &Options, servers: &Servers) -> Result<(), String> {
     let text = "idle connections and waiting forever (Ctrl+C when done)";
     writeln!(out, "Creating {} {text}", options.clients).map_err(|error| error.to_string())?;
-    let request = batch::Request::Words(vec![b"PING".to_vec()]);
+    let request = batch::Request::Resp(vec![b"PING".to_vec()]);
     let batch = Batch::new(&request, 1, false);
     let plan = plan(options, servers, batch, (0, 1), SEED_NONE);
     load::idle(&plan).map_err(|error| error.to_string())
@@ -137,7 +137,7 @@ fn plan<'a>(
     }
 }
 
-/// Runs one test and prints its figures.
+/// Runs one test and prints its results.
 fn run_one(
     out: &mut dyn Write,
     options: &Options,
@@ -154,8 +154,8 @@ fn run_one(
         })
         .collect();
     let mut progress = Progress::new(&test.title, !options.csv);
-    let measured = measure(options, &plans, |answered, latency_us, now_us| {
-        progress.print(out, answered, latency_us, now_us)
+    let measured = measure(options, &plans, |replied, latency_us, now_us| {
+        progress.print(out, replied, latency_us, now_us)
     });
     let measured = measured.map_err(|error| format!("\n{error}"))?;
     let report = Report {
@@ -165,26 +165,26 @@ fn run_one(
         latencies: measured.latencies,
         cpu_ns: measured.cpu_ns,
     };
-    let printed = progress.wipe(out).and_then(|()| {
+    let printed = progress.clear(out).and_then(|()| {
         report.print(out, options, servers)?;
         out.flush()
     });
     printed.map_err(|error| error.to_string())
 }
 
-struct Measured {
+struct Measurement {
     completed: u64,
     elapsed_us: u64,
     latencies: Histogram,
     cpu_ns: Option<(u64, u64)>,
 }
 
-/// Lets a thread run each plan; `look` is called now and then with what was answered so far.
+/// Runs each plan on its own thread, and periodically calls `on_progress` with the totals so far.
 fn measure(
     options: &Options,
     plans: &[Plan<'_>],
-    mut look: impl FnMut(u64, u64, u64) -> io::Result<()>,
-) -> Result<Measured, LoadError> {
+    mut on_progress: impl FnMut(u64, u64, u64) -> io::Result<()>,
+) -> Result<Measurement, LoadError> {
     let shared = Shared::new(options.requests);
     let start = Barrier::new(plans.len() + 1);
     let cpu = || options.cpu_of.and_then(cpu::of_process_ns).map(|server| (server, cpu::own_ns()));
@@ -192,7 +192,7 @@ fn measure(
         let (sender, results) = channel();
         for plan in plans {
             let (sender, shared, start) = (sender.clone(), &shared, &start);
-            // The receiver is there until every thread has sent.
+            // The receiver outlives all senders.
             scope.spawn(move || sender.send(load::run(plan, shared, start)));
         }
         drop(sender);
@@ -205,8 +205,8 @@ fn measure(
                 Ok(Ok(more)) => latencies.merge(&more),
                 Ok(Err(error)) => failure = failure.or(Some(error)),
                 Err(RecvTimeoutError::Disconnected) => break,
-                Err(RecvTimeoutError::Timeout) => look(
-                    shared.answered.load(Ordering::Relaxed),
+                Err(RecvTimeoutError::Timeout) => on_progress(
+                    shared.replied.load(Ordering::Relaxed),
                     shared.latency_us.load(Ordering::Relaxed),
                     base::clock::monotonic_us().saturating_sub(began_us),
                 )?,
@@ -217,19 +217,19 @@ fn measure(
             (to.saturating_sub(from), own_to.saturating_sub(own_from))
         };
         let cpu_ns = before.zip(cpu()).map(spent);
-        let completed = shared.answered.load(Ordering::Relaxed);
+        let completed = shared.replied.load(Ordering::Relaxed);
         match failure {
             Some(error) => Err(error),
-            None => Ok(Measured { completed, elapsed_us, latencies, cpu_ns }),
+            None => Ok(Measurement { completed, elapsed_us, latencies, cpu_ns }),
         }
     })
 }
 
-/// The line that shows how far a test has come, written over itself.
+/// The progress line of a test, which is redrawn in place.
 struct Progress<'a> {
     title: &'a str,
     is_shown: bool,
-    /// Columns of the line that stands there.
+    /// The width of the line currently displayed.
     columns: usize,
     before: (u64, u64, u64),
 }
@@ -242,34 +242,34 @@ impl Progress<'_> {
     fn print(
         &mut self,
         out: &mut dyn Write,
-        answered: u64,
+        replied: u64,
         latency_us: u64,
         now_us: u64,
     ) -> io::Result<()> {
         if !self.is_shown {
             return Ok(());
         }
-        let (answered_before, latency_before, before_us) = self.before;
-        self.before = (answered, latency_us, now_us);
+        let (replied_before, latency_before, before_us) = self.before;
+        self.before = (replied, latency_us, now_us);
         let rate = |count: u64, us: u64| to_float(count) * 1e6 / to_float(us.max(1));
         let mean = |sum: u64, count: u64| to_float(sum) / 1000.0 / to_float(count.max(1));
-        let recent = answered - answered_before;
+        let recent = replied - replied_before;
         let line = format!(
             "{}: rps={:.1} (overall: {:.1}) avg_msec={:.3} (overall: {:.3})",
             self.title,
             rate(recent, now_us - before_us),
-            rate(answered, now_us),
+            rate(replied, now_us),
             mean(latency_us - latency_before, recent),
-            mean(latency_us, answered),
+            mean(latency_us, replied),
         );
-        self.wipe(out)?;
+        self.clear(out)?;
         write!(out, "{line}\r")?;
         self.columns = line.len();
         out.flush()
     }
 
-    /// Takes the line away.
-    fn wipe(&mut self, out: &mut dyn Write) -> io::Result<()> {
+    /// Erases the progress line.
+    fn clear(&mut self, out: &mut dyn Write) -> io::Result<()> {
         if self.is_shown { write!(out, "{:1$}\r", "", self.columns) } else { Ok(()) }
     }
 }

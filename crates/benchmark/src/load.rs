@@ -1,8 +1,8 @@
-//! The load: threads, each with a loop over its connections, that keep requests under way.
+//! Load generation: each thread runs an event loop that keeps requests in flight on its connections.
 //!
-//! Every connection sends a batch, reads its replies, and sends the next, until all batches are given
-//! out. A generator that costs as much as its server measures itself, so a batch is bytes that were made
-//! before, sent by one call and read by one; replies are counted in place; nothing is allocated.
+//! Each connection sends a batch, reads the replies and sends the next batch until the request count is reached. The
+//! generator must use less CPU than the server, or it would measure itself. Batches are therefore encoded in advance
+//! and take one system call to send and one to read. Replies are counted in place, without allocating.
 
 use crate::batch::Batch;
 use crate::cluster::{Cluster, Servers};
@@ -20,25 +20,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use thiserror::Error;
 use transport::{Read, Socket};
 
-/// Bytes read at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
-/// Events taken at once.
+/// The maximum number of events per `epoll_wait` call.
 const EVENTS_MAX: usize = 256;
-/// How long a loop sleeps before it looks whether another has failed.
-const NAP: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+/// The poll timeout, after which a thread checks whether another thread has failed.
+const POLL_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
-/// Why a test ends before its time.
+/// An error that aborts a test.
 #[derive(Debug, Error)]
 pub(crate) enum LoadError {
-    /// What the server sent.
+    /// The server sent an error or an invalid reply.
     #[error(transparent)]
     Reply(#[from] ScanError),
-    /// What a server of a cluster sent.
+    /// A cluster node sent an error reply.
     #[error("Error from server {0}: {1}")]
     Refused(String, String),
-    /// Nobody says where slots are.
+    /// The slot map could not be refreshed.
     #[error("{0}")]
-    Lost(String),
+    SlotRefresh(String),
     /// The server closed a connection.
     #[error("Server closed the connection")]
     Closed,
@@ -56,51 +56,51 @@ impl From<io::Error> for LoadError {
     }
 }
 
-/// What the threads of a test share.
+/// The state shared by the threads of a test.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// Requests that were given out.
+    /// The number of requests assigned to connections so far.
     issued: AtomicU64,
-    /// Requests to be given out.
-    wanted: u64,
-    /// Requests that were answered, and the sum of their latencies.
-    pub(crate) answered: AtomicU64,
+    /// The total number of requests to send.
+    total: u64,
+    /// The number of replies received, and the sum of their latencies.
+    pub(crate) replied: AtomicU64,
     pub(crate) latency_us: AtomicU64,
     failed: AtomicBool,
 }
 
 impl Shared {
-    pub(crate) fn new(wanted: u64) -> Shared {
+    pub(crate) fn new(total: u64) -> Shared {
         let zero = || AtomicU64::new(0);
-        let (issued, answered, latency_us) = (zero(), zero(), zero());
-        Shared { issued, wanted, answered, latency_us, failed: AtomicBool::new(false) }
+        let (issued, replied, latency_us) = (zero(), zero(), zero());
+        Shared { issued, total, replied, latency_us, failed: AtomicBool::new(false) }
     }
 }
 
-/// What a thread has to do.
+/// The work assigned to one thread.
 #[derive(Debug)]
 pub(crate) struct Plan<'a> {
     pub(crate) servers: &'a Servers,
-    /// The number of this thread, and how many there are.
+    /// The index of this thread and the number of threads.
     pub(crate) thread: (usize, usize),
     pub(crate) batch: Batch,
     pub(crate) pipeline: u64,
     pub(crate) clients: usize,
     pub(crate) keeps_alive: bool,
-    /// Numbers below this are drawn.
+    /// The exclusive upper bound of random numbers.
     pub(crate) keys: u64,
     pub(crate) seed: u64,
 }
 
 impl<'a> Plan<'a> {
-    /// The place of the server to which a connection of this thread goes: each gets as many as the others.
-    fn place(&self, at: usize) -> usize {
+    /// Returns the index of the server for connection `at` of this thread. Connections are distributed evenly.
+    fn server_index(&self, at: usize) -> usize {
         let (thread, threads) = self.thread;
         (at * threads + thread) % self.servers.targets.len()
     }
 
     fn target(&self, at: usize) -> &'a Target {
-        &self.servers.targets[self.place(at)]
+        &self.servers.targets[self.server_index(at)]
     }
 }
 
@@ -108,22 +108,22 @@ impl<'a> Plan<'a> {
 struct Connection {
     socket: Socket,
     batch: Batch,
-    /// What of the greeting and of the batch is sent.
-    greeted: usize,
+    /// The number of bytes sent of the setup commands and of the batch.
+    setup_sent: usize,
     sent: usize,
-    /// Replies to the greeting, and to the batch, that are still to come.
-    courtesies: u64,
+    /// The number of outstanding replies to the setup commands and to the batch.
+    setup_replies: u64,
     awaited: u64,
     began_us: u64,
     scanner: Scanner,
-    /// Epoll tells when there is room to send.
-    wants_room: bool,
+    /// Whether the socket is registered for write readiness.
+    polls_writable: bool,
 }
 
-/// Runs a thread's part. `start` is passed when every thread has its connections.
+/// Runs one thread's plan. All threads wait at `start` until their connections are open.
 ///
 /// # Errors
-/// What went wrong first.
+/// Returns the first error that occurs.
 pub(crate) fn run(
     plan: &Plan<'_>,
     shared: &Shared,
@@ -143,17 +143,17 @@ struct Load<'a> {
     shared: &'a Shared,
     epoll: OwnedFd,
     connections: Vec<Connection>,
-    /// Connections with requests under way.
+    /// The number of connections with requests in flight.
     busy: usize,
     buffer: Vec<u8>,
     random: Random,
     latencies: Histogram,
 }
 
-/// Opens connections and lets them idle for ever.
+/// Opens the connections and leaves them idle indefinitely.
 ///
 /// # Errors
-/// What went wrong first.
+/// Returns the first error that occurs.
 pub(crate) fn idle(plan: &Plan<'_>) -> Result<(), LoadError> {
     let shared = Shared::new(0);
     let mut load = Load::new(plan, &shared)?;
@@ -164,15 +164,15 @@ pub(crate) fn idle(plan: &Plan<'_>) -> Result<(), LoadError> {
     loop {
         events.clear();
         wait(&load.epoll, &mut events)?;
-        // Nothing was asked, so what comes is a handshake, or says why the connection ends.
+        // No request was sent, so any input is a TLS handshake or the reason for a disconnect.
         for event in &events {
-            load.take(event)?;
+            load.handle_event(event)?;
         }
     }
 }
 
 fn wait(epoll: &OwnedFd, events: &mut Vec<epoll::Event>) -> io::Result<()> {
-    match epoll::wait(epoll, spare_capacity(events), Some(&NAP)) {
+    match epoll::wait(epoll, spare_capacity(events), Some(&POLL_TIMEOUT)) {
         Ok(_) | Err(Errno::INTR) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -205,15 +205,15 @@ impl<'a> Load<'a> {
         Ok(Connection {
             socket,
             batch: self.plan.batch.clone(),
-            greeted: 0,
+            setup_sent: 0,
             sent: 0,
-            courtesies: target.greeting.1,
+            setup_replies: target.setup.1,
             awaited: 0,
             began_us: 0,
             scanner: Scanner::new(
                 self.plan.servers.cluster.is_some() && self.plan.batch.has_tags(),
             ),
-            wants_room: false,
+            polls_writable: false,
         })
     }
 
@@ -227,13 +227,13 @@ impl<'a> Load<'a> {
             events.clear();
             wait(&self.epoll, &mut events)?;
             for event in &events {
-                self.take(event)?;
+                self.handle_event(event)?;
             }
         }
         Ok(self.latencies)
     }
 
-    fn take(&mut self, event: &epoll::Event) -> Result<(), LoadError> {
+    fn handle_event(&mut self, event: &epoll::Event) -> Result<(), LoadError> {
         let at = usize::try_from(event.data.u64()).unwrap_or(usize::MAX);
         let flags = event.flags;
         if flags.intersects(epoll::EventFlags::OUT) {
@@ -249,19 +249,19 @@ impl<'a> Load<'a> {
     fn begin(&mut self, at: usize, now_us: u64) -> Result<(), LoadError> {
         let pipeline = self.plan.pipeline;
         let tags = self.plan.servers.cluster.as_ref().map(Cluster::tags);
-        let tags = tags.as_ref().and_then(|tags| tags.get(self.plan.place(at)));
+        let tags = tags.as_ref().and_then(|tags| tags.get(self.plan.server_index(at)));
         if tags.is_some_and(Vec::is_empty) && self.plan.batch.has_tags() {
-            // Its slots are gone: others do the rest.
+            // This primary has no slots left; other connections send the remaining requests.
             return Ok(());
         }
-        if self.shared.issued.fetch_add(pipeline, Ordering::Relaxed) >= self.shared.wanted {
+        if self.shared.issued.fetch_add(pipeline, Ordering::Relaxed) >= self.shared.total {
             return Ok(());
         }
         self.busy += 1;
         let connection = &mut self.connections[at];
-        connection.batch.draw(&mut self.random, self.plan.keys);
+        connection.batch.randomize(&mut self.random, self.plan.keys);
         if let Some(tags) = tags {
-            connection.batch.lead(&mut self.random, tags);
+            connection.batch.assign_tags(&mut self.random, tags);
         }
         connection.sent = 0;
         connection.awaited = pipeline;
@@ -269,31 +269,31 @@ impl<'a> Load<'a> {
         self.flush(at)
     }
 
-    /// Sends what is to be sent, as far as the socket takes it.
+    /// Sends as much pending output as the socket accepts.
     fn flush(&mut self, at: usize) -> Result<(), LoadError> {
-        let greeting = &self.plan.target(at).greeting.0;
+        let setup = &self.plan.target(at).setup.0;
         let connection = &mut self.connections[at];
         loop {
-            let greets = connection.greeted < greeting.len();
-            let left = if greets {
-                &greeting[connection.greeted..]
+            let in_setup = connection.setup_sent < setup.len();
+            let left = if in_setup {
+                &setup[connection.setup_sent..]
             } else {
                 &connection.batch.bytes()[connection.sent..]
             };
             if left.is_empty() || connection.awaited == 0 {
-                if connection.socket.owed_bytes() > 0 || connection.socket.is_greeting() {
+                if connection.socket.pending_tls_bytes() > 0 || connection.socket.is_handshaking() {
                     connection.socket.write(&[])?;
                 }
                 break;
             }
             match connection.socket.write(left)? {
                 0 => return Ok(watch(&self.epoll, connection, at, true)?),
-                count if greets => connection.greeted += count,
+                count if in_setup => connection.setup_sent += count,
                 count => connection.sent += count,
             }
         }
-        let owes = connection.socket.owed_bytes() > 0;
-        Ok(watch(&self.epoll, connection, at, owes)?)
+        let has_pending = connection.socket.pending_tls_bytes() > 0;
+        Ok(watch(&self.epoll, connection, at, has_pending)?)
     }
 
     fn receive(&mut self, at: usize) -> Result<(), LoadError> {
@@ -312,18 +312,18 @@ impl<'a> Load<'a> {
             other => other.into(),
         })?;
         if connection.scanner.has_moved() {
-            self.plan.servers.look_again().map_err(LoadError::Lost)?;
+            self.plan.servers.refresh_slots().map_err(LoadError::SlotRefresh)?;
         }
-        let courteous = replies.min(connection.courtesies);
-        connection.courtesies -= courteous;
-        replies = (replies - courteous).min(connection.awaited);
+        let skipped = replies.min(connection.setup_replies);
+        connection.setup_replies -= skipped;
+        replies = (replies - skipped).min(connection.awaited);
         if replies == 0 {
             return Ok(());
         }
         let now_us = base::clock::monotonic_us();
         let latency_us = now_us.saturating_sub(connection.began_us);
         self.latencies.record(latency_us, replies);
-        self.shared.answered.fetch_add(replies, Ordering::Relaxed);
+        self.shared.replied.fetch_add(replies, Ordering::Relaxed);
         self.shared.latency_us.fetch_add(latency_us * replies, Ordering::Relaxed);
         connection.awaited -= replies;
         if connection.awaited > 0 {
@@ -331,24 +331,24 @@ impl<'a> Load<'a> {
         }
         self.busy -= 1;
         if !self.plan.keeps_alive {
-            // The set forgets a socket that is closed.
+            // Closing the old socket removes it from the epoll set.
             self.connections[at] = self.open(at)?;
         }
         self.begin(at, now_us)
     }
 }
 
-/// Lets epoll tell when there is room to send, or no more.
+/// Enables or disables write readiness events for a connection.
 fn watch(
     epoll: &OwnedFd,
     connection: &mut Connection,
     at: usize,
-    wants_room: bool,
+    polls_writable: bool,
 ) -> io::Result<()> {
-    if connection.wants_room != wants_room {
-        connection.wants_room = wants_room;
+    if connection.polls_writable != polls_writable {
+        connection.polls_writable = polls_writable;
         let mut interest = epoll::EventFlags::IN;
-        interest.set(epoll::EventFlags::OUT, wants_room);
+        interest.set(epoll::EventFlags::OUT, polls_writable);
         epoll::modify(epoll, &connection.socket, epoll::EventData::new_u64(at as u64), interest)?;
     }
     Ok(())

@@ -1,28 +1,28 @@
-//! What the command line asks for, with redis-benchmark's names.
+//! Command-line parsing, with the option names of redis-benchmark.
 //!
-//! Options end at the first word that does not begin with `-`; it and all after it are the command to be
-//! sent instead of the default tests.
+//! Options end at the first argument that does not start with `-`. The remaining arguments form a command that is run
+//! instead of the default tests.
 
 use std::path::PathBuf;
 use thiserror::Error;
-use wireclient::{Secure, uri};
+use wireclient::{TlsOptions, uri};
 
-/// Connections at most, as loops have a descriptor for each.
+/// The maximum number of connections. Each one needs a file descriptor.
 const CLIENTS_MAX: u64 = 100_000;
-/// Threads at most, as in stock.
+/// The maximum number of threads, as in redis-benchmark.
 const THREADS_MAX: u64 = 500;
-/// The longest value, as in stock: 1 GB.
+/// The maximum value size, as in redis-benchmark: 1 GB.
 const VALUE_BYTES_MAX: u64 = 1 << 30;
 
-/// What a run is to do.
+/// The options of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "each is an option of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent option")]
 pub(crate) struct Options {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) socket: Option<PathBuf>,
-    /// What is said about TLS.
-    pub(crate) secure: Secure,
+    /// The TLS options.
+    pub(crate) secure: TlsOptions,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
     pub(crate) clients: usize,
@@ -30,13 +30,13 @@ pub(crate) struct Options {
     pub(crate) value_bytes: usize,
     pub(crate) db: u32,
     pub(crate) resp3: bool,
-    /// 0 is one, without being called multi-threaded.
+    /// The number of threads. 0 means one thread, reported as `multi-thread: no`.
     pub(crate) threads: usize,
-    /// The server is one of a cluster, which is measured as a whole.
+    /// Whether to benchmark the entire cluster that the server belongs to.
     pub(crate) is_cluster: bool,
     pub(crate) tracks: bool,
     pub(crate) keeps_alive: bool,
-    /// Numbers below this are drawn; `None` leaves placeholders alone.
+    /// The exclusive upper bound of random numbers. `None` leaves placeholders unchanged.
     pub(crate) keys: Option<u64>,
     pub(crate) pipeline: usize,
     pub(crate) quiet: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Options {
     pub(crate) idle: bool,
     pub(crate) last_from_input: bool,
     pub(crate) seed: Option<u64>,
-    /// The server, whose processor time is told.
+    /// The PID of the server whose CPU time is reported.
     pub(crate) cpu_of: Option<u32>,
     pub(crate) command: Vec<Vec<u8>>,
 }
@@ -57,7 +57,7 @@ impl Default for Options {
             host: "127.0.0.1".into(),
             port: 6379,
             socket: None,
-            secure: Secure::default(),
+            secure: TlsOptions::default(),
             user: None,
             password: None,
             clients: 50,
@@ -84,15 +84,15 @@ impl Default for Options {
     }
 }
 
-/// What the first words ask for.
+/// The action selected by the command line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum Action {
     Run(Box<Options>),
     Help,
     Version,
 }
 
-/// Why the command line cannot be followed.
+/// An invalid command line.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum OptionError {
     #[error("Invalid option \"{0}\" or option argument missing")]
@@ -101,19 +101,19 @@ pub(crate) enum OptionError {
     Uri(#[from] uri::UriError),
 }
 
-/// Reads the words behind the program's name.
+/// Parses the arguments after the name of the executable.
 ///
 /// # Errors
-/// The first word that cannot be followed.
-pub(crate) fn parse(words: &[Vec<u8>]) -> Result<Asked, OptionError> {
+/// Returns an error for the first invalid argument.
+pub(crate) fn parse(args: &[Vec<u8>]) -> Result<Action, OptionError> {
     let mut options = Options::default();
-    let mut left = words.iter();
-    while let Some(word) = left.clone().next().filter(|word| word.first() == Some(&b'-')) {
+    let mut left = args.iter();
+    while let Some(arg) = left.clone().next().filter(|arg| arg.first() == Some(&b'-')) {
         left.next();
-        let name = text(word);
+        let name = text(arg);
         match &*name {
-            "--help" => return Ok(Asked::Help),
-            "--version" | "-v" => return Ok(Asked::Version),
+            "--help" => return Ok(Action::Help),
+            "--version" | "-v" => return Ok(Action::Version),
             _ if options.secure.set_flag(&name) || set_flag(&mut options, &name) => {}
             _ => {
                 let value = left.next().ok_or_else(|| OptionError::Invalid(name.clone()))?;
@@ -122,11 +122,11 @@ pub(crate) fn parse(words: &[Vec<u8>]) -> Result<Asked, OptionError> {
         }
     }
     options.command = left.cloned().collect();
-    Ok(Asked::Run(Box::new(options)))
+    Ok(Action::Run(Box::new(options)))
 }
 
-fn text(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).into_owned()
+fn text(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg).into_owned()
 }
 
 fn set_flag(options: &mut Options, name: &str) -> bool {
@@ -166,7 +166,7 @@ fn set_value(options: &mut Options, name: &str, value: &str) -> Result<(), Optio
         "-k" => options.keeps_alive = number()? != 0,
         "-r" => options.keys = Some(number()?.max(1)),
         "-P" => options.pipeline = within(1, u64::MAX)?,
-        // Stock reads it and shows three decimal places all the same.
+        // redis-benchmark accepts this option but always prints 3 decimal places.
         "--precision" => drop(number()?),
         "-t" => options.tests = Some(value.split(',').map(str::to_ascii_lowercase).collect()),
         "--seed" => options.seed = Some(number()?),
@@ -194,14 +194,15 @@ fn set_uri(options: &mut Options, value: &str) -> Result<(), OptionError> {
 mod tests {
     use super::*;
 
-    fn parsed(line: &str) -> Result<Asked, OptionError> {
-        let words: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
-        parse(&words)
+    fn parsed(line: &str) -> Result<Action, OptionError> {
+        let args: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
+        parse(&args)
     }
 
     #[test]
     fn options_end_where_the_command_begins() {
-        let Ok(Asked::Run(options)) = parsed("-p 7 -q -r 10 -t GET,set set -q __rand_int__") else {
+        let Ok(Action::Run(options)) = parsed("-p 7 -q -r 10 -t GET,set set -q __rand_int__")
+        else {
             panic!("options");
         };
         let expected = Options {
@@ -209,11 +210,11 @@ mod tests {
             quiet: true,
             keys: Some(10),
             tests: Some(vec!["get".into(), "set".into()]),
-            command: ["set", "-q", "__rand_int__"].map(|word| word.as_bytes().to_vec()).to_vec(),
+            command: ["set", "-q", "__rand_int__"].map(|arg| arg.as_bytes().to_vec()).to_vec(),
             ..Options::default()
         };
         assert_eq!(*options, expected);
-        let Ok(Asked::Run(options)) = parsed("-u redis://u:p@h:9/3 -k 0 --cpu 12") else {
+        let Ok(Action::Run(options)) = parsed("-u redis://u:p@h:9/3 -k 0 --cpu 12") else {
             panic!("options");
         };
         assert_eq!((&*options.host, options.port, options.db), ("h", 9, 3));
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_followed_is_named() {
+    fn errors_name_the_invalid_option() {
         for (line, expected) in [
             ("--foo", "Invalid option \"--foo\" or option argument missing"),
             ("-q -n", "Invalid option \"-n\" or option argument missing"),
@@ -231,7 +232,7 @@ mod tests {
         ] {
             assert_eq!(parsed(line).unwrap_err().to_string(), expected);
         }
-        assert_eq!(parsed("-q --help"), Ok(Asked::Help));
-        assert_eq!(parsed("--version"), Ok(Asked::Version));
+        assert_eq!(parsed("-q --help"), Ok(Action::Help));
+        assert_eq!(parsed("--version"), Ok(Action::Version));
     }
 }

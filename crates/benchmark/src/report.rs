@@ -1,25 +1,25 @@
-//! What is printed of a test, in the lines of redis-benchmark 7.0.15 (observed).
+//! Prints test results in the format of redis-benchmark 7.0.15 (observed).
 
 use crate::cluster::Servers;
 use crate::histogram::{Histogram, to_float};
 use crate::options::Options;
 use std::io::{self, Write};
 
-/// What the server said of its persistence; `None` if it did not answer.
+/// The server's `save` and `appendonly` settings, or `None` if they could not be read.
 pub(crate) type Persistence = Option<(String, String)>;
 
-/// The figures of one test.
+/// The results of one test.
 #[derive(Debug)]
 pub(crate) struct Report<'a> {
     pub(crate) title: &'a str,
     pub(crate) completed: u64,
     pub(crate) elapsed_us: u64,
     pub(crate) latencies: Histogram,
-    /// Nanoseconds that the server and this program have run.
+    /// The CPU time of the server and of the benchmark, in nanoseconds.
     pub(crate) cpu_ns: Option<(u64, u64)>,
 }
 
-/// Percentiles of the summary.
+/// The percentiles shown in the summary.
 const SUMMARY: [f64; 3] = [50.0, 95.0, 99.0];
 
 fn ms(us: u64) -> f64 {
@@ -31,20 +31,20 @@ impl Report<'_> {
         to_float(self.completed) / (to_float(self.elapsed_us) / 1e6)
     }
 
-    /// Average, least, percentiles of the summary, and greatest, in milliseconds.
+    /// Returns the mean, the minimum, the summary percentiles and the maximum, in milliseconds.
     fn latency_ms(&self) -> [f64; 6] {
         let [p50, p95, p99] = SUMMARY.map(|percent| ms(self.latencies.percentile_us(percent)));
         let mean = self.latencies.mean_us() / 1000.0;
         [mean, ms(self.latencies.min_us()), p50, p95, p99, ms(self.latencies.max_us())]
     }
 
-    /// Microseconds for each request, of the server and of this program.
+    /// Returns the CPU time per request of the server and of the benchmark, in microseconds.
     fn cpu_us(&self) -> Option<(f64, f64)> {
         let each = |ns| to_float(ns) / 1000.0 / to_float(self.completed);
         self.cpu_ns.map(|(server, own)| (each(server), each(own)))
     }
 
-    /// Prints it in the form that `options` ask for.
+    /// Prints the report in the format selected by `options`.
     pub(crate) fn print(
         &self,
         out: &mut dyn Write,
@@ -138,8 +138,8 @@ fn print_lines(out: &mut dyn Write, lines: &[(f64, u64, u64)]) -> io::Result<()>
     Ok(())
 }
 
-/// The first line of the CSV form.
-pub(crate) fn csv_head(with_cpu: bool) -> &'static str {
+/// Returns the CSV header line.
+pub(crate) fn csv_header(with_cpu: bool) -> &'static str {
     if with_cpu {
         "\"test\",\"rps\",\"avg_latency_ms\",\"min_latency_ms\",\"p50_latency_ms\",\"p95_latency_ms\",\
          \"p99_latency_ms\",\"max_latency_ms\",\"server_cpu_us\",\"own_cpu_us\""

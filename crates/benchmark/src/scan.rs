@@ -1,61 +1,61 @@
-//! Counts replies without looking into them.
+//! Counts replies without decoding them.
 //!
-//! A generator must cost less than the server it measures, so replies are passed over in place: nothing
-//! is allocated, bulk strings are skipped by their length, and what is left of a line is all that is kept
-//! between two reads. Only errors are read; of a cluster those are answers that say that slots have moved.
+//! The load generator must use less CPU than the server, so replies are scanned in place without allocating. Bulk
+//! strings are skipped by length, and only a partial line is buffered between reads. Only errors are inspected; in
+//! cluster mode, redirects count as ordinary replies.
 //!
-//! Invariant: what is counted does not depend on how the bytes were cut.
+//! Invariant: the count does not depend on how the input is split into reads.
 
 use memchr::memchr;
 use thiserror::Error;
 use wireclient::slots::has_moved;
 
-/// The longest line that is waited for.
+/// The maximum length of a buffered partial line.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// What ends a run.
+/// A reply that aborts the run.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ScanError {
-    /// The server answers an error.
+    /// The server returned an error.
     #[error("Error from server: {0}")]
     Refused(String),
-    /// The server sends what is no reply.
-    #[error("Error: the server sends what is no reply")]
+    /// The server sent invalid RESP.
+    #[error("Error: the server sent an invalid reply")]
     Malformed,
 }
 
-/// Where in the stream of replies a connection is.
+/// The parser state of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
-    /// A line that has not ended yet.
+    /// The buffered partial line.
     line: Vec<u8>,
-    /// Bytes of a bulk string that are still to come, its line end included.
+    /// The remaining bytes of the current bulk string, including its CRLF.
     skip: u64,
-    /// Values that the reply under way still lacks.
-    lacking: u64,
-    /// The reply under way is a push, which answers nothing.
+    /// The number of values still missing from the current reply.
+    missing: u64,
+    /// Whether the current value is a push message, which is not counted.
     is_push: bool,
-    /// Errors about where a slot is are answers as others.
+    /// Whether cluster redirects count as ordinary replies.
     follows_slots: bool,
-    /// There was one.
+    /// Whether a redirect was received.
     has_moved: bool,
 }
 
 impl Scanner {
-    /// With `follows_slots`, errors about where a slot is do not end the run.
+    /// Creates a scanner. With `follows_slots`, cluster redirects do not abort the run.
     pub(crate) fn new(follows_slots: bool) -> Scanner {
         Scanner { follows_slots, ..Scanner::default() }
     }
 
-    /// Whether such an error has come since this was asked.
+    /// Returns whether a redirect was received since the last call.
     pub(crate) fn has_moved(&mut self) -> bool {
         std::mem::take(&mut self.has_moved)
     }
 
-    /// How many replies end within `bytes`.
+    /// Returns the number of replies that end within `bytes`.
     ///
     /// # Errors
-    /// The first error reply, or bytes that are no reply.
+    /// Returns the first error reply or protocol error.
     pub(crate) fn count(&mut self, mut bytes: &[u8]) -> Result<u64, ScanError> {
         let mut replies = 0;
         loop {
@@ -78,22 +78,22 @@ impl Scanner {
             replies += if self.line.is_empty() {
                 self.begin(line)?
             } else {
-                let mut whole = std::mem::take(&mut self.line);
-                whole.extend_from_slice(line);
-                let ended = self.begin(&whole)?;
-                whole.clear();
-                self.line = whole;
+                let mut joined = std::mem::take(&mut self.line);
+                joined.extend_from_slice(line);
+                let ended = self.begin(&joined)?;
+                joined.clear();
+                self.line = joined;
                 ended
             };
         }
     }
 
-    /// Takes a line; gives how many replies end with it.
+    /// Processes one line and returns the number of replies that it completes.
     fn begin(&mut self, line: &[u8]) -> Result<u64, ScanError> {
         let line = line.strip_suffix(b"\r\n").ok_or(ScanError::Malformed)?;
         let (&kind, rest) = line.split_first().ok_or(ScanError::Malformed)?;
-        if self.lacking == 0 {
-            self.lacking = 1;
+        if self.missing == 0 {
+            self.missing = 1;
             self.is_push = kind == b'>';
         }
         match kind {
@@ -112,16 +112,16 @@ impl Scanner {
             }
             b'*' | b'~' | b'>' => {
                 let count = if rest == b"-1" { 0 } else { number(rest)? };
-                self.lacking += count;
+                self.missing += count;
                 Ok(self.value_ends())
             }
             b'%' => {
-                self.lacking += 2 * number(rest)?;
+                self.missing += 2 * number(rest)?;
                 Ok(self.value_ends())
             }
-            // Attributes stand before their value.
+            // Attributes precede their value.
             b'|' => {
-                self.lacking += 2 * number(rest)?;
+                self.missing += 2 * number(rest)?;
                 Ok(0)
             }
             _ => Err(ScanError::Malformed),
@@ -129,8 +129,8 @@ impl Scanner {
     }
 
     fn value_ends(&mut self) -> u64 {
-        self.lacking = self.lacking.saturating_sub(1);
-        u64::from(self.lacking == 0 && !self.is_push)
+        self.missing = self.missing.saturating_sub(1);
+        u64::from(self.missing == 0 && !self.is_push)
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_are_counted_however_they_are_cut() {
+    fn count_does_not_depend_on_read_boundaries() {
         for (bytes, expected) in [
             (&b"+OK\r\n:12\r\n"[..], 2),
             (b"$3\r\nabc\r\n$-1\r\n$0\r\n\r\n_\r\n", 4),

@@ -1,4 +1,4 @@
-//! The server: where it is, what is said to it first on each connection, and connections to it.
+//! The server under test: its address, the setup commands of each connection, and how to connect to it.
 
 use crate::options::Options;
 use crate::report::Persistence;
@@ -12,70 +12,70 @@ use transport::Socket;
 use wireclient::tls::Connector;
 use wireclient::{Address, Client, ClientError};
 
-/// How long the server may take to say how it is configured.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for connecting and for configuration queries.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
-enum Place {
+enum Endpoint {
     Tcp(SocketAddr),
     Unix(PathBuf),
 }
 
-/// The server.
+/// A server under test.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// As it was named.
+    /// The address as specified, before name resolution.
     address: Address,
-    place: Place,
-    /// What encrypts connections, if anything does, and the name that the server must have.
+    endpoint: Endpoint,
+    /// The TLS connector and server name, if TLS is enabled.
     tls: Option<(Connector, Option<String>)>,
-    /// A user and a password.
+    /// The user name and password.
     login: Option<(Option<String>, String)>,
-    /// What every connection sends first, and how many replies that has.
-    pub(crate) greeting: (Vec<u8>, u64),
-    /// What it said of its persistence.
+    /// The commands that each connection sends first, and their number of replies.
+    pub(crate) setup: (Vec<u8>, u64),
+    /// The server's persistence settings.
     pub(crate) persistence: Persistence,
 }
 
 impl Target {
-    /// Finds the server at `address`, and asks it how it is configured.
+    /// Connects to the server at `address` and reads its persistence settings.
     ///
     /// # Errors
-    /// Why it cannot be measured.
+    /// Returns a message if the connection or authentication fails.
     pub(crate) fn find(options: &Options, address: Address) -> Result<Target, String> {
         let connector = options.secure.connector()?;
         let tls = connector.map(|connector| (connector, options.secure.name.clone()));
         let login = options.password.clone().map(|password| (options.user.clone(), password));
         let mut client = client(&address, tls.as_ref(), login.as_ref())?;
-        let said = |text| format!("Node {address} replied with error:\n{text}");
-        let save = setting(&mut client, "save").map_err(said)?;
-        let append_only = setting(&mut client, "appendonly").map_err(said)?;
-        let place = match &address {
-            Address::Unix(path) => Place::Unix(path.clone()),
+        let node_error = |text| format!("Node {address} replied with error:\n{text}");
+        let save = setting(&mut client, "save").map_err(node_error)?;
+        let append_only = setting(&mut client, "appendonly").map_err(node_error)?;
+        let endpoint = match &address {
+            Address::Unix(path) => Endpoint::Unix(path.clone()),
             Address::Tcp(_) => {
                 let peer = client.peer();
-                Place::Tcp(peer.map_err(|error| unreachable(&address, &base::reason(&error)))?)
+                Endpoint::Tcp(peer.map_err(|error| unreachable(&address, &base::reason(&error)))?)
             }
         };
         let persistence = save.zip(append_only);
-        Ok(Target { address, place, tls, login, greeting: greeting(options), persistence })
+        Ok(Target { address, endpoint, tls, login, setup: setup(options), persistence })
     }
 
-    /// Asks one question on a connection of its own.
+    /// Sends one command on a new connection and returns the reply.
     ///
     /// # Errors
-    /// Why there is no answer.
-    pub(crate) fn ask(&self, words: &[&str]) -> Result<Value, String> {
+    /// Returns a message if no reply is received.
+    pub(crate) fn query(&self, args: &[&str]) -> Result<Value, String> {
         let mut client = client(&self.address, self.tls.as_ref(), self.login.as_ref())?;
-        client.call(words).map_err(|error| format!("{self}: {error}"))
+        client.call(args).map_err(|error| format!("{self}: {error}"))
     }
 
-    /// A new connection that never waits, perhaps not complete yet.
+    /// Opens a non-blocking connection, which may still be in progress on return.
     pub(crate) fn connect(&self) -> io::Result<Socket> {
-        let socket = match &self.place {
-            Place::Tcp(address) => Socket::begin(*address, &[], |_| ())?,
-            Place::Unix(path) => {
-                let socket = Socket::connect(&Address::Unix(path.clone()), Some(PATIENCE))?;
+        let socket = match &self.endpoint {
+            Endpoint::Tcp(address) => Socket::begin(*address, &[], |_| ())?,
+            Endpoint::Unix(path) => {
+                let socket = Socket::connect(&Address::Unix(path.clone()), Some(TIMEOUT))?;
                 ioctl_fionbio(&socket, true)?;
                 socket
             }
@@ -93,14 +93,14 @@ impl fmt::Display for Target {
     }
 }
 
-/// A connection on which one has logged in.
+/// Opens an authenticated connection.
 fn client(
     address: &Address,
     tls: Option<&(Connector, Option<String>)>,
     login: Option<&(Option<String>, String)>,
 ) -> Result<Client, String> {
     let over = tls.map(|(connector, name)| (connector, name.as_deref()));
-    let connected = Client::connect_over(address, PATIENCE, over);
+    let connected = Client::connect_over(address, TIMEOUT, over);
     let mut client = connected.map_err(|error| match error {
         ClientError::Connect { source, .. } => unreachable(address, &base::reason(&source)),
         other => unreachable(address, &other.to_string()),
@@ -117,7 +117,7 @@ fn unreachable(address: &Address, reason: &str) -> String {
     format!("Could not connect to Redis at {address}: {reason}")
 }
 
-/// The value of a setting; `None` if the server does not tell it.
+/// Returns the value of a setting, or `None` if the server does not provide it.
 fn setting(client: &mut Client, name: &str) -> Result<Option<String>, String> {
     let reply = client.call(&["CONFIG", "GET", name]).map_err(|error| error.to_string())?;
     if let Some(text) = reply.as_error() {
@@ -128,25 +128,25 @@ fn setting(client: &mut Client, name: &str) -> Result<Option<String>, String> {
     Ok(value.map(|value| String::from_utf8_lossy(value).into_owned()))
 }
 
-fn greeting(options: &Options) -> (Vec<u8>, u64) {
+fn setup(options: &Options) -> (Vec<u8>, u64) {
     let (mut bytes, mut replies) = (Vec::new(), 0);
-    let mut say = |words: &[&str]| {
-        resp::command_into(&mut bytes, words);
+    let mut push = |args: &[&str]| {
+        resp::command_into(&mut bytes, args);
         replies += 1;
     };
     match (&options.user, &options.password) {
-        (Some(user), Some(password)) => say(&["AUTH", user, password]),
-        (None, Some(password)) => say(&["AUTH", password]),
+        (Some(user), Some(password)) => push(&["AUTH", user, password]),
+        (None, Some(password)) => push(&["AUTH", password]),
         _ => {}
     }
     if options.tracks {
-        say(&["CLIENT", "TRACKING", "on"]);
+        push(&["CLIENT", "TRACKING", "on"]);
     }
     if options.db != 0 && !options.is_cluster {
-        say(&["SELECT", &options.db.to_string()]);
+        push(&["SELECT", &options.db.to_string()]);
     }
     if options.resp3 {
-        say(&["HELLO", "3"]);
+        push(&["HELLO", "3"]);
     }
     (bytes, replies)
 }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn greetings_come_in_stocks_order() {
+    fn setup_commands_match_redis_benchmark_order() {
         let options = Options {
             password: Some("pw".into()),
             tracks: true,
@@ -164,11 +164,11 @@ mod tests {
             resp3: true,
             ..Options::default()
         };
-        let (bytes, replies) = greeting(&options);
+        let (bytes, replies) = setup(&options);
         let text = String::from_utf8(bytes).unwrap();
-        let words: Vec<&str> = text.split("\r\n").filter(|w| !w.starts_with(['*', '$'])).collect();
-        assert_eq!(words.join(" "), "AUTH pw CLIENT TRACKING on SELECT 3 HELLO 3 ");
+        let args: Vec<&str> = text.split("\r\n").filter(|w| !w.starts_with(['*', '$'])).collect();
+        assert_eq!(args.join(" "), "AUTH pw CLIENT TRACKING on SELECT 3 HELLO 3 ");
         assert_eq!(replies, 4);
-        assert_eq!(greeting(&Options::default()), (Vec::new(), 0));
+        assert_eq!(setup(&Options::default()), (Vec::new(), 0));
     }
 }

@@ -1,4 +1,4 @@
-//! Runs against a server of a few lines, which answers every request as it is told.
+//! End-to-end tests against a minimal mock server.
 
 use super::*;
 use std::io::BufRead;
@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-/// A server that reads requests of `RESP` and answers each; gives its port.
+/// Starts a mock server that responds to each RESP request with `reply`, and returns its port.
 fn serve(reply: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -14,20 +14,20 @@ fn serve(reply: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> u16 {
         std::thread::scope(|scope| {
             for socket in listener.incoming() {
                 let (socket, reply) = (socket.unwrap(), &reply);
-                scope.spawn(move || answer(&socket, reply));
+                scope.spawn(move || respond(&socket, reply));
             }
         });
     });
     port
 }
 
-fn answer(mut socket: &TcpStream, reply: &dyn Fn(&str) -> Vec<u8>) {
+fn respond(mut socket: &TcpStream, reply: &dyn Fn(&str) -> Vec<u8>) {
     let mut lines = io::BufReader::new(socket).lines();
     while let Some(Ok(head)) = lines.next() {
-        let words = head.trim_start_matches('*').parse().unwrap_or(0);
+        let args = head.trim_start_matches('*').parse().unwrap_or(0);
         let mut next = || lines.next().and_then(Result::ok).unwrap_or_default();
-        let words: Vec<String> = (0..words).map(|_| (next(), next()).1).collect();
-        if socket.write_all(&reply(&words.join(" "))).is_err() {
+        let args: Vec<String> = (0..args).map(|_| (next(), next()).1).collect();
+        if socket.write_all(&reply(&args.join(" "))).is_err() {
             return;
         }
     }
@@ -39,17 +39,17 @@ fn ok(_: &str) -> Vec<u8> {
 
 fn output(port: u16, line: &str) -> Result<String, String> {
     let line = format!("-p {port} {line}");
-    let words: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
-    let Ok(Asked::Run(options)) = options::parse(&words) else { panic!("options: {line}") };
+    let args: Vec<Vec<u8>> = line.split_whitespace().map(Into::into).collect();
+    let Ok(Action::Run(options)) = options::parse(&args) else { panic!("options: {line}") };
     let mut out = Vec::new();
     run_all(&mut out, &options)?;
     let text = String::from_utf8(out).unwrap();
-    // Without the lines that were written over.
+    // Drop the progress lines that were overwritten.
     let last = |line: &str| line.rsplit('\r').next().unwrap_or_default().to_owned();
     Ok(text.split('\n').map(last).collect::<Vec<_>>().join("\n"))
 }
 
-/// With every number as `N`.
+/// Replaces every number with `N`.
 fn shape(text: &str) -> String {
     let mut out = String::new();
     for letter in text.chars() {
@@ -72,7 +72,7 @@ fn every_form_of_output() {
     );
     let text = output(port, "-n 100 -t get,set --csv").unwrap();
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines[0], report::csv_head(false));
+    assert_eq!(lines[0], report::csv_header(false));
     assert!(lines[1].starts_with("\"SET\",\"") && lines[2].starts_with("\"GET\",\""), "{text}");
     let text = output(port, "-n 10 -c 1 -P 4 -t get").unwrap();
     assert!(text.starts_with("====== GET ======\n  12 requests completed in 0."), "{text}");
@@ -82,7 +82,7 @@ fn every_form_of_output() {
     );
 }
 
-/// What a node of a cluster of two says, of which the first has slots 0 to `last`.
+/// Returns the CLUSTER NODES reply for two primaries, of which the first owns slots 0 to `last`.
 fn nodes(ports: [u16; 2], last: u16) -> Vec<u8> {
     let [first, second] = ports;
     let text = format!(
@@ -95,16 +95,16 @@ fn nodes(ports: [u16; 2], last: u16) -> Vec<u8> {
     format!("${}\r\n{text}\r\n", text.len()).into_bytes()
 }
 
-/// The first node gives half of its slots away, and says so to whoever asks for them.
+/// The first node gives up half of its slots and then redirects requests for them.
 #[test]
 fn a_cluster_is_measured_while_its_slots_move() {
     let ports = Arc::new(OnceLock::new());
     let node = |is_first: bool| {
-        let (ports, asked) = (Arc::clone(&ports), AtomicU64::new(0));
+        let (ports, request_count) = (Arc::clone(&ports), AtomicU64::new(0));
         serve(move |request| {
             let ports = *ports.get().unwrap();
             if request == "CLUSTER NODES" {
-                let is_new = asked.fetch_add(1, Ordering::Relaxed) > 0;
+                let is_new = request_count.fetch_add(1, Ordering::Relaxed) > 0;
                 return nodes(ports, if is_new { 4_000 } else { 8_000 });
             }
             let Some(key) = request.strip_prefix("GET ") else { return ok(request) };
@@ -136,7 +136,7 @@ fn a_cluster_is_measured_while_its_slots_move() {
 }
 
 #[test]
-fn a_connection_for_each_batch_and_values_that_are_asked_for() {
+fn reconnects_for_each_batch_and_replaces_placeholders() {
     let port = serve(|request| {
         assert!(request == "CLIENT TRACKING on" || !request.contains("__"), "{request}");
         b"+OK\r\n".to_vec()
@@ -166,8 +166,8 @@ fn idle_connections_that_are_refused_end_the_run() {
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         let (first, _) = listener.accept().unwrap();
-        // The one that asks for the settings is served.
-        std::thread::spawn(move || answer(&first, &ok));
+        // Serve the connection that reads the settings.
+        std::thread::spawn(move || respond(&first, &ok));
         let (mut idle, _) = listener.accept().unwrap();
         idle.write_all(b"-ERR max number of clients reached\r\n").unwrap();
         let _ = listener.accept();
@@ -177,7 +177,7 @@ fn idle_connections_that_are_refused_end_the_run() {
 }
 
 #[test]
-fn the_servers_processor_time() {
+fn reports_server_cpu_time() {
     let port = serve(ok);
     let own = std::process::id();
     let text = output(port, &format!("-n 100 -q --cpu {own} ping")).unwrap();

@@ -1,47 +1,47 @@
-//! `--cluster`: makes clusters, checks and mends them, and moves their slots, with the subcommands, options, lines and
-//! exit codes of redis-cli 7.0.
+//! `--cluster`: creates, checks and repairs clusters and migrates slots, with the subcommands, options, output and exit
+//! codes of redis-cli 7.0.
 //!
-//! `nodes` finds the nodes of a cluster through one of them. What is decided without asking anybody stands apart:
-//! `placing` (who becomes whose replica) and `shares` (which slots go where).
+//! `nodes` discovers the nodes of a cluster from one address. Planning that needs no I/O is in `placement` (role
+//! assignment) and `shares` (slot distribution).
 
+mod arguments;
+mod atomic;
 mod backup;
+mod broadcast;
 mod check;
 mod create;
-mod everywhere;
 mod fix;
 mod import;
 mod join;
 mod manager;
 mod membership;
 mod migrate;
-mod moving;
 mod node;
 mod nodes;
-mod placing;
+mod placement;
 mod progress;
 mod reshard;
 mod shares;
-mod whole;
-mod words;
+mod slot_move;
 
 use crate::console::Console;
 use crate::options::Options;
-use crate::session::Ended;
-use check::Rules;
+use crate::session::CliError;
+use check::CheckOptions;
 use manager::Manager;
 use nodes::Cluster;
 use std::fmt::Write;
 
-/// Carries out a subcommand, given the words behind it.
-type Run = fn(&mut Manager, &[Vec<u8>]) -> Result<(), Ended>;
+/// Runs a subcommand with its arguments.
+type Run = fn(&mut Manager, &[Vec<u8>]) -> Result<(), CliError>;
 
 struct Subcommand {
     name: &'static str,
-    /// How many words it takes, at least and at most.
-    words: (usize, usize),
-    /// What they are.
-    takes: &'static str,
-    /// Its own options, without `--cluster-`.
+    /// The minimum and maximum number of arguments.
+    args: (usize, usize),
+    /// The description of the arguments in the help text.
+    synopsis: &'static str,
+    /// The subcommand's options, without the `--cluster-` prefix.
     options: &'static [&'static str],
     run: Run,
 }
@@ -52,30 +52,32 @@ const NODE: &str = "<host:port> or <host> <port> - separated by either colon or 
 const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         name: "create",
-        words: (2, ANY),
-        takes: "host1:port1 ... hostN:portN",
+        args: (2, ANY),
+        synopsis: "host1:port1 ... hostN:portN",
         options: &["replicas <arg>"],
         run: create::run,
     },
     Subcommand {
         name: "check",
-        words: (1, ANY),
-        takes: NODE,
+        args: (1, ANY),
+        synopsis: NODE,
         options: &["search-multiple-owners"],
-        run: |manager, words| check(manager, words, Rules::default()),
+        run: |manager, args| check(manager, args, CheckOptions::default()),
     },
-    Subcommand { name: "info", words: (1, ANY), takes: NODE, options: &[], run: everywhere::info },
+    Subcommand { name: "info", args: (1, ANY), synopsis: NODE, options: &[], run: broadcast::info },
     Subcommand {
         name: "fix",
-        words: (1, ANY),
-        takes: NODE,
+        args: (1, ANY),
+        synopsis: NODE,
         options: &["search-multiple-owners", "fix-with-unreachable-masters"],
-        run: |manager, words| check(manager, words, Rules { fixes: true, ..Rules::default() }),
+        run: |manager, args| {
+            check(manager, args, CheckOptions { fixes: true, ..CheckOptions::default() })
+        },
     },
     Subcommand {
         name: "reshard",
-        words: (1, ANY),
-        takes: NODE,
+        args: (1, ANY),
+        synopsis: NODE,
         options: &[
             "from <arg>",
             "to <arg>",
@@ -89,8 +91,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "rebalance",
-        words: (1, ANY),
-        takes: NODE,
+        args: (1, ANY),
+        synopsis: NODE,
         options: &[
             "weight <node1=w1...nodeN=wN>",
             "use-empty-masters",
@@ -104,36 +106,36 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "add-node",
-        words: (2, 2),
-        takes: "new_host:new_port existing_host:existing_port",
+        args: (2, 2),
+        synopsis: "new_host:new_port existing_host:existing_port",
         options: &["slave", "master-id <arg>"],
         run: membership::add,
     },
     Subcommand {
         name: "del-node",
-        words: (2, 2),
-        takes: "host:port node_id",
+        args: (2, 2),
+        synopsis: "host:port node_id",
         options: &[],
         run: membership::remove,
     },
     Subcommand {
         name: "call",
-        words: (2, ANY),
-        takes: "host:port command arg arg .. arg",
+        args: (2, ANY),
+        synopsis: "host:port command arg arg .. arg",
         options: &["only-masters", "only-replicas"],
-        run: everywhere::call,
+        run: broadcast::call,
     },
     Subcommand {
         name: "set-timeout",
-        words: (2, 2),
-        takes: "host:port milliseconds",
+        args: (2, 2),
+        synopsis: "host:port milliseconds",
         options: &[],
-        run: everywhere::set_timeout,
+        run: broadcast::set_timeout,
     },
     Subcommand {
         name: "import",
-        words: (1, 1),
-        takes: "host:port",
+        args: (1, 1),
+        synopsis: "host:port",
         options: &[
             "from <arg>",
             "from-user <arg>",
@@ -146,46 +148,46 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "backup",
-        words: (2, 2),
-        takes: "host:port backup_directory",
+        args: (2, 2),
+        synopsis: "host:port backup_directory",
         options: &[],
         run: backup::run,
     },
-    Subcommand { name: "help", words: (0, ANY), takes: "", options: &[], run: help },
+    Subcommand { name: "help", args: (0, ANY), synopsis: "", options: &[], run: help },
 ];
 
-/// Carries out the subcommand that the options name, with `words` behind it.
+/// Runs the subcommand selected by `options` with the arguments `args`.
 pub(crate) fn run(
     console: &mut Console,
     options: &Options,
-    words: &[Vec<u8>],
-) -> Result<(), Ended> {
+    args: &[Vec<u8>],
+) -> Result<(), CliError> {
     let name = &options.cluster.subcommand;
     let Some(subcommand) = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == name) else {
-        console.complain("Unknown --cluster subcommand");
-        return Err(Ended::Failed);
+        console.print_error("Unknown --cluster subcommand");
+        return Err(CliError::Failed);
     };
-    let (least, most) = subcommand.words;
-    if !(least..=most).contains(&words.len()) {
-        console.complain("[ERR] Wrong number of arguments for specified --cluster sub command");
-        return Err(Ended::Failed);
+    let (least, most) = subcommand.args;
+    if !(least..=most).contains(&args.len()) {
+        console.print_error("[ERR] Wrong number of arguments for specified --cluster sub command");
+        return Err(CliError::Failed);
     }
-    (subcommand.run)(&mut Manager::new(console, options)?, words)
+    (subcommand.run)(&mut Manager::new(console, options)?, args)
 }
 
-/// `check` and `fix`
-fn check(manager: &mut Manager, words: &[Vec<u8>], rules: Rules) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, words)?;
+/// Implements `check` and `fix`.
+fn check(manager: &mut Manager, args: &[Vec<u8>], rules: CheckOptions) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, args)?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    everywhere::summary(manager, &mut cluster)?;
-    check::run(manager, &mut cluster, rules)?.require_well()
+    broadcast::summary(manager, &mut cluster)?;
+    check::run(manager, &mut cluster, rules)?.require_healthy()
 }
 
-/// `help`. That it ends with 1 is redis-cli's.
-fn help(manager: &mut Manager, _: &[Vec<u8>]) -> Result<(), Ended> {
+/// Implements `help`. Exits with status 1, as redis-cli does.
+fn help(manager: &mut Manager, _: &[Vec<u8>]) -> Result<(), CliError> {
     let mut text = "Cluster Manager Commands:\n".to_owned();
-    for Subcommand { name, takes, options, .. } in SUBCOMMANDS {
-        let _ = writeln!(text, "  {name:<15}{takes}");
+    for Subcommand { name, synopsis, options, .. } in SUBCOMMANDS {
+        let _ = writeln!(text, "  {name:<15}{synopsis}");
         for option in *options {
             let _ = writeln!(text, "{:17}--cluster-{option}", "");
         }
@@ -196,5 +198,5 @@ fn help(manager: &mut Manager, _: &[Vec<u8>]) -> Result<(), Ended> {
          to cluster commands prompts\n\n",
     );
     manager.print(text)?;
-    Err(Ended::Failed)
+    Err(CliError::Failed)
 }

@@ -1,6 +1,6 @@
-//! A command as the client looks at it: its name and subcommand without regard to case.
+//! Case-insensitive matching of command and subcommand names.
 
-/// The words of a command.
+/// The arguments of a command, including its name.
 pub(crate) struct Command<'a> {
     arguments: &'a [Vec<u8>],
 }
@@ -10,19 +10,19 @@ impl<'a> Command<'a> {
         Command { arguments }
     }
 
-    pub(crate) fn word_is(&self, index: usize, name: &str) -> bool {
+    pub(crate) fn argument_is(&self, index: usize, name: &str) -> bool {
         self.arguments.get(index).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
     }
 
     pub(crate) fn is(&self, name: &str) -> bool {
-        self.word_is(0, name)
+        self.argument_is(0, name)
     }
 
     pub(crate) fn argument(&self, index: usize) -> Option<&str> {
         std::str::from_utf8(self.arguments.get(index)?).ok()
     }
 
-    /// Whether the reply is a text of lines, printed as it is in every output.
+    /// Returns whether the reply is multi-line text that is printed verbatim in every output format.
     pub(crate) fn is_verbatim(&self) -> bool {
         const TEXTS: &[(&str, &[&str])] = &[
             ("CLIENT", &["LIST", "INFO"]),
@@ -35,7 +35,7 @@ impl<'a> Command<'a> {
         self.is("INFO")
             || self.is("LOLWUT")
             || TEXTS.iter().any(|(name, parts)| {
-                self.is(name) && parts.iter().any(|part| self.word_is(1, part))
+                self.is(name) && parts.iter().any(|part| self.argument_is(1, part))
             })
     }
 }

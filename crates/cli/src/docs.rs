@@ -1,26 +1,27 @@
-//! What a server says about its commands (COMMAND DOCS), for `help`, hints and completion.
+//! Fetches command documentation from the server (COMMAND DOCS) for `help`, hints and completion.
 
 use crate::session::Session;
 use crate::syntax;
 use resp::Value;
 
-/// What is told about a command.
+/// The documentation of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// In capitals, subcommands with a blank: `CONFIG GET`.
+    /// The name in uppercase, with a space before a subcommand: `CONFIG GET`.
     pub(crate) name: String,
     pub(crate) summary: String,
     pub(crate) since: String,
     pub(crate) group: String,
-    /// Its arguments: `key value [NX|XX]`.
+    /// The argument syntax: `key value [NX|XX]`.
     pub(crate) syntax: String,
 }
 
-/// Asks about the command `name`, or all, subcommands included; by name. `None` if the server does not say.
-pub(crate) fn ask(session: &mut Session, name: Option<&str>) -> Option<Vec<Entry>> {
+/// Fetches the documentation of the command `name`, or of all commands, including subcommands and sorted by name.
+/// Returns `None` if the server does not provide it.
+pub(crate) fn query(session: &mut Session, name: Option<&str>) -> Option<Vec<Entry>> {
     let mut request = vec!["COMMAND", "DOCS"];
     request.extend(name);
-    let reply = session.ask_quietly(&request)?;
+    let reply = session.query_silently(&request)?;
     let mut entries = Vec::new();
     collect(&reply, &mut entries);
     entries.sort_by(|left, right| left.name.cmp(&right.name));

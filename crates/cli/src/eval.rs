@@ -1,35 +1,34 @@
-//! `--eval FILE key... , argument...` runs a script, with `--ldb` line by line; so does EVAL behind SCRIPT DEBUG on the
-//! prompt.
+//! `--eval FILE key... , argument...` runs a script, and `--ldb` runs it in the Lua debugger. EVAL after SCRIPT DEBUG
+//! at the prompt also starts the debugger.
 //!
-//! While a script is followed every line is a step for the server's debugger, which answers with lines of text. Behind
-//! the last of them comes what the script has answered, and the connection ends.
+//! During a debugging session, every input line is sent to the server's debugger, which replies with lines of text. The
+//! last of these is followed by the script's result, and then the server closes the connection.
 //!
-//! Source: Redis documentation, "Redis Lua debugger"; behaviour observed with redis-cli 7.0.15.
+//! Source: Redis documentation, "Redis Lua debugger"; behavior observed with redis-cli 7.0.15.
 
 use crate::console::Console;
 use crate::format::{self, Output};
-use crate::options::{Eval, Follow};
-use crate::session::{Ended, Session};
+use crate::options::{DebugMode, Eval};
+use crate::session::{CliError, Session};
 use resp::Value;
 use std::fs;
 
-/// The line that says that the script has ended.
+/// The line that marks the end of a debugging session.
 const END: &[u8] = b"<endsession>";
 
 impl Eval {
-    /// The script as a command; the keys end at a comma among the `words`.
-    fn command(&self, console: &mut Console, words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Ended> {
+    /// Builds the EVAL command. A comma in `args` separates the keys from the other arguments.
+    fn command(&self, console: &mut Console, args: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, CliError> {
         let script = fs::read(&self.file).map_err(|error| {
             let (file, reason) = (self.file.display(), base::reason(&error));
-            console.complain(format!("Can't open file '{file}': {reason}"));
-            Ended::Connection
+            console.print_error(format!("Can't open file '{file}': {reason}"));
+            CliError::Connection
         })?;
-        let comma = words.iter().position(|word| word == b",");
-        let keys = comma.unwrap_or(words.len());
+        let comma = args.iter().position(|word| word == b",");
+        let keys = comma.unwrap_or(args.len());
         let mut command = vec![b"EVAL".to_vec(), script, keys.to_string().into_bytes()];
         command.extend(
-            words
-                .iter()
+            args.iter()
                 .enumerate()
                 .filter(|&(at, _)| Some(at) != comma)
                 .map(|(_, word)| word.clone()),
@@ -38,19 +37,24 @@ impl Eval {
     }
 }
 
-/// Runs the script of the command line.
-pub(crate) fn run(session: &mut Session, console: &mut Console, eval: &Eval) -> Result<(), Ended> {
+/// Runs the script specified on the command line.
+pub(crate) fn run(
+    session: &mut Session,
+    console: &mut Console,
+    eval: &Eval,
+) -> Result<(), CliError> {
     let repeat = session.options.repeat;
     let command = eval.command(console, &session.options.command.clone())?;
     session.run(console, &command, repeat)
 }
 
-/// Begins to follow the script of the command line. False if it cannot be run, which has been told.
+/// Starts debugging the script specified on the command line. Returns false, after printing the cause, if it cannot
+/// run.
 pub(crate) fn begin(
     session: &mut Session,
     console: &mut Console,
     eval: &Eval,
-) -> Result<bool, Ended> {
+) -> Result<bool, CliError> {
     console.print(
         "Lua debugging session started, please use:\n\
          quit    -- End the session.\n\
@@ -59,12 +63,12 @@ pub(crate) fn begin(
     )?;
     let command = eval.command(console, &session.options.command.clone())?;
     session.connect(console)?;
-    let mode: &[u8] = if eval.follow == Some(Follow::Sync) { b"sync" } else { b"yes" };
+    let mode: &[u8] = if eval.debug_mode == Some(DebugMode::Sync) { b"sync" } else { b"yes" };
     session.request(console, &[b"SCRIPT".to_vec(), b"DEBUG".to_vec(), mode.to_vec()])?;
-    session.following = eval.follow;
-    let told = session.request(console, &command)?;
-    show(console, &told)?;
-    if !has_ended(&told) {
+    session.debugging = eval.debug_mode;
+    let reply = session.request(console, &command)?;
+    show(console, &reply)?;
+    if !has_ended(&reply) {
         return Ok(true);
     }
     console.print("Eval debugging session can't start:\n")?;
@@ -72,42 +76,46 @@ pub(crate) fn begin(
     Ok(false)
 }
 
-/// The Lua that a line wants to be run, which has quotes of its own.
+/// Returns the Lua code of an `eval` debugger command, which must not be split or unquoted.
 pub(crate) fn code(line: &[u8]) -> Option<&[u8]> {
     line.strip_prefix(b"eval ").or_else(|| line.strip_prefix(b"e "))
 }
 
-/// Sends a step, and shows what comes of it.
-pub(crate) fn step(session: &mut Session, console: &mut Console, line: &[u8]) -> Result<(), Ended> {
-    let words = match code(line) {
+/// Sends a debugger command and prints its output.
+pub(crate) fn step(
+    session: &mut Session,
+    console: &mut Console,
+    line: &[u8],
+) -> Result<(), CliError> {
+    let args = match code(line) {
         Some(code) => vec![b"eval".to_vec(), code.to_vec()],
         None => resp::inline::split(line).unwrap_or_default(),
     };
-    let told = session.request(console, &words)?;
-    follow(session, console, &told)
+    let reply = session.request(console, &args)?;
+    show_step(session, console, &reply)
 }
 
-/// Shows what the debugger says, and at the end what the script has answered.
-pub(crate) fn follow(
+/// Prints the debugger's output and, if the session has ended, the script's result.
+pub(crate) fn show_step(
     session: &mut Session,
     console: &mut Console,
-    told: &Value,
-) -> Result<(), Ended> {
-    show(console, told)?;
-    if !has_ended(told) {
+    reply: &Value,
+) -> Result<(), CliError> {
+    show(console, reply)?;
+    if !has_ended(reply) {
         return Ok(());
     }
-    let follow = session.following;
+    let debug_mode = session.debugging;
     show_result(session, console)?;
-    let taken_back =
-        if follow == Some(Follow::Sync) { "" } else { " -- dataset changes rolled back" };
-    console.print(format!("\n(Lua debugging session ended{taken_back})\n\n"))?;
+    let rolled_back =
+        if debug_mode == Some(DebugMode::Sync) { "" } else { " -- dataset changes rolled back" };
+    console.print(format!("\n(Lua debugging session ended{rolled_back})\n\n"))?;
     // The server has closed the connection.
     session.connect(console)
 }
 
-fn show_result(session: &mut Session, console: &mut Console) -> Result<(), Ended> {
-    session.following = None;
+fn show_result(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
+    session.debugging = None;
     session.options.output = Output::Standard;
     let result = session.receive(console)?;
     let delimiters = &session.options.delimiters;
@@ -115,17 +123,17 @@ fn show_result(session: &mut Session, console: &mut Console) -> Result<(), Ended
     Ok(())
 }
 
-fn has_ended(told: &Value) -> bool {
-    let lines = told.as_array().unwrap_or_default();
+fn has_ended(reply: &Value) -> bool {
+    let lines = reply.as_array().unwrap_or_default();
     lines.iter().any(|line| line.as_bytes().is_some_and(|line| line.starts_with(END)))
 }
 
-/// Prints the debugger's lines, coloured on terminals that can.
-fn show(console: &mut Console, told: &Value) -> Result<(), Ended> {
+/// Prints the debugger's lines, in color if the terminal supports it.
+fn show(console: &mut Console, reply: &Value) -> Result<(), CliError> {
     let has_colours = console.environment.get("TERM").is_some_and(|term| term.contains("xterm"));
     let mut text = Vec::new();
-    let one = std::slice::from_ref(told);
-    for line in told.as_array().unwrap_or(one) {
+    let one = std::slice::from_ref(reply);
+    for line in reply.as_array().unwrap_or(one) {
         let line = match line {
             Value::Error(line) => line,
             line => line.as_bytes().unwrap_or_default(),
@@ -147,7 +155,7 @@ fn show(console: &mut Console, told: &Value) -> Result<(), Ended> {
     Ok(console.print(text)?)
 }
 
-/// Whether a line is bold, and the number of its colour.
+/// Returns whether a line is bold, and its ANSI color code.
 fn colour(line: &[u8]) -> (bool, u8) {
     const KINDS: [(&[u8], (bool, u8)); 7] = [
         (b"<debug>", (true, 37)),

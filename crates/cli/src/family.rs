@@ -1,16 +1,16 @@
-//! Which of a host's addresses is taken: `-4` and `-6`.
+//! Address family preference: `-4` and `-6`.
 
 use std::net::ToSocketAddrs;
 use wireclient::Address;
 
-/// The kind of addresses that the user prefers.
+/// The preferred IP address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     V4,
     V6,
 }
 
-/// The address, with the first IP address of the preferred kind in the place of a name that has one.
+/// Resolves a host name to its first IP address of the preferred family. Returns `address` unchanged if there is none.
 pub(crate) fn preferred(address: &Address, family: Option<Family>) -> Address {
     if let (Address::Tcp(at), Some(family)) = (address, family)
         && let Ok(mut found) = (at.host.as_str(), at.port).to_socket_addrs()
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_of_the_other_kind_is_taken_as_it_is() {
+    fn address_of_the_other_family_is_unchanged() {
         let host = |host: &str, family| match preferred(&Address::tcp(host, 7), family) {
             Address::Tcp(at) => format!("{} {}", at.host, at.port),
             Address::Unix(_) => String::new(),

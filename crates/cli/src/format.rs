@@ -1,9 +1,9 @@
-//! The ways a reply is printed: for people (`tty`), for pipes (`raw`), as CSV, as JSON.
+//! Reply formats: human-readable (`tty`), raw for pipes (`raw`), CSV and JSON.
 //!
-//! Bytes equal to what redis-cli 7.0.15 prints for the same reply, except where it gives up: it ends on a
-//! big number and on attributes; here a big number is printed and attributes are left out.
+//! The output is byte-identical to that of redis-cli 7.0.15, except for big numbers and attributes. redis-cli exits on
+//! both; this client prints big numbers and omits attributes.
 //!
-//! Recursion is bounded by the depth the decoder accepts.
+//! Recursion is bounded by the decoder's depth limit.
 
 mod csv;
 mod json;
@@ -14,7 +14,7 @@ pub(crate) use json::Strings;
 use resp::Value;
 pub(crate) use resp::inline::quote;
 
-/// How replies are printed.
+/// The output format of replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     Standard,
@@ -24,7 +24,7 @@ pub(crate) enum Output {
     QuotedJson,
 }
 
-/// What stands between elements and after replies in raw output.
+/// The delimiters between elements and after replies in raw output.
 #[derive(Clone, Debug)]
 pub(crate) struct Delimiters {
     pub(crate) element: Vec<u8>,
@@ -37,7 +37,7 @@ impl Default for Delimiters {
     }
 }
 
-/// The bytes printed for `value`. `verbatim` is for commands whose reply is a text of lines (INFO).
+/// Formats `value`. `verbatim` is for commands whose reply is multi-line text, such as INFO.
 pub(crate) fn reply(
     value: &Value,
     output: Output,
@@ -71,7 +71,8 @@ pub(crate) fn reply(
     out
 }
 
-/// What is printed for a push: invalidations in short where people read, others as replies.
+/// Formats a push message. Invalidations use a short form in human-readable output; other messages are formatted as
+/// replies.
 pub(crate) fn push(value: &Value, output: Output, delimiters: &Delimiters) -> Vec<u8> {
     if output == Output::Standard
         && let Some([kind, keys]) = value.as_array()
@@ -90,7 +91,7 @@ pub(crate) fn push(value: &Value, output: Output, delimiters: &Delimiters) -> Ve
     reply(value, output, false, delimiters)
 }
 
-/// The elements of an aggregate in the order sent, keys and values of maps alternating.
+/// Returns the elements of an aggregate in wire order. Map keys and values alternate.
 fn flat(value: &Value) -> Option<Vec<&Value>> {
     match value {
         Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => {

@@ -1,4 +1,4 @@
-//! What the client says about itself and, asking the server (COMMAND DOCS), about commands.
+//! The client's usage text, and command help based on COMMAND DOCS.
 
 use crate::console::Console;
 use crate::docs::{self, Entry};
@@ -6,137 +6,138 @@ use crate::session::Session;
 use std::fmt::Write;
 use std::io;
 
-/// The program's version line.
+/// Returns the version line.
 pub(crate) fn version() -> String {
     format!("redoubt-cli {}\n", env!("CARGO_PKG_VERSION"))
 }
 
-/// The text of `--help`; `program` is the name it was called by.
+/// Returns the text of `--help`. `program` is the name of the executable.
 pub(crate) fn usage(program: &str) -> String {
     format!("{}\nUsage: {program} [OPTIONS] [COMMAND [ARGUMENT ...]]\n\n{OPTIONS}", version())
 }
 
 const OPTIONS: &str = "\
-Without a command, lines are read from the terminal or from standard input, one command each.
+Without a command, reads one command per line from the terminal or standard input.
 
-Where to connect
-  -h HOST               name or address (127.0.0.1)
-  -p PORT               port (6379)
-  -4, -6                prefer this kind of address if the name has several
-  -s PATH               Unix socket; takes the place of host and port
-  -u URI                redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]; rediss:// encrypts
-  -n DB                 database (0)
-  -a, --pass PASSWORD   password; the variable REDISCLI_AUTH is safer
-  --user NAME           user the password is of (default)
-  --askpass             ask for the password, without showing it
-  --no-auth-warning     no warning about a password on the command line
-  -2, -3                speak RESP2 or RESP3
-  -c                    follow the redirects of a cluster
-  -t SECONDS            how long connecting may take (for ever)
+Connection options
+  -h HOST               Server host name or address [default: 127.0.0.1]
+  -p PORT               Server port [default: 6379]
+  -4, -6                Prefer IPv4 or IPv6 when resolving the host name
+  -s PATH               Unix socket; overrides host and port
+  -u URI                redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]; rediss:// enables TLS
+  -n DB                 Database number [default: 0]
+  -a, --pass PASSWORD   Password; the REDISCLI_AUTH environment variable is safer
+  --user NAME           User name for authentication [default: default]
+  --askpass             Prompt for the password without echoing it
+  --no-auth-warning     Do not warn about a password on the command line
+  -2, -3                Use RESP2 or RESP3
+  -c                    Follow cluster redirects
+  -t SECONDS            Connection timeout [default: none]
 
-Encrypted connections
-  --tls                 speak TLS
-  --cacert FILE         the authorities that are trusted; the machine's if none are named
-  --cacertdir DIR       the same in the files of a directory
-  --cert FILE           the client's certificate
-  --key FILE            the key of the certificate
-  --sni HOST            the server name to send (SNI)
-  --verify-sni          require a certificate that is valid for that name
-  --insecure            believe every server
-  --tls-ciphers LIST    ciphers of TLS 1.2, as OpenSSL names them
-  --tls-ciphersuites L  ciphers of TLS 1.3
+TLS options
+  --tls                 Connect with TLS
+  --cacert FILE         Trusted CA certificates [default: the system's]
+  --cacertdir DIR       Directory of trusted CA certificates
+  --cert FILE           Client certificate
+  --key FILE            Private key of the client certificate
+  --sni HOST            Server name to send (SNI)
+  --verify-sni          Require a certificate that is valid for that name
+  --insecure            Do not verify the server certificate
+  --tls-ciphers LIST    Allowed TLS 1.2 ciphers, in OpenSSL syntax
+  --tls-ciphersuites L  Allowed TLS 1.3 cipher suites
 
-What to send
-  -r COUNT              run the command COUNT times, for ever if negative
-  -i SECONDS            pause between runs, such as 0.1
-  -x                    take the last argument from standard input
-  -X TAG                take the argument that is TAG from standard input
-  --quoted-input        arguments are quoted strings, such as '\"a\\x00b\"'
+Command options
+  -r COUNT              Run the command COUNT times, or indefinitely if negative
+  -i SECONDS            Interval between runs, such as 0.1
+  -x                    Read the last argument from standard input
+  -X TAG                Replace the argument TAG with standard input
+  --quoted-input        Parse arguments as quoted strings, such as '\"a\\x00b\"'
 
-Instead of a command
-  --cluster SUBCOMMAND  make, check, mend and change clusters; --cluster help tells more
-  --eval FILE K , A     run the script in FILE with keys, and behind a comma other arguments
-  --ldb                 with --eval: follow the script line by line, on copies of its keys
-  --ldb-sync-mode       the same on the keys themselves, while the server does nothing else
-  --pipe                send requests from standard input as they are, and count the replies
-  --pipe-timeout SECS   how long to wait for a reply, 0 for ever (30)
-  --rdb FILE            fetch a snapshot of the server's data; - for standard output
-  --functions-rdb FILE  the same without the keys
-  --replica             show the changes that the server sends to its replicas
+Special modes
+  --cluster SUBCOMMAND  Create, check, repair and reshard clusters; see --cluster help
+  --eval FILE K , A     Run the script in FILE; a comma separates keys from other arguments
+  --ldb                 With --eval: debug the script on copies of its keys
+  --ldb-sync-mode       With --eval: debug the script on the real keys, blocking the server
+  --pipe                Send raw requests from standard input and count the replies
+  --pipe-timeout SECS   Reply timeout in pipe mode; 0 disables it [default: 30]
+  --rdb FILE            Save a snapshot of the server's data; - for standard output
+  --functions-rdb FILE  Save a snapshot that contains only the functions
+  --replica             Print the replication stream
 
-Instead of a command, about keys (-i pauses after every 100 steps)
-  --scan                list the names of all keys, one a line
-  --bigkeys             the keys of each type with most elements
-  --memkeys             the keys of each type that take most memory
-  --memkeys-samples N   the same, from N elements of each key
-  --keystats            what takes the memory: the largest keys, and how sizes are spread
-  --keystats-samples N  the same, from N elements of each key
-  --top N               how many keys --keystats names (10)
-  --cursor N            go on where a search has ended early
-  --hotkeys             the keys that are used most; needs a policy of LFU
-  --pattern PATTERN     only those that match, such as 'user:*'
-  --quoted-pattern P    the same with P as a quoted string
-  --type TYPE           only those of this type, such as hash
-  --count COUNT         keys that the server looks at for each request (10)
+Keyspace analysis (-i pauses after every 100 SCAN calls)
+  --scan                List all keys, one per line
+  --bigkeys             Find the key of each type with the most elements
+  --memkeys             Find the key of each type that uses the most memory
+  --memkeys-samples N   Like --memkeys, sampling N elements of each key
+  --keystats            Report the largest keys and the distribution of key sizes
+  --keystats-samples N  Like --keystats, sampling N elements of each key
+  --top N               Number of keys that --keystats lists [default: 10]
+  --cursor N            Resume an interrupted scan at this cursor
+  --hotkeys             Find the most frequently used keys; requires an LFU policy
+  --pattern PATTERN     Include only keys that match, such as 'user:*'
+  --quoted-pattern P    Like --pattern, with P as a quoted string
+  --type TYPE           Include only keys of this type, such as hash
+  --count COUNT         Number of keys to examine per SCAN call [default: 10]
 
-Instead of a command, about speed
-  --stat                a line each second of what the server does
-  --latency             how long PING takes, in milliseconds
-  --latency-history     the same with a new line every 15 seconds, or -i
-  --latency-dist        the same as a row of colours each second, or -i
-  --mono                ... without hues
+Performance monitoring
+  --stat                Print server statistics every second
+  --latency             Measure PING latency, in milliseconds
+  --latency-history     Like --latency, with a new line every 15 seconds or -i interval
+  --latency-dist        Show the latency distribution in color, every second or -i interval
+  --mono                Use grayscale for --latency-dist
   --intrinsic-latency S
-                        measure for S seconds how long the machine keeps a program from running
-  --lru-test KEYS       use the server as a cache, and show how many reads are hits
+                        Measure the scheduling latency of this host for S seconds
+  --lru-test KEYS       Simulate a cache workload and report the hit rate
 
-What to print
-  --raw, --no-raw       bytes as they are (the default in a pipe), or for people
-  --csv                 comma-separated values
-  --json                JSON; asks for RESP3 unless -2 is given
-  --quoted-json         JSON of printable ASCII only
-  -d BYTES              between the elements of a raw reply (line end)
-  -D BYTES              after a raw reply (line end)
-  --show-pushes yes|no  print messages that answer no request (yes on a terminal)
-  -e                    exit code 1 if the server answers an error
-  --verbose             more about what --cluster does
+Output options
+  --raw, --no-raw       Print raw bytes (the default in a pipe) or formatted replies
+  --csv                 Print replies as CSV
+  --json                Print replies as JSON; uses RESP3 unless -2 is given
+  --quoted-json         Like --json, with printable ASCII only
+  -d BYTES              Delimiter between the elements of a raw reply [default: newline]
+  -D BYTES              Delimiter after a raw reply [default: newline]
+  --show-pushes yes|no  Print RESP3 push messages [default: yes on a terminal]
+  -e                    Exit with status 1 if the server returns an error
+  --verbose             Print more detail for --cluster
 
-  --help, --version     print this, or the version
+  --help, --version     Print help or the version
 ";
 
-/// `help`, `help COMMAND` and `help @GROUP`.
+/// Implements `help`, `help COMMAND` and `help @GROUP`.
 pub(crate) fn show(session: &mut Session, console: &mut Console, topic: &[&str]) -> io::Result<()> {
     let Some(first) = topic.first() else {
         return console.print(format!(
-            "{}Lines are commands for the server. For the client itself are:\n\
-             \x20     help COMMAND       about a command\n\
-             \x20     help @GROUP        the commands of a group, such as @string\n\
-             \x20     connect HOST PORT  go over to another server\n\
-             \x20     :set nohints       no arguments in grey behind the cursor; :set hints\n\
+            "{}Input is sent to the server, except for these client commands:\n\
+             \x20     help COMMAND       Show help for a command\n\
+             \x20     help @GROUP        List the commands of a group, such as @string\n\
+             \x20     connect HOST PORT  Connect to another server\n\
+             \x20     :set nohints       Hide argument hints; :set hints shows them again\n\
              \x20     clear, exit, quit\n\n",
             version()
         ));
     };
     let group = first.strip_prefix('@');
-    let asked = if group.is_some() { None } else { Some(*first) };
-    let Some(entries) = docs::ask(session, asked) else {
-        return console.print("No help without a server that knows COMMAND DOCS.\n");
+    let command = if group.is_some() { None } else { Some(*first) };
+    let Some(entries) = docs::query(session, command) else {
+        return console
+            .print("Help requires a connection to a server that supports COMMAND DOCS.\n");
     };
-    let wanted = topic.join(" ").to_ascii_uppercase();
+    let prefix = topic.join(" ").to_ascii_uppercase();
     let mut text = String::new();
     for entry in entries {
         let fits = match group {
             Some(group) => entry.group.eq_ignore_ascii_case(group),
-            None => entry.name.starts_with(&wanted),
+            None => entry.name.starts_with(&prefix),
         };
         if fits {
-            text.push_str(&about(&entry, group.is_none()));
+            text.push_str(&describe(&entry, group.is_none()));
         }
     }
     text.push('\n');
     console.print(text)
 }
 
-fn about(entry: &Entry, with_group: bool) -> String {
+fn describe(entry: &Entry, with_group: bool) -> String {
     let Entry { name, syntax, summary, since, group } = entry;
     let mut text = format!(
         "\n  \x1b[1m{name}\x1b[0m \x1b[90m{syntax}\x1b[0m\n  \x1b[33msummary:\x1b[0m {summary}\n  \

@@ -1,5 +1,5 @@
-//! What the prompt knows about commands: the arguments still to be typed stand in grey behind the cursor, and TAB goes
-//! through the names that fit; behind `help` through the groups as well.
+//! Hints and completion at the prompt. The remaining arguments of a command are shown in gray after the cursor. TAB
+//! cycles through matching command names and, after `help`, group names.
 
 use crate::docs::Entry;
 use rustyline::completion::Completer;
@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct Hints {
-    /// By name.
+    /// The known commands, sorted by name.
     pub(crate) commands: Vec<Entry>,
     pub(crate) are_shown: bool,
 }
 
 impl Hints {
-    /// The arguments that a line lacks. A command's optional arguments stay until it is sent.
+    /// Returns the arguments missing from a line. Optional arguments remain visible until the command is sent.
     fn missing(&self, line: &str) -> Option<String> {
         let typed = resp::inline::split(line.as_bytes()).ok()?;
         let is_typed = |entry: &&Entry| {
@@ -42,7 +42,7 @@ impl Hints {
         (!rest.is_empty()).then(|| format!("{blank}{rest}"))
     }
 
-    /// Where the word begins that TAB completes, and what it may become.
+    /// Returns the start offset of the text to complete, and the candidates.
     fn names(&self, line: &str) -> (usize, Vec<String>) {
         let is_help = line.get(..5).is_some_and(|word| word.eq_ignore_ascii_case("help "));
         let start = if is_help { line.len() - line[5..].trim_start().len() } else { 0 };
@@ -56,10 +56,10 @@ impl Hints {
     }
 }
 
-/// Text behind the cursor that no key makes part of the line.
-pub(crate) struct Shown(String);
+/// A hint that is only displayed and cannot be accepted into the line.
+pub(crate) struct ArgumentHint(String);
 
-impl Hint for Shown {
+impl Hint for ArgumentHint {
     fn display(&self) -> &str {
         &self.0
     }
@@ -70,11 +70,11 @@ impl Hint for Shown {
 }
 
 impl Hinter for Hints {
-    type Hint = Shown;
+    type Hint = ArgumentHint;
 
-    fn hint(&self, line: &str, position: usize, _: &Context<'_>) -> Option<Shown> {
+    fn hint(&self, line: &str, position: usize, _: &Context<'_>) -> Option<ArgumentHint> {
         let is_wanted = self.are_shown && position == line.len();
-        is_wanted.then(|| self.missing(line)).flatten().map(Shown)
+        is_wanted.then(|| self.missing(line)).flatten().map(ArgumentHint)
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn tab_goes_through_names() {
+    fn tab_completes_names() {
         for (line, start, expected) in [
             ("ge", 0, &["GET", "GETDEL"][..]),
             ("config ", 0, &["CONFIG GET"]),

@@ -1,7 +1,7 @@
-//! The lines typed before, kept in a file from session to session.
+//! The command history file.
 //!
-//! `~/.rediscli_history`, or `$REDISCLI_HISTFILE` (`/dev/null` keeps nothing), at most
-//! [`LINES_MAX`] lines, readable by its owner only. Lines that carry secrets are not kept.
+//! The file is `$REDISCLI_HISTFILE` or `~/.rediscli_history`; `/dev/null` disables it. It holds at most [`LINES_MAX`]
+//! lines and is readable only by its owner. Commands that contain secrets are not saved.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,10 +9,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-/// The most lines kept.
+/// The maximum number of lines in the history.
 pub(crate) const LINES_MAX: usize = 100;
 
-/// Where the lines are kept; `None` if nowhere.
+/// Returns the path of the history file, or `None` if there is none.
 pub(crate) fn path(environment: &BTreeMap<String, String>) -> Option<PathBuf> {
     if let Some(path) = environment.get("REDISCLI_HISTFILE").filter(|path| !path.is_empty()) {
         return (path != "/dev/null").then(|| PathBuf::from(path));
@@ -20,7 +20,7 @@ pub(crate) fn path(environment: &BTreeMap<String, String>) -> Option<PathBuf> {
     environment.get("HOME").map(|home| PathBuf::from(home).join(".rediscli_history"))
 }
 
-/// The lines kept, oldest first; none if there is no such file.
+/// Reads the history, oldest line first. A missing file is an empty history.
 pub(crate) fn load(path: &PathBuf) -> Vec<String> {
     let text = fs::read(path).unwrap_or_default();
     let lines: Vec<String> = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect();
@@ -28,7 +28,7 @@ pub(crate) fn load(path: &PathBuf) -> Vec<String> {
     lines.into_iter().skip(surplus).collect()
 }
 
-/// Keeps `lines`, replacing what was kept.
+/// Replaces the history file with `lines`.
 pub(crate) fn save<'a>(path: &PathBuf, lines: impl Iterator<Item = &'a String>) -> io::Result<()> {
     let mut file =
         fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -40,7 +40,7 @@ pub(crate) fn save<'a>(path: &PathBuf, lines: impl Iterator<Item = &'a String>) 
     file.write_all(text.as_bytes())
 }
 
-/// Whether a command carries a secret.
+/// Returns whether a command may contain a secret.
 pub(crate) fn is_secret(arguments: &[Vec<u8>]) -> bool {
     let is = |index: usize, name: &str| {
         arguments.get(index).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn knows_secrets() {
+    fn detects_secrets() {
         for (line, expected) in [
             ("auth x", true),
             ("AUTH u p", true),
@@ -97,8 +97,8 @@ mod tests {
 
     #[test]
     fn keeps_the_last_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history");
         assert!(load(&path).is_empty());
         let lines: Vec<String> = (0..LINES_MAX + 5).map(|number| format!("get {number}")).collect();
         save(&path, lines.iter()).unwrap();

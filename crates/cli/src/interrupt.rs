@@ -1,50 +1,49 @@
-//! Ctrl-C at a terminal: it ends what a command waits for, not the client.
+//! Ctrl-C handling at a terminal: the signal interrupts a waiting command instead of terminating the client.
 //!
-//! While a command waits, the signal is only noted. At all other times it does what it always does: it
-//! ends the program.
+//! While a command waits, the signal only sets a flag. At all other times it terminates the process as usual.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// How long a wait goes on before it looks whether the signal came.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The interval at which a waiting command checks for the signal.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SIGINT: i32 = signal_hook::consts::SIGINT;
 
-/// The signal, for one session.
+/// The SIGINT state of a session.
 #[derive(Debug)]
 pub(crate) struct Interrupt {
-    came: Arc<AtomicBool>,
-    ends_program: Arc<AtomicBool>,
+    received: Arc<AtomicBool>,
+    terminates: Arc<AtomicBool>,
 }
 
 impl Interrupt {
-    /// Begins to watch for the signal.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// Those of the system; Ctrl-C then ends the client.
+    /// Returns the OS error if registration fails. Ctrl-C then terminates the client.
     pub(crate) fn watch() -> io::Result<Interrupt> {
-        let interrupt = Interrupt { came: Arc::default(), ends_program: Arc::new(true.into()) };
-        let ends_program = Arc::clone(&interrupt.ends_program);
-        signal_hook::flag::register_conditional_default(SIGINT, ends_program)?;
-        signal_hook::flag::register(SIGINT, Arc::clone(&interrupt.came))?;
+        let interrupt = Interrupt { received: Arc::default(), terminates: Arc::new(true.into()) };
+        let terminates = Arc::clone(&interrupt.terminates);
+        signal_hook::flag::register_conditional_default(SIGINT, terminates)?;
+        signal_hook::flag::register(SIGINT, Arc::clone(&interrupt.received))?;
         Ok(interrupt)
     }
 
-    /// From here on the signal is noted (`true`), or ends the program. One that came before is forgotten.
+    /// Sets whether the signal is caught (`true`) or terminates the process. Clears any pending signal.
     pub(crate) fn hold(&self, holds: bool) {
-        self.ends_program.store(!holds, Ordering::Release);
-        self.came.store(false, Ordering::Release);
+        self.terminates.store(!holds, Ordering::Release);
+        self.received.store(false, Ordering::Release);
     }
 
-    /// Whether it is noted at present.
+    /// Returns whether the signal is currently caught.
     pub(crate) fn is_held(&self) -> bool {
-        !self.ends_program.load(Ordering::Acquire)
+        !self.terminates.load(Ordering::Acquire)
     }
 
-    /// Whether it came since it is held.
-    pub(crate) fn came(&self) -> bool {
-        self.came.load(Ordering::Acquire)
+    /// Returns whether the signal was received since the last call to `hold`.
+    pub(crate) fn received(&self) -> bool {
+        self.received.load(Ordering::Acquire)
     }
 }

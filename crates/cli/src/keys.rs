@@ -1,31 +1,31 @@
-//! Modes that look at all keys: `--scan` lists them, `--bigkeys` and `--memkeys` find the largest, `--keystats` tells what
-//! takes the memory, `--hotkeys` finds those that are used most.
+//! Modes that scan the keyspace: `--scan` lists keys, `--bigkeys` and `--memkeys` find the largest, `--keystats`
+//! reports memory usage, and `--hotkeys` finds the most frequently used.
 //!
-//! Source: behaviour observed with redis-cli 7.0.15; `--count` and `--type` are those of later versions.
+//! Source: behavior observed with redis-cli 7.0.15; `--count` and `--type` come from later versions.
 
-pub(crate) mod heat;
+pub(crate) mod hotkeys;
+pub(crate) mod keystats;
 pub(crate) mod list;
 pub(crate) mod sizes;
-pub(crate) mod spread;
 
 use crate::console::Console;
 use crate::format;
 use crate::interrupt::Interrupt;
 use crate::options::Filter;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use resp::Value;
 use std::thread::sleep;
 
-/// Steps of a long search between two pauses.
+/// The number of SCAN calls between two pauses.
 const STEPS_PER_PAUSE: u64 = 100;
 
-/// Names of keys.
+/// A batch of key names.
 type Names = Vec<Vec<u8>>;
 
-/// A way through all keys, some at a time.
+/// An iteration over the keyspace with SCAN.
 struct Scan {
     filter: Filter,
-    /// `None` at the end.
+    /// The next cursor, or `None` when the scan is complete.
     cursor: Option<Vec<u8>>,
 }
 
@@ -35,12 +35,12 @@ impl Scan {
         Scan { filter, cursor: Some(cursor) }
     }
 
-    /// Some more names, perhaps none; `None` at the end.
+    /// Returns the next batch of keys, which may be empty, or `None` when the scan is complete.
     fn next(
         &mut self,
         session: &mut Session,
         console: &mut Console,
-    ) -> Result<Option<Names>, Ended> {
+    ) -> Result<Option<Names>, CliError> {
         let Some(cursor) = self.cursor.clone() else { return Ok(None) };
         let mut request = vec![b"SCAN".to_vec(), cursor];
         let Filter { pattern, count, kind, .. } = &self.filter;
@@ -52,59 +52,59 @@ impl Scan {
         }
         let reply = session.request(console, &request)?;
         if let Some(text) = reply.as_error() {
-            console.complain(format!("SCAN error: {text}"));
-            return Err(Ended::Failed);
+            console.print_error(format!("SCAN error: {text}"));
+            return Err(CliError::Failed);
         }
         let Some([next, Value::Array(names)]) = reply.as_array() else {
-            console.complain("Non ARRAY response from SCAN!");
-            return Err(Ended::Failed);
+            console.print_error("Non ARRAY response from SCAN!");
+            return Err(CliError::Failed);
         };
         self.cursor = next.as_bytes().filter(|next| *next != b"0").map(<[u8]>::to_vec);
         Ok(Some(names.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect()))
     }
 }
 
-/// A search through all keys that Ctrl-C ends early, with what was found until then.
+/// A keyspace scan that Ctrl-C ends early with partial results.
 struct Search {
     scan: Scan,
-    keys_in_all: u64,
-    /// Keys looked at.
-    seen: u64,
+    total_keys: u64,
+    /// The number of keys sampled.
+    sampled: u64,
     steps: u64,
-    is_cut_short: bool,
+    is_interrupted: bool,
 }
 
 impl Search {
-    fn begin(session: &mut Session, console: &mut Console) -> Result<Search, Ended> {
-        // Without it Ctrl-C ends the client.
+    fn begin(session: &mut Session, console: &mut Console) -> Result<Search, CliError> {
+        // If the handler cannot be installed, Ctrl-C terminates the client.
         session.interrupt = Interrupt::watch().ok();
         session.connect(console)?;
         let size = session.request(console, &[b"DBSIZE".to_vec()])?;
         if let Some(text) = size.as_error() {
-            console.complain(format!("Couldn't determine DBSIZE: {text}"));
-            return Err(Ended::Failed);
+            console.print_error(format!("Couldn't determine DBSIZE: {text}"));
+            return Err(CliError::Failed);
         }
-        let keys_in_all = size.as_integer().and_then(|size| u64::try_from(size).ok()).unwrap_or(0);
+        let total_keys = size.as_integer().and_then(|size| u64::try_from(size).ok()).unwrap_or(0);
         let scan = Scan::new(session.options.keys.clone());
-        session.holds_interrupt(true);
-        Ok(Search { scan, keys_in_all, seen: 0, steps: 0, is_cut_short: false })
+        session.catch_interrupt(true);
+        Ok(Search { scan, total_keys, sampled: 0, steps: 0, is_interrupted: false })
     }
 
-    /// The names of some more keys, and what `ask` finds out about them; `None` at the end.
+    /// Returns the next batch of keys and the result of `query` for them, or `None` when the scan has ended.
     fn next<T>(
         &mut self,
         session: &mut Session,
         console: &mut Console,
-        ask: impl FnOnce(&mut Session, &mut Console, &[Vec<u8>]) -> Result<T, Ended>,
-    ) -> Result<Option<(Names, T)>, Ended> {
-        let look = || {
+        query: impl FnOnce(&mut Session, &mut Console, &[Vec<u8>]) -> Result<T, CliError>,
+    ) -> Result<Option<(Names, T)>, CliError> {
+        let fetch = || {
             let Some(names) = self.scan.next(session, console)? else { return Ok(None) };
-            let found = ask(session, console, &names)?;
+            let found = query(session, console, &names)?;
             Ok(Some((names, found)))
         };
-        let found = match look() {
-            Err(Ended::Interrupted) => {
-                self.is_cut_short = true;
+        let found = match fetch() {
+            Err(CliError::Interrupted) => {
+                self.is_interrupted = true;
                 return Ok(None);
             }
             found => found?,
@@ -116,13 +116,13 @@ impl Search {
         Ok(found)
     }
 
-    /// How much of the keyspace was seen when the present keys were asked for.
+    /// Returns the percentage of the keyspace that was sampled before the current batch.
     #[allow(clippy::cast_precision_loss, reason = "two decimals are shown")]
     fn percent(&self) -> f64 {
-        100.0 * self.seen as f64 / self.keys_in_all.max(1) as f64
+        100.0 * self.sampled as f64 / self.total_keys.max(1) as f64
     }
 
-    /// What stands above what is found.
+    /// Returns the text printed before the results.
     fn introduction(what: &str) -> String {
         format!(
             "\n# Scanning the entire keyspace to find {what} keys as well as\n# average sizes per key type.  You can \
@@ -132,22 +132,25 @@ impl Search {
 
     /// The head of the summary.
     fn summary(&self) -> String {
-        let percent =
-            if self.is_cut_short { format!("[{:05.2}%] ", self.percent()) } else { String::new() };
+        let percent = if self.is_interrupted {
+            format!("[{:05.2}%] ", self.percent())
+        } else {
+            String::new()
+        };
         let rest = match &self.scan.cursor {
-            Some(cursor) if self.is_cut_short => {
-                format!("Add --cursor {} to go on from here.\n", String::from_utf8_lossy(cursor))
+            Some(cursor) if self.is_interrupted => {
+                format!("Add --cursor {} to resume the scan.\n", String::from_utf8_lossy(cursor))
             }
             _ => String::new(),
         };
         format!(
             "\n-------- summary -------\n\n{percent}Sampled {} keys in the keyspace!\n{rest}",
-            self.seen
+            self.sampled
         )
     }
 }
 
-/// A key's name in double quotes.
+/// Returns a key name in double quotes.
 fn quoted(name: &[u8]) -> String {
     let mut out = Vec::new();
     format::quote(&mut out, name);

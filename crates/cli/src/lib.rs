@@ -1,7 +1,7 @@
-//! `redoubt cli`: the command-line client, with the options, outputs and exit codes of redis-cli 7.0.
+//! `redoubt cli`: the command-line client, with the options, output formats and exit codes of redis-cli 7.0.
 //!
-//! A command on the command line is sent once (or `-r` times) and its reply printed; without one, lines are
-//! read from the terminal or a pipe. Replies meant for programs are bytes equal to redis-cli's.
+//! A command given on the command line is sent once (or `-r` times) and its reply is printed. Without a command, the
+//! client reads commands from the terminal or a pipe. Machine-readable output is byte-identical to that of redis-cli.
 
 mod cluster;
 mod command;
@@ -28,15 +28,14 @@ mod transfer;
 pub use console::Console;
 
 use options::{Options, Request};
-use session::{Ended, Session, Source};
+use session::{CliError, Session, Source};
 use std::ffi::OsString;
 use std::io::{self, BufRead, Read};
 
-/// The longest argument taken from standard input, in bytes.
+/// The maximum length of an argument read from standard input, in bytes.
 const STDIN_ARGUMENT_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// Runs the client on the process's own streams. `arguments` are the words after the program's name;
-/// the result is the exit code.
+/// Runs the client on the standard streams and returns the exit code. `arguments` excludes the name of the executable.
 pub fn run(program: &str, arguments: &[OsString]) -> i32 {
     run_on(&mut Console::of_process(), program, arguments)
 }
@@ -51,7 +50,7 @@ pub fn run_on(console: &mut Console, program: &str, arguments: &[OsString]) -> i
             Err(_) => 1,
         },
         Err(error) => {
-            console.complain(error.to_string());
+            console.print_error(error.to_string());
             1
         }
     }
@@ -61,9 +60,9 @@ fn printed(result: &io::Result<()>) -> i32 {
     i32::from(result.is_err())
 }
 
-fn start(console: &mut Console, mut options: Options) -> Result<(), Ended> {
+fn start(console: &mut Console, mut options: Options) -> Result<(), CliError> {
     if options.password.is_some() && options.warns_about_password {
-        console.complain(
+        console.print_error(
             "Warning: Using a password with '-a' or '-u' option on the command line interface may \
              not be safe.",
         );
@@ -77,13 +76,13 @@ fn start(console: &mut Console, mut options: Options) -> Result<(), Ended> {
         let question = "Please input import source node password: ";
         options.cluster.from_password = ask_password(console, question)?;
     }
-    options.cluster.says_yes |=
+    options.cluster.assumes_yes |=
         console.environment.get("REDISCLI_CLUSTER_YES").is_some_and(|yes| yes == "1");
     if options.command.is_empty() && options.mode.is_none() {
         return repl::run(&mut Session::new(options, Source::Lines), console);
     }
     let Some(command) = command(console, &options)? else {
-        return Err(Ended::Failed);
+        return Err(CliError::Failed);
     };
     if let Some(mode) = options.mode.take() {
         return modes::run(mode, console, options, &command);
@@ -104,8 +103,8 @@ fn start(console: &mut Console, mut options: Options) -> Result<(), Ended> {
     }
 }
 
-/// The command's arguments, unquoted and completed from standard input; `None` if they make no command,
-/// which has been told.
+/// Returns the command's arguments after unquoting and substitution from standard input. Returns `None`, after printing
+/// an error, if they are invalid.
 fn command(console: &mut Console, options: &Options) -> io::Result<Option<Vec<Vec<u8>>>> {
     let mut command = options.command.clone();
     if options.input_is_quoted {
@@ -119,24 +118,24 @@ fn command(console: &mut Console, options: &Options) -> io::Result<Option<Vec<Ve
         }
     }
     if options.last_argument_from_stdin {
-        command.push(whole_input(console)?);
+        command.push(read_input(console)?);
     } else if let Some(tag) = &options.stdin_tag {
         let Some(tagged) = command.iter_mut().find(|argument| *argument == tag) else {
-            console.complain("Using -X option but stdin tag not match.");
+            console.print_error("Using -X option but stdin tag not match.");
             return Ok(None);
         };
-        *tagged = whole_input(console)?;
+        *tagged = read_input(console)?;
     }
     Ok(Some(command))
 }
 
-fn whole_input(console: &mut Console) -> io::Result<Vec<u8>> {
+fn read_input(console: &mut Console) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     (&mut console.input).take(STDIN_ARGUMENT_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Asks for the password, with the terminal's echo off while it is typed.
+/// Prompts for a password with terminal echo disabled.
 fn ask_password(console: &mut Console, question: &str) -> io::Result<Option<String>> {
     use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
     let terminal = io::stdin();
@@ -147,9 +146,9 @@ fn ask_password(console: &mut Console, question: &str) -> io::Result<Option<Stri
         None
     };
     if let Some(modes) = &before {
-        let mut silent = modes.clone();
-        silent.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(&terminal, OptionalActions::Now, &silent)?;
+        let mut no_echo = modes.clone();
+        no_echo.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&terminal, OptionalActions::Now, &no_echo)?;
     }
     let mut line = String::new();
     let read = console.input.read_line(&mut line);

@@ -1,5 +1,4 @@
-//! Where the lines of a session without a command come from: a terminal with editing and history, or a
-//! pipe.
+//! The input of an interactive session: a terminal with line editing and history, or a pipe.
 
 use crate::console::Console;
 use crate::docs::Entry;
@@ -11,7 +10,7 @@ use rustyline::{Config, Editor};
 use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
 
-/// The longest line read from a pipe, in bytes.
+/// The maximum length of a line read from a pipe, in bytes.
 const LINE_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 pub(crate) enum Lines {
@@ -21,19 +20,19 @@ pub(crate) enum Lines {
 
 pub(crate) struct Terminal {
     editor: Editor<Hints, MemHistory>,
-    /// Oldest first.
-    kept: Vec<String>,
+    /// The history, oldest line first.
+    entries: Vec<String>,
     path: Option<PathBuf>,
 }
 
 impl Lines {
-    /// The source that fits `console`.
+    /// Selects the input source for `console`.
     pub(crate) fn new(console: &Console) -> Lines {
         if !console.input_is_terminal {
             return Lines::Piped { has_begun: false };
         }
         let config = Config::builder()
-            // Lines that are pasted are run one by one, as if they were typed.
+            // Run pasted lines one by one, as if they were typed.
             .bracketed_paste(false)
             .max_history_size(history::LINES_MAX)
             .and_then(|config| config.history_ignore_dups(true))
@@ -43,30 +42,30 @@ impl Lines {
             Ok(mut editor) => {
                 editor.set_helper(Some(Hints { commands: Vec::new(), are_shown: true }));
                 let path = history::path(&console.environment);
-                let kept = path.as_ref().map(history::load).unwrap_or_default();
-                for line in &kept {
+                let entries = path.as_ref().map(history::load).unwrap_or_default();
+                for line in &entries {
                     let _ = editor.add_history_entry(line);
                 }
-                Lines::Terminal(Box::new(Terminal { editor, kept, path }))
+                Lines::Terminal(Box::new(Terminal { editor, entries, path }))
             }
-            // A terminal that cannot be edited on is read as a pipe.
+            // Treat a terminal that does not support line editing as a pipe.
             Err(_) => Lines::Piped { has_begun: false },
         }
     }
 
-    /// Whether somebody sits at a terminal.
-    pub(crate) fn are_typed(&self) -> bool {
+    /// Returns whether the input is a terminal.
+    pub(crate) fn is_interactive(&self) -> bool {
         matches!(self, Lines::Terminal(_))
     }
 
-    /// Takes what the server says about its commands.
-    pub(crate) fn learn(&mut self, commands: Vec<Entry>) {
+    /// Sets the command documentation used for hints and completion.
+    pub(crate) fn set_commands(&mut self, commands: Vec<Entry>) {
         if let Some(hints) = self.hints() {
             hints.commands = commands;
         }
     }
 
-    /// Whether arguments stand behind the cursor.
+    /// Enables or disables argument hints.
     pub(crate) fn show_hints(&mut self, are_shown: bool) {
         if let Some(hints) = self.hints() {
             hints.are_shown = are_shown;
@@ -80,7 +79,7 @@ impl Lines {
         }
     }
 
-    /// The next line without its end; `None` at the end of the input or when the user ends it.
+    /// Returns the next line without its newline, or `None` at end of input or on Ctrl-C.
     pub(crate) fn next(
         &mut self,
         console: &mut Console,
@@ -102,28 +101,28 @@ impl Lines {
         }
     }
 
-    /// Keeps a line for the next sessions. A file that cannot be written keeps nothing, silently.
-    pub(crate) fn keep(&mut self, line: &[u8]) {
+    /// Adds a line to the history and saves it, ignoring write errors.
+    pub(crate) fn add_history(&mut self, line: &[u8]) {
         let Lines::Terminal(terminal) = self else {
             return;
         };
         let line = String::from_utf8_lossy(line).into_owned();
-        if terminal.kept.last() == Some(&line) {
+        if terminal.entries.last() == Some(&line) {
             return;
         }
         let _ = terminal.editor.add_history_entry(&line);
-        terminal.kept.push(line);
-        let surplus = terminal.kept.len().saturating_sub(history::LINES_MAX);
-        terminal.kept.drain(..surplus);
+        terminal.entries.push(line);
+        let surplus = terminal.entries.len().saturating_sub(history::LINES_MAX);
+        terminal.entries.drain(..surplus);
         if let Some(path) = &terminal.path {
-            let _ = history::save(path, terminal.kept.iter());
+            let _ = history::save(path, terminal.entries.iter());
         }
     }
 }
 
-/// Reads the input to its end if it is a file that an editor has saved in its own way, as its beginning shows.
+/// Reads all input and converts it to plain text if its first bytes indicate an editor-specific encoding.
 fn make_plain(console: &mut Console) -> io::Result<()> {
-    if base::text::needs_whole(console.input.fill_buf()?) {
+    if base::text::needs_normalization(console.input.fill_buf()?) {
         let mut bytes = Vec::new();
         (&mut console.input).take(LINE_BYTES_MAX).read_to_end(&mut bytes)?;
         let text = base::text::plain(&bytes).map_err(io::Error::other)?;

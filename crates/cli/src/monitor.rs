@@ -1,8 +1,9 @@
-//! Modes that watch a server, or the machine: `--stat`, `--latency` and its kin, `--intrinsic-latency`, `--lru-test`.
+//! Modes that monitor a server or the local host: `--stat`, `--latency` and its variants, `--intrinsic-latency` and
+//! `--lru-test`.
 //!
-//! Each line is written out at once, also into a pipe.
+//! Each line is flushed immediately, even to a pipe.
 //!
-//! Source: behaviour observed with redis-cli 7.0.15.
+//! Source: behavior observed with redis-cli 7.0.15.
 
 pub(crate) mod intrinsic;
 pub(crate) mod latency;
@@ -11,32 +12,35 @@ pub(crate) mod spectrum;
 pub(crate) mod stat;
 
 use crate::console::Console;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use resp::Value;
 use std::io;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Between two questions that measure the latency.
+/// The interval between latency samples.
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
-/// Between two attempts to reach a server that has gone.
+/// The interval between reconnection attempts.
 const RECONNECT_EVERY: Duration = Duration::from_secs(1);
-/// Brings the cursor to the left and empties the line.
+/// Moves the cursor to the start of the line and erases the line.
 const EMPTY_LINE: &str = "\r\x1b[0K";
 
-/// Asks until there is an answer, connecting anew while the server is away.
-fn ask(session: &mut Session, console: &mut Console, word: &str) -> Result<Value, Ended> {
+/// Sends a command and returns its reply, reconnecting for as long as the server is unreachable.
+fn query(session: &mut Session, console: &mut Console, word: &str) -> Result<Value, CliError> {
     let request = [word.as_bytes().to_vec()];
     let mut tries = 0;
     loop {
-        // That it is away is told in one line, not at each attempt.
+        // Suppress the error of each attempt; one status line reports the outage.
         let errors = std::mem::replace(&mut console.errors, Box::new(io::sink()));
         let is_connected = tries == 0 || session.connect(console).is_ok();
-        let reply =
-            if is_connected { session.request(console, &request) } else { Err(Ended::Connection) };
+        let reply = if is_connected {
+            session.request(console, &request)
+        } else {
+            Err(CliError::Connection)
+        };
         console.errors = errors;
         match reply {
-            Err(Ended::Connection) => {
+            Err(CliError::Connection) => {
                 tries += 1;
                 console.print(format!("{EMPTY_LINE}Reconnecting... {tries}\r"))?;
                 sleep(RECONNECT_EVERY);

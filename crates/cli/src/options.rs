@@ -1,14 +1,14 @@
-//! What the command line asks for. The options are tables (`table`): a name, what it takes, what it sets.
+//! Command-line parsing. Options are defined in tables (`table`) that map each name to a setter.
 //!
-//! Options end at the first word that does not begin with `-`; it and all after it are the command. Only `--cluster`
-//! takes its words from between the options.
+//! Options end at the first argument that does not start with `-`; the remaining arguments are the command. Only
+//! `--cluster` accepts positional arguments between options.
 
 mod cluster;
 mod mode;
 mod table;
 
-pub(crate) use cluster::Wishes;
-pub(crate) use mode::{Eval, Follow, Measure, Mode};
+pub(crate) use cluster::ClusterOptions;
+pub(crate) use mode::{DebugMode, Eval, Measure, Mode};
 
 use crate::family::Family;
 use crate::format::{Delimiters, Output};
@@ -19,30 +19,30 @@ use std::path::PathBuf;
 use std::time::Duration;
 use table::{SWITCHES, VALUES};
 use thiserror::Error;
-use wireclient::Secure;
+use wireclient::TlsOptions;
 use wireclient::uri::UriError;
 
-/// Where a server is looked for when nothing else is said.
+/// The default server host.
 const DEFAULT_HOST: &str = "127.0.0.1";
-/// The port of a server when nothing else is said.
+/// The default server port.
 const DEFAULT_PORT: u16 = 6379;
-/// How long `--pipe` waits for a reply when nothing else is said.
+/// The default of `--pipe-timeout`.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How many keys `--keystats` names when nothing else is said.
+/// The default of `--top`.
 const TOP: usize = 10;
 
-/// Everything the command line and the environment said.
+/// The options from the command line and the environment.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is one independent switch of the user")]
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent option")]
 pub(crate) struct Options {
     pub(crate) host: String,
     pub(crate) port: u16,
-    /// Which of a host's addresses are preferred.
+    /// The preferred IP address family.
     pub(crate) family: Option<Family>,
     pub(crate) socket: Option<PathBuf>,
-    /// What is said about TLS.
-    pub(crate) secure: Secure,
+    /// The TLS options.
+    pub(crate) secure: TlsOptions,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
     pub(crate) asks_password: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Options {
     pub(crate) db: u32,
     /// The protocol to switch to, if any.
     pub(crate) protocol: Option<Protocol>,
-    /// Whether the session goes on in RESP2 if the server knows no RESP3.
+    /// Whether to fall back to RESP2 if the server does not support RESP3.
     pub(crate) protocol_may_fall_back: bool,
     pub(crate) repeat: i64,
     pub(crate) interval: Duration,
@@ -63,41 +63,41 @@ pub(crate) struct Options {
     pub(crate) input_is_quoted: bool,
     pub(crate) shows_pushes: bool,
     pub(crate) is_verbose: bool,
-    /// How long connecting may take, if not for ever.
+    /// The connection timeout, if any.
     pub(crate) connect_timeout: Option<Duration>,
-    /// What to do instead of running a command.
+    /// The mode to run instead of a command.
     pub(crate) mode: Option<Mode>,
-    /// The script that `--eval` names.
+    /// The script specified by `--eval`.
     pub(crate) eval: Option<Eval>,
-    /// Follow it line by line.
-    pub(crate) follow: Option<Follow>,
-    /// How long `--pipe` waits for a reply, if not for ever.
+    /// The debugging mode for that script.
+    pub(crate) debug_mode: Option<DebugMode>,
+    /// The reply timeout of `--pipe`, if any.
     pub(crate) pipe_timeout: Option<Duration>,
-    /// The keys that `--scan` and its kin look at.
+    /// The key filter of `--scan` and related modes.
     pub(crate) keys: Filter,
-    /// Elements from which the memory of a key is estimated; 0 leaves their number to the server.
+    /// The SAMPLES argument of MEMORY USAGE. 0 uses the server's default.
     pub(crate) memory_samples: u64,
-    /// The largest keys that `--keystats` names.
+    /// The number of largest keys that `--keystats` lists.
     pub(crate) top: usize,
-    /// Whether `--latency-dist` does without hues.
+    /// Whether `--latency-dist` uses grayscale.
     pub(crate) is_grey: bool,
-    /// What `--cluster` is to do, and how.
-    pub(crate) cluster: Wishes,
+    /// The subcommand and options of `--cluster`.
+    pub(crate) cluster: ClusterOptions,
     pub(crate) command: Vec<Vec<u8>>,
 }
 
-/// Which keys.
+/// The arguments of SCAN.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     pub(crate) pattern: Option<Vec<u8>>,
-    /// Keys that the server looks at for each request.
+    /// The COUNT argument.
     pub(crate) count: Option<u64>,
     pub(crate) kind: Option<Vec<u8>>,
-    /// Where to begin, as the server has said when a search ended early.
+    /// The cursor at which to resume an interrupted scan.
     pub(crate) cursor: Option<u64>,
 }
 
-/// What to do.
+/// The action selected by the command line.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
     Run(Box<Options>),
@@ -105,7 +105,7 @@ pub(crate) enum Request {
     Version,
 }
 
-/// Why a command line cannot be used.
+/// An invalid command line.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum OptionError {
     #[error("Unrecognized option or bad number of args for: '{0}'")]
@@ -120,21 +120,21 @@ pub(crate) enum OptionError {
     QuotedPattern,
     #[error("Invalid value for {0}: '{1}'")]
     Value(String, String),
-    #[error("{0} can be given once only")]
+    #[error("{0} can be specified only once")]
     Twice(String),
     #[error(transparent)]
     Uri(#[from] UriError),
 }
 
 impl Options {
-    /// What holds if nothing is said; a terminal gets replies for people.
+    /// Returns the defaults. Output is human-readable if standard output is a terminal.
     pub(crate) fn new(stdout_is_terminal: bool) -> Options {
         Options {
             host: DEFAULT_HOST.to_owned(),
             port: DEFAULT_PORT,
             family: None,
             socket: None,
-            secure: Secure::default(),
+            secure: TlsOptions::default(),
             user: None,
             password: None,
             asks_password: false,
@@ -156,19 +156,19 @@ impl Options {
             connect_timeout: None,
             mode: None,
             eval: None,
-            follow: None,
+            debug_mode: None,
             pipe_timeout: Some(PIPE_TIMEOUT),
             keys: Filter::default(),
             memory_samples: 0,
             top: TOP,
             is_grey: false,
-            cluster: Wishes::default(),
+            cluster: ClusterOptions::default(),
             command: Vec::new(),
         }
     }
 
-    /// Asks for a mode.
-    fn wish(&mut self, mode: Mode) {
+    /// Selects `mode` unless a mode with higher precedence is already selected.
+    fn select_mode(&mut self, mode: Mode) {
         self.mode = Some(match self.mode.take() {
             Some(other) => other.min(mode),
             None => mode,
@@ -176,24 +176,24 @@ impl Options {
     }
 }
 
-/// Reads the words after the program's name.
-pub(crate) fn parse(words: &[OsString], stdout_is_terminal: bool) -> Result<Request, OptionError> {
+/// Parses the arguments after the name of the executable.
+pub(crate) fn parse(args: &[OsString], stdout_is_terminal: bool) -> Result<Request, OptionError> {
     let mut options = Options::new(stdout_is_terminal);
-    let mut rest = Rest(words);
-    while let Some(word) = rest.first() {
-        if !word.starts_with(b"-") {
+    let mut rest = RemainingArgs(args);
+    while let Some(arg) = rest.first() {
+        if !arg.starts_with(b"-") {
             if options.mode != Some(Mode::Cluster) {
                 break;
             }
-            // As in redis-cli, the first words in a row are the subcommand's, and any others nobody's.
-            let words = rest.take_while(|word| !word.starts_with(b"-"));
+            // As in redis-cli, the first run of positional arguments goes to the subcommand; later ones are ignored.
+            let args = rest.take_while(|arg| !arg.starts_with(b"-"));
             if options.command.is_empty() {
-                options.command = words;
+                options.command = args;
             }
             continue;
         }
         rest.next();
-        let name = text(word);
+        let name = text(arg);
         match name.as_str() {
             "--help" => return Ok(Request::Help),
             "-h" if rest.first().is_none() => return Ok(Request::Help),
@@ -206,8 +206,8 @@ pub(crate) fn parse(words: &[OsString], stdout_is_terminal: bool) -> Result<Requ
         return Err(OptionError::TwoInputs);
     }
     match &mut options.eval {
-        Some(eval) => eval.follow = options.follow,
-        None if options.follow.is_some() => return Err(OptionError::NoScript),
+        Some(eval) => eval.debug_mode = options.debug_mode,
+        None if options.debug_mode.is_some() => return Err(OptionError::NoScript),
         None => {}
     }
     if options.mode != Some(Mode::Cluster) {
@@ -216,12 +216,12 @@ pub(crate) fn parse(words: &[OsString], stdout_is_terminal: bool) -> Result<Requ
     Ok(Request::Run(Box::new(options)))
 }
 
-/// The words that are left.
-struct Rest<'a>(&'a [OsString]);
+/// The arguments that remain to be parsed.
+struct RemainingArgs<'a>(&'a [OsString]);
 
-impl<'a> Rest<'a> {
+impl<'a> RemainingArgs<'a> {
     fn first(&self) -> Option<&'a [u8]> {
-        self.0.first().map(|word| word.as_bytes())
+        self.0.first().map(|arg| arg.as_bytes())
     }
 
     fn next(&mut self) {
@@ -229,15 +229,15 @@ impl<'a> Rest<'a> {
     }
 
     fn take_while(&mut self, fits: fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
-        let count = self.0.iter().take_while(|word| fits(word.as_bytes())).count();
+        let count = self.0.iter().take_while(|arg| fits(arg.as_bytes())).count();
         let (taken, rest) = self.0.split_at(count);
         self.0 = rest;
-        taken.iter().map(|word| word.as_bytes().to_vec()).collect()
+        taken.iter().map(|arg| arg.as_bytes().to_vec()).collect()
     }
 }
 
-/// Sets what the option `name` says, with the word behind it if it takes one.
-fn option(options: &mut Options, name: &str, rest: &mut Rest) -> Result<(), OptionError> {
+/// Applies the option `name`, consuming the next argument if the option takes a value.
+fn option(options: &mut Options, name: &str, rest: &mut RemainingArgs) -> Result<(), OptionError> {
     if let Some((_, set)) = SWITCHES.iter().find(|(known, _)| *known == name) {
         set(options);
         return Ok(());
@@ -266,13 +266,13 @@ fn option(options: &mut Options, name: &str, rest: &mut Rest) -> Result<(), Opti
     }
 }
 
-/// `--cluster-weight ID=WEIGHT...`, the one option that takes several words.
-fn weights(options: &mut Options, rest: &mut Rest) -> Result<(), OptionError> {
+/// Parses `--cluster-weight ID=WEIGHT...`, the only option that takes several values.
+fn weights(options: &mut Options, rest: &mut RemainingArgs) -> Result<(), OptionError> {
     if !options.cluster.weights.is_empty() {
         return Err(OptionError::Twice("--cluster-weight ID=WEIGHT ID=WEIGHT...".to_owned()));
     }
-    let words = rest.take_while(|word| !word.starts_with(b"--") && word.contains(&b'='));
-    options.cluster.weights = words.iter().map(|word| text(word)).collect();
+    let args = rest.take_while(|arg| !arg.starts_with(b"--") && arg.contains(&b'='));
+    options.cluster.weights = args.iter().map(|arg| text(arg)).collect();
     Ok(())
 }
 

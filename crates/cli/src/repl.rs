@@ -1,9 +1,9 @@
-//! A session of lines, typed or piped: each is a command to the server or to the client itself.
+//! The read-eval-print loop. Each line from the terminal or pipe is a server command or a client command.
 //!
-//! The client's own: `exit`, `quit`, `clear`, `connect HOST PORT`, `help`, `:set hints|nohints`, and a count before a
-//! command, which runs it so often.
+//! The client commands are `exit`, `quit`, `clear`, `connect HOST PORT`, `help` and `:set hints|nohints`. A number
+//! before a command is a repeat count.
 //!
-//! Source: behaviour observed with redis-cli 7.0.15.
+//! Source: behavior observed with redis-cli 7.0.15.
 
 use crate::console::Console;
 use crate::docs;
@@ -14,34 +14,34 @@ use crate::history;
 use crate::interrupt::Interrupt;
 use crate::lines::Lines;
 use crate::preferences;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use std::io;
 
-/// A command that took longer than this, in milliseconds, is followed by its duration.
+/// The duration, in milliseconds, from which a command's elapsed time is printed.
 const SLOW_MS: u64 = 500;
 
-/// Runs lines until they end.
-pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Ended> {
+/// Runs commands until the input ends.
+pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
     let mut lines = Lines::new(console);
-    if lines.are_typed() {
-        // Without it Ctrl-C ends the client.
+    if lines.is_interactive() {
+        // If the handler cannot be installed, Ctrl-C terminates the client.
         session.interrupt = Interrupt::watch().ok();
         preferences::load(console, &mut lines)?;
     }
-    if session.following.is_none() {
-        // A failure has been told; the first command tries again.
+    if session.debugging.is_none() {
+        // Any error has been printed; the first command reconnects.
         let _ = session.connect(console);
     }
-    let mut is_new_here = true;
+    let mut needs_docs = true;
     loop {
-        if std::mem::take(&mut is_new_here) && lines.are_typed() {
-            lines.learn(docs::ask(session, None).unwrap_or_default());
+        if std::mem::take(&mut needs_docs) && lines.is_interactive() {
+            lines.set_commands(docs::query(session, None).unwrap_or_default());
         }
         let Some(line) = lines.next(console, &session.prompt())? else { return Ok(()) };
-        let follows = session.following.is_some();
-        if follows && eval::code(&line).is_some() {
-            lines.keep(&line);
-            follow(session, console, &line)?;
+        let is_debugging = session.debugging.is_some();
+        if is_debugging && eval::code(&line).is_some() {
+            lines.add_history(&line);
+            debug_step(session, console, &line)?;
             continue;
         }
         let Ok(arguments) = resp::inline::split(&line) else {
@@ -52,92 +52,96 @@ pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), En
             continue;
         }
         if !history::is_secret(&arguments) {
-            lines.keep(&line);
+            lines.add_history(&line);
         }
-        match own_command(session, console, &mut lines, &arguments)? {
-            Own::Exit => return Ok(()),
-            Own::Done => {}
-            Own::No if follows => follow(session, console, &line)?,
-            Own::No => send(session, console, &arguments)?,
+        match local_command(session, console, &mut lines, &arguments)? {
+            LocalOutcome::Exit => return Ok(()),
+            LocalOutcome::Done => {}
+            LocalOutcome::NotLocal if is_debugging => debug_step(session, console, &line)?,
+            LocalOutcome::NotLocal => send(session, console, &arguments)?,
         }
-        // Another server knows other commands; one that wants a password tells nothing before, nor does a debugger.
-        is_new_here = (follows && session.following.is_none())
+        // Reload the documentation after a change of server, after authentication and after a debugging session.
+        needs_docs = (is_debugging && session.debugging.is_none())
             || ["AUTH", "HELLO", "CONNECT"]
                 .iter()
                 .any(|name| arguments[0].eq_ignore_ascii_case(name.as_bytes()));
     }
 }
 
-/// Sends a line to the debugger of the script that is followed.
-fn follow(session: &mut Session, console: &mut Console, line: &[u8]) -> Result<(), Ended> {
-    session.holds_interrupt(true);
+/// Sends a line to the Lua debugger.
+fn debug_step(session: &mut Session, console: &mut Console, line: &[u8]) -> Result<(), CliError> {
+    session.catch_interrupt(true);
     let ended = eval::step(session, console, line);
-    session.holds_interrupt(false);
+    session.catch_interrupt(false);
     match ended {
-        Err(Ended::Output(error)) => Err(Ended::Output(error)),
+        Err(CliError::Output(error)) => Err(CliError::Output(error)),
         Ok(()) => Ok(()),
         Err(_) => {
-            // What there is to say has been said.
-            session.following = None;
+            // The error has already been printed.
+            session.debugging = None;
             Ok(())
         }
     }
 }
 
-/// Whether a line was for the client itself.
-enum Own {
-    No,
+/// The result of trying a line as a client command.
+enum LocalOutcome {
+    NotLocal,
     Done,
     Exit,
 }
 
-fn own_command(
+fn local_command(
     session: &mut Session,
     console: &mut Console,
     lines: &mut Lines,
     arguments: &[Vec<u8>],
-) -> io::Result<Own> {
-    let words: Vec<String> =
+) -> io::Result<LocalOutcome> {
+    let args: Vec<String> =
         arguments.iter().map(|word| String::from_utf8_lossy(word).to_ascii_lowercase()).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words.as_slice() {
-        ["exit" | "quit", ..] => return Ok(Own::Exit),
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    match args.as_slice() {
+        ["exit" | "quit", ..] => return Ok(LocalOutcome::Exit),
         ["restart", ..] => restart(session, console)?,
-        // The debugger has a help of its own.
-        _ if session.following.is_some() => return Ok(Own::No),
+        // The debugger has its own help.
+        _ if session.debugging.is_some() => return Ok(LocalOutcome::NotLocal),
         ["clear"] => console.print("\x1b[H\x1b[2J")?,
         ["connect", host, port] => match port.parse() {
             Ok(port) => session.move_to(console, host, port),
-            Err(_) => console.complain("Invalid server port."),
+            Err(_) => console.print_error("Invalid server port."),
         },
         [first, ..] if first.starts_with(':') => {
-            if let Err(unknown) = preferences::set(lines, &words) {
+            if let Err(unknown) = preferences::set(lines, &args) {
                 console.print(format!("{unknown}\n"))?;
             }
         }
         ["help" | "?", topic @ ..] => help::show(session, console, topic)?,
-        _ => return Ok(Own::No),
+        _ => return Ok(LocalOutcome::NotLocal),
     }
-    Ok(Own::Done)
+    Ok(LocalOutcome::Done)
 }
 
-/// Begins anew with the script of the command line.
+/// Restarts debugging of the script specified on the command line.
 fn restart(session: &mut Session, console: &mut Console) -> io::Result<()> {
-    match session.options.eval.clone().filter(|eval| eval.follow.is_some()) {
+    match session.options.eval.clone().filter(|eval| eval.debug_mode.is_some()) {
         None => console.print("Use 'restart' only in Lua debugging mode.\n"),
         Some(eval) => {
             console.print("\n")?;
             match eval::begin(session, console, &eval) {
-                Err(Ended::Output(error)) => Err(error),
-                // What there is to say has been said.
+                Err(CliError::Output(error)) => Err(error),
+                // Any error has already been printed.
                 _ => Ok(()),
             }
         }
     }
 }
 
-/// Sends a line's command, as often as the number before it says.
-fn send(session: &mut Session, console: &mut Console, arguments: &[Vec<u8>]) -> Result<(), Ended> {
+/// Sends a command, repeating it if it is preceded by a count.
+fn send(
+    session: &mut Session,
+    console: &mut Console,
+    arguments: &[Vec<u8>],
+) -> Result<(), CliError> {
     let (repeat, command) = match arguments {
         [first, command @ ..] if !command.is_empty() && is_number(first) => {
             let count = std::str::from_utf8(first).ok().and_then(|count| count.parse().ok());
@@ -150,28 +154,28 @@ fn send(session: &mut Session, console: &mut Console, arguments: &[Vec<u8>]) -> 
         return Ok(());
     }
     let began = base::clock::monotonic();
-    session.holds_interrupt(true);
+    session.catch_interrupt(true);
     let ended = session.run(console, command, repeat);
-    session.holds_interrupt(false);
+    session.catch_interrupt(false);
     let took_ms = base::clock::monotonic().0.saturating_sub(began.0);
     if took_ms >= SLOW_MS && session.options.output == Output::Standard {
         let seconds = std::time::Duration::from_millis(took_ms).as_secs_f64();
         console.print(format!("({seconds:.2}s)\n"))?;
     }
     match ended {
-        Err(Ended::Output(error)) => Err(Ended::Output(error)),
-        Err(Ended::Interrupted) => {
-            // The terminal has shown ^C.
+        Err(CliError::Output(error)) => Err(CliError::Output(error)),
+        Err(CliError::Interrupted) => {
+            // End the line on which the terminal echoed ^C.
             console.print("\n")?;
-            // A failure has been told; the next command tries again.
+            // Any error has been printed; the next command reconnects.
             let _ = session.connect(console);
             Ok(())
         }
-        Ok(()) | Err(Ended::Connection | Ended::Failed) => Ok(()),
+        Ok(()) | Err(CliError::Connection | CliError::Failed) => Ok(()),
     }
 }
 
-/// Whether a word is a number, of whatever size.
+/// Returns whether an argument is an integer of any magnitude.
 fn is_number(word: &[u8]) -> bool {
     let digits = word.strip_prefix(b"-").or(word.strip_prefix(b"+")).unwrap_or(word);
     !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)

@@ -1,17 +1,17 @@
-//! The connection and what the client knows about its state: database, transaction, protocol.
+//! The connection and its client-side state: database, transaction and protocol.
 //!
-//! A connection is made when a command needs one, brought into the state the user chose (AUTH, SELECT,
-//! HELLO), and dropped when it fails; the next command makes a new one. A step of this that the server
-//! refuses is told on standard error, and the command is sent all the same, as redis-cli does.
+//! The connection is opened when a command needs it, set up according to the options (AUTH, SELECT, HELLO), and dropped
+//! when it fails; the next command reconnects. If the server rejects a setup step, the error is printed to standard
+//! error and the command is sent anyway, as in redis-cli.
 //!
-//! Source: behaviour observed with redis-cli 7.0.15.
+//! Source: behavior observed with redis-cli 7.0.15.
 
 mod commands;
 
 use crate::console::Console;
 use crate::family;
 use crate::interrupt::{self, Interrupt};
-use crate::options::{Follow, Options};
+use crate::options::{DebugMode, Options};
 use resp::{Protocol, Value};
 use std::fmt::Write;
 use std::io;
@@ -19,29 +19,29 @@ use thiserror::Error;
 use wireclient::tls::Connector;
 use wireclient::{Address, Client, ClientError};
 
-/// Why a command ended early. What there is to say about it has been said.
+/// The reason why a command ended early. Any error message has already been printed.
 #[derive(Debug, Error)]
-pub(crate) enum Ended {
-    /// No connection, or it failed; the next command may try again.
+pub(crate) enum CliError {
+    /// There is no connection, or it failed. The next command may reconnect.
     #[error("no connection")]
     Connection,
-    /// The user pressed Ctrl-C. What the command waited for may come yet, so the connection is gone.
+    /// The user pressed Ctrl-C. The connection is dropped because the reply may still arrive.
     #[error("interrupted")]
     Interrupted,
-    /// What was asked for came to nothing; with `-e`, the server answered an error.
+    /// The operation failed or, with `-e`, the server returned an error.
     #[error("failed")]
     Failed,
-    /// Nobody reads what is printed.
+    /// Writing to standard output failed.
     #[error("output closed: {0}")]
     Output(#[from] io::Error),
 }
 
-/// Whose commands are run.
+/// The source of the commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// The command line.
     Arguments,
-    /// Lines, typed or piped.
+    /// A terminal or a pipe.
     Lines,
 }
 
@@ -51,18 +51,18 @@ pub(crate) struct Session {
     address: Address,
     connector: Option<Connector>,
     client: Option<Client>,
-    /// The database the user chose, and the one the connection is in.
-    db_wanted: u32,
+    /// The database that the user requested, and the one selected on the connection.
+    db_requested: u32,
     db: u32,
     db_before_multi: u32,
     is_in_multi: bool,
-    /// SHUTDOWN was sent: that the connection ends is the answer.
+    /// Whether SHUTDOWN was sent, so that a closed connection means success.
     expects_end: bool,
-    /// A script is followed: every line is for its debugger.
-    pub(crate) following: Option<Follow>,
-    /// So will the next EVAL be.
-    follows_next: Option<Follow>,
-    /// Ctrl-C, if somebody sits at a terminal.
+    /// The mode of the active debugging session, during which every line goes to the debugger.
+    pub(crate) debugging: Option<DebugMode>,
+    /// The debugging mode that SCRIPT DEBUG set for the next EVAL.
+    debugs_next: Option<DebugMode>,
+    /// The Ctrl-C handler, if one is installed.
     pub(crate) interrupt: Option<Interrupt>,
 }
 
@@ -73,7 +73,7 @@ impl Session {
             None => Address::tcp(options.host.clone(), options.port),
         };
         Session {
-            db_wanted: options.db,
+            db_requested: options.db,
             options,
             source,
             address,
@@ -83,18 +83,18 @@ impl Session {
             db_before_multi: 0,
             is_in_multi: false,
             expects_end: false,
-            following: None,
-            follows_next: None,
+            debugging: None,
+            debugs_next: None,
             interrupt: None,
         }
     }
 
-    /// What stands before the cursor.
+    /// Returns the prompt for the current state.
     pub(crate) fn prompt(&self) -> String {
         if self.client.is_none() {
             return "not connected> ".to_owned();
         }
-        if self.following.is_some() {
+        if self.debugging.is_some() {
             return "lua debugger> ".to_owned();
         }
         let mut prompt = match &self.address {
@@ -111,34 +111,34 @@ impl Session {
         prompt
     }
 
-    /// Goes over to another server.
+    /// Connects to another server.
     pub(crate) fn move_to(&mut self, console: &mut Console, host: &str, port: u16) {
         self.address = Address::tcp(host, port);
-        // A failure has been told; the next command tries again.
+        // Any error has been printed; the next command reconnects.
         let _ = self.connect(console);
     }
 
-    /// Connects anew and brings the connection into the state the user chose.
-    pub(crate) fn connect(&mut self, console: &mut Console) -> Result<(), Ended> {
+    /// Opens a new connection and sets it up according to the options.
+    pub(crate) fn connect(&mut self, console: &mut Console) -> Result<(), CliError> {
         self.client = None;
         self.db = 0;
         self.is_in_multi = false;
-        (self.following, self.follows_next) = (None, None);
-        // Connecting cannot be broken off: here the signal ends the client.
+        (self.debugging, self.debugs_next) = (None, None);
+        // Connecting cannot be interrupted, so Ctrl-C terminates the client during it.
         let is_held = self.interrupt.as_ref().is_some_and(Interrupt::is_held);
-        self.holds_interrupt(false);
+        self.catch_interrupt(false);
         let connector = self.connector(console)?;
         let name = self.options.secure.name.as_deref();
         let tls = connector.as_ref().map(|connector| (connector, name));
         let address = family::preferred(&self.address, self.options.family);
         let connected = Client::connect_over(&address, self.options.connect_timeout, tls)
             .and_then(|mut client| client.set_timeout(None).map(|()| client));
-        self.holds_interrupt(is_held);
+        self.catch_interrupt(is_held);
         match connected {
             Ok(mut client) => {
                 if self.interrupt.is_some() {
-                    // A wait that cannot be bounded could not be interrupted either.
-                    let _ = client.set_read_timeout(Some(interrupt::LOOK_EVERY));
+                    // If this fails, waiting for a reply cannot be interrupted.
+                    let _ = client.set_read_timeout(Some(interrupt::POLL_INTERVAL));
                 }
                 self.client = Some(client);
             }
@@ -151,68 +151,68 @@ impl Session {
                     Address::Tcp(at) => format!("{}:{}", at.host, at.port),
                     Address::Unix(path) => path.display().to_string(),
                 };
-                console.complain(format!("Could not connect to Redis at {shown}: {reason}"));
-                return Err(Ended::Connection);
+                console.print_error(format!("Could not connect to Redis at {shown}: {reason}"));
+                return Err(CliError::Connection);
             }
         }
-        // As soon as one is refused, the rest is left out.
+        // Skip the remaining steps once one is rejected.
         if self.authenticate(console)? && self.select(console)? {
             self.switch_protocol(console)?;
         }
         Ok(())
     }
 
-    /// What encrypts connections, if they are to be encrypted. Its files are read once.
-    fn connector(&mut self, console: &mut Console) -> Result<Option<Connector>, Ended> {
+    /// Returns the TLS connector if TLS is enabled. Its files are read only once.
+    fn connector(&mut self, console: &mut Console) -> Result<Option<Connector>, CliError> {
         if self.connector.is_none() {
             self.connector = self.options.secure.connector().map_err(|text| {
-                console.complain(text);
-                Ended::Connection
+                console.print_error(text);
+                CliError::Connection
             })?;
         }
         Ok(self.connector.clone())
     }
 
-    fn authenticate(&mut self, console: &mut Console) -> Result<bool, Ended> {
+    fn authenticate(&mut self, console: &mut Console) -> Result<bool, CliError> {
         let Some(password) = self.options.password.clone() else {
             return Ok(true);
         };
         let user = self.options.user.clone();
         let reply = match &user {
-            Some(user) => self.ask(console, &["AUTH", user, &password])?,
-            None => self.ask(console, &["AUTH", &password])?,
+            Some(user) => self.query(console, &["AUTH", user, &password])?,
+            None => self.query(console, &["AUTH", &password])?,
         };
         if let Some(text) = reply.as_error() {
-            console.complain(format!("AUTH failed: {text}"));
+            console.print_error(format!("AUTH failed: {text}"));
         }
         Ok(!reply.is_error())
     }
 
-    fn select(&mut self, console: &mut Console) -> Result<bool, Ended> {
-        if self.db_wanted == self.db {
+    fn select(&mut self, console: &mut Console) -> Result<bool, CliError> {
+        if self.db_requested == self.db {
             return Ok(true);
         }
-        let db = self.db_wanted;
-        match self.ask(console, &["SELECT", &db.to_string()])?.as_error() {
-            Some(text) => console.complain(format!("SELECT {db} failed: {text}")),
+        let db = self.db_requested;
+        match self.query(console, &["SELECT", &db.to_string()])?.as_error() {
+            Some(text) => console.print_error(format!("SELECT {db} failed: {text}")),
             None => self.db = db,
         }
         Ok(self.db == db)
     }
 
-    fn switch_protocol(&mut self, console: &mut Console) -> Result<(), Ended> {
+    fn switch_protocol(&mut self, console: &mut Console) -> Result<(), CliError> {
         let version = match self.options.protocol {
             None => return Ok(()),
             Some(Protocol::Resp2) => "2",
             Some(Protocol::Resp3) => "3",
         };
-        // A new connection speaks RESP2 already.
+        // A new connection already uses RESP2.
         if version == "2" {
             return Ok(());
         }
-        let reply = self.ask(console, &["HELLO", version])?;
+        let reply = self.query(console, &["HELLO", version])?;
         if let Some(text) = reply.as_error() {
-            console.complain(format!("HELLO {version} failed: {text}"));
+            console.print_error(format!("HELLO {version} failed: {text}"));
             if self.options.protocol_may_fall_back {
                 self.options.protocol = None;
             }
@@ -220,58 +220,58 @@ impl Session {
         Ok(())
     }
 
-    /// A request of the client's own.
-    fn ask(&mut self, console: &mut Console, request: &[&str]) -> Result<Value, Ended> {
-        let words: Vec<Vec<u8>> = request.iter().map(|word| word.as_bytes().to_vec()).collect();
-        self.request(console, &words)
+    /// Sends an internal request and returns its reply.
+    fn query(&mut self, console: &mut Console, request: &[&str]) -> Result<Value, CliError> {
+        let args: Vec<Vec<u8>> = request.iter().map(|word| word.as_bytes().to_vec()).collect();
+        self.request(console, &args)
     }
 
-    /// Sends a request and gives its reply.
+    /// Sends a request and returns its reply.
     pub(crate) fn request(
         &mut self,
         console: &mut Console,
         request: &[Vec<u8>],
-    ) -> Result<Value, Ended> {
-        let client = self.client.as_mut().ok_or(Ended::Connection)?;
-        client.send(request).map_err(|error| self.lose(console, &error))?;
+    ) -> Result<Value, CliError> {
+        let client = self.client.as_mut().ok_or(CliError::Connection)?;
+        client.send(request).map_err(|error| self.disconnect(console, &error))?;
         self.wait(console, Client::receive)
     }
 
-    /// Sends many requests in one go and gives their replies.
+    /// Pipelines requests and returns their replies.
     pub(crate) fn request_all(
         &mut self,
         console: &mut Console,
         requests: &[Vec<Vec<u8>>],
-    ) -> Result<Vec<Value>, Ended> {
-        let client = self.client.as_mut().ok_or(Ended::Connection)?;
+    ) -> Result<Vec<Value>, CliError> {
+        let client = self.client.as_mut().ok_or(CliError::Connection)?;
         let sent = requests.iter().try_for_each(|request| client.send(request));
-        sent.map_err(|error| self.lose(console, &error))?;
+        sent.map_err(|error| self.disconnect(console, &error))?;
         requests.iter().map(|_| self.wait(console, Client::receive)).collect()
     }
 
-    /// Waits for what `next` gives, or for Ctrl-C.
+    /// Waits for the result of `next`, or for Ctrl-C.
     fn wait(
         &mut self,
         console: &mut Console,
         next: fn(&mut Client) -> Result<Value, ClientError>,
-    ) -> Result<Value, Ended> {
+    ) -> Result<Value, CliError> {
         loop {
-            if self.interrupt.as_ref().is_some_and(Interrupt::came) {
+            if self.interrupt.as_ref().is_some_and(Interrupt::received) {
                 self.client = None;
-                return Err(Ended::Interrupted);
+                return Err(CliError::Interrupted);
             }
-            let client = self.client.as_mut().ok_or(Ended::Connection)?;
+            let client = self.client.as_mut().ok_or(CliError::Connection)?;
             match next(client) {
                 Err(ClientError::TimedOut) if self.interrupt.is_some() => {}
-                other => return other.map_err(|error| self.lose(console, &error)),
+                other => return other.map_err(|error| self.disconnect(console, &error)),
             }
         }
     }
 
-    /// A request of the client's own whose failure needs no words. None is made within MULTI, where it would be queued,
-    /// nor to a debugger.
-    pub(crate) fn ask_quietly(&mut self, request: &[&str]) -> Option<Value> {
-        if self.is_in_multi || self.following.is_some() {
+    /// Sends an internal request without reporting errors. Returns `None` inside MULTI, where the request would be
+    /// queued, and during debugging.
+    pub(crate) fn query_silently(&mut self, request: &[&str]) -> Option<Value> {
+        if self.is_in_multi || self.debugging.is_some() {
             return None;
         }
         let client = self.client.as_mut()?;
@@ -285,28 +285,28 @@ impl Session {
         reply.ok().filter(|reply| !reply.is_error())
     }
 
-    /// The connection that `connect` has made.
-    pub(crate) fn client(&mut self) -> Result<&mut Client, Ended> {
-        self.client.as_mut().ok_or(Ended::Connection)
+    /// Returns the connection opened by `connect`.
+    pub(crate) fn client(&mut self) -> Result<&mut Client, CliError> {
+        self.client.as_mut().ok_or(CliError::Connection)
     }
 
-    /// Drops the connection and says why.
-    pub(crate) fn lose(&mut self, console: &mut Console, error: &ClientError) -> Ended {
+    /// Drops the connection and prints the cause.
+    pub(crate) fn disconnect(&mut self, console: &mut Console, error: &ClientError) -> CliError {
         self.client = None;
         if self.expects_end {
-            return Ended::Connection;
+            return CliError::Connection;
         }
         let reason = match error {
             ClientError::Closed => "Server closed the connection".to_owned(),
             ClientError::Io(error) => base::reason(error),
             other => other.to_string(),
         };
-        console.complain(format!("Error: {reason}"));
-        Ended::Connection
+        console.print_error(format!("Error: {reason}"));
+        CliError::Connection
     }
 
-    /// Lets Ctrl-C end what is waited for from here on, or the client.
-    pub(crate) fn holds_interrupt(&self, holds: bool) {
+    /// Sets whether Ctrl-C interrupts the current wait (`true`) or terminates the client.
+    pub(crate) fn catch_interrupt(&self, holds: bool) {
         if let Some(interrupt) = &self.interrupt {
             interrupt.hold(holds);
         }

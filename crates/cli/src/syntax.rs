@@ -1,13 +1,12 @@
-//! The arguments of a command in one line, `key value [NX|XX] [GET]`, from what COMMAND DOCS says about
-//! them.
+//! Formats the arguments from a COMMAND DOCS reply as one line, such as `key value [NX|XX] [GET]`.
 //!
-//! Recursion is bounded by the depth the decoder accepts.
+//! Recursion is bounded by the decoder's depth limit.
 //!
-//! Source: the reply of COMMAND DOCS as the Redis documentation describes it.
+//! Source: Redis documentation, COMMAND DOCS.
 
 use resp::Value;
 
-/// The line for a list of arguments.
+/// Formats a list of arguments.
 pub(crate) fn of(arguments: &Value) -> String {
     join(arguments, " ")
 }
@@ -20,11 +19,11 @@ fn join(arguments: &Value, separator: &str) -> String {
 
 fn argument(about: &Value) -> String {
     let pairs = about.as_pairs().unwrap_or_default();
-    let field = |wanted: &str| {
-        let found = pairs.iter().find(|(key, _)| key.as_bytes() == Some(wanted.as_bytes()));
+    let field = |name: &str| {
+        let found = pairs.iter().find(|(key, _)| key.as_bytes() == Some(name.as_bytes()));
         found.map(|(_, value)| *value)
     };
-    let text = |wanted: &str| field(wanted).and_then(|value| Some(value.as_text()?.into_owned()));
+    let text = |name: &str| field(name).and_then(|value| Some(value.as_text()?.into_owned()));
     let has = |flag: &str| {
         let flags = field("flags").and_then(Value::as_array).unwrap_or_default();
         flags.iter().any(|known| known.as_bytes() == Some(flag.as_bytes()))

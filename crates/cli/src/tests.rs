@@ -1,5 +1,5 @@
-//! Whole runs of the client against a scripted server on loopback. Outputs and exit codes are those of
-//! redis-cli 7.0.15 for the same command line and the same replies.
+//! End-to-end tests of the client against a mock server on loopback. The expected output and exit codes are those of
+//! redis-cli 7.0.15 for the same command line and replies.
 
 mod modes;
 
@@ -14,29 +14,29 @@ use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::spawn;
 
-/// Answers one request, given as its arguments joined by blanks; `None` closes the connection.
-type Answer = fn(&str) -> Option<&'static str>;
+/// Returns the reply to a request, given as space-separated arguments. `None` closes the connection.
+type Handler = fn(&str) -> Option<&'static str>;
 
-/// A server that runs until the process ends, and what it was asked.
+/// A mock server that runs until the process exits, and the requests that it received.
 struct Server {
     port: u16,
-    asked: Receiver<String>,
+    requests: Receiver<String>,
 }
 
-fn server(answer: Answer) -> Server {
+fn server(handler: Handler) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (tell, asked) = channel();
+    let (sender, requests) = channel();
     spawn(move || {
         for stream in listener.incoming().flatten() {
-            let tell = tell.clone();
-            spawn(move || serve(stream, answer, &tell));
+            let sender = sender.clone();
+            spawn(move || serve(stream, handler, &sender));
         }
     });
-    Server { port, asked }
+    Server { port, requests }
 }
 
-fn serve(mut stream: TcpStream, answer: Answer, tell: &Sender<String>) {
+fn serve(mut stream: TcpStream, handler: Handler, sender: &Sender<String>) {
     let (mut parser, mut arguments, mut buffer) = (Parser::new(), Arguments::new(), Vec::new());
     loop {
         match parser.parse(&buffer, &Limits::default(), &mut arguments).unwrap() {
@@ -46,8 +46,8 @@ fn serve(mut stream: TcpStream, answer: Answer, tell: &Sender<String>) {
                     .map(|word| String::from_utf8_lossy(word).into_owned())
                     .collect();
                 let request = words.join(" ");
-                let reply = answer(&request);
-                let _ = tell.send(request);
+                let reply = handler(&request);
+                let _ = sender.send(request);
                 buffer.drain(..consumed);
                 match reply {
                     Some(reply) => stream.write_all(reply.as_bytes()).unwrap(),
@@ -66,7 +66,7 @@ fn serve(mut stream: TcpStream, answer: Answer, tell: &Sender<String>) {
     }
 }
 
-fn stock(request: &str) -> Option<&'static str> {
+fn redis(request: &str) -> Option<&'static str> {
     Some(match request {
         "close" | "shutdown nosave" => return None,
         "get a" => "$1\r\n1\r\n",
@@ -85,7 +85,7 @@ fn stock(request: &str) -> Option<&'static str> {
     })
 }
 
-/// A stream that remembers what was written to it.
+/// A writer that records its output.
 #[derive(Clone, Default)]
 struct Sink(Rc<RefCell<Vec<u8>>>);
 
@@ -136,7 +136,7 @@ const UNSAFE: &str = "Warning: Using a password with '-a' or '-u' option on the 
 
 #[test]
 fn one_command_prints_its_reply() {
-    let server = server(stock);
+    let server = server(redis);
     let rows: &[(&str, &str, Run)] = &[
         ("get a", "", (0, "1\n".into(), String::new())),
         ("--no-raw get a", "", (0, "\"1\"\n".into(), String::new())),
@@ -186,7 +186,7 @@ fn one_command_prints_its_reply() {
 
 #[test]
 fn lines_are_commands() {
-    let server = server(stock);
+    let server = server(redis);
     let rows: &[(&str, &str, &str, &str)] = &[
         ("", "", "", ""),
         ("", "ping\n\n  \nget a", "PONG\n1\n", ""),
@@ -217,38 +217,38 @@ fn lines_are_commands() {
 }
 
 #[test]
-fn nobody_there() {
+fn connection_refused_is_reported() {
     let port = ports::free(1).unwrap();
-    let told = format!("Could not connect to Redis at 127.0.0.1:{port}: Connection refused\n");
-    assert_eq!(run_with(&format!("-p {port} ping"), "", &[]), (1, String::new(), told.clone()));
-    let twice = told.repeat(2);
+    let message = format!("Could not connect to Redis at 127.0.0.1:{port}: Connection refused\n");
+    assert_eq!(run_with(&format!("-p {port} ping"), "", &[]), (1, String::new(), message.clone()));
+    let twice = message.repeat(2);
     assert_eq!(run_with(&format!("-p {port}"), "ping\n", &[]), (0, String::new(), twice));
-    let told = "Could not connect to Redis at /nosuch/s: No such file or directory\n";
-    assert_eq!(run_with("-s /nosuch/s ping", "", &[]), (1, String::new(), told.into()));
+    let message = "Could not connect to Redis at /nosuch/s: No such file or directory\n";
+    assert_eq!(run_with("-s /nosuch/s ping", "", &[]), (1, String::new(), message.into()));
 }
 
 #[test]
-fn the_chosen_database_is_chosen_again() {
-    let server = server(stock);
+fn database_is_selected_again_after_reconnecting() {
+    let server = server(redis);
     run_line(&server, "-n 3 -a good", "get a\nclose\nget a\n");
-    let asked: Vec<String> = server.asked.try_iter().collect();
+    let requests: Vec<String> = server.requests.try_iter().collect();
     let expected = ["AUTH good", "SELECT 3", "get a", "close", "AUTH good", "SELECT 3", "get a"];
-    assert_eq!(asked, expected);
+    assert_eq!(requests, expected);
 }
 
 #[test]
-fn the_environment_holds_a_password() {
-    let server = server(stock);
+fn password_is_read_from_the_environment() {
+    let server = server(redis);
     let environment = [("REDISCLI_AUTH", "good")];
     let run = run_with(&format!("-p {} ping", server.port), "", &environment);
     assert_eq!(run, (0, "PONG\n".into(), String::new()));
     run_with(&format!("-p {} -a bad ping", server.port), "", &environment);
-    let asked: Vec<String> = server.asked.try_iter().collect();
-    assert_eq!(asked, ["AUTH good", "ping", "AUTH bad", "ping"]);
+    let requests: Vec<String> = server.requests.try_iter().collect();
+    assert_eq!(requests, ["AUTH good", "ping", "AUTH bad", "ping"]);
 }
 
 #[test]
-fn redirects_are_followed_when_asked_for() {
+fn redirects_are_followed_in_cluster_mode() {
     static OTHER: OnceLock<(String, String)> = OnceLock::new();
     let other = server(|request| Some(if request == "ASKING" { "+OK\r\n" } else { "+there\r\n" }));
     OTHER.get_or_init(|| {
@@ -256,22 +256,22 @@ fn redirects_are_followed_when_asked_for() {
         (to("MOVED"), to("ASK"))
     });
     let first = server(|request| {
-        let (moved, ask) = OTHER.get()?;
-        Some(if request.starts_with("get") { moved } else { ask })
+        let (moved, query) = OTHER.get()?;
+        Some(if request.starts_with("get") { moved } else { query })
     });
     let there = (0, "there\n".to_owned(), String::new());
     assert_eq!(run_line(&first, "-c get foo", ""), there);
     assert_eq!(run_line(&first, "-c ask foo", ""), there);
-    assert_eq!(other.asked.try_iter().collect::<Vec<_>>(), ["get foo", "ASKING", "ask foo"]);
-    let told = format!("-> Redirected to slot [12182] located at 127.0.0.1:{}\n", other.port);
+    assert_eq!(other.requests.try_iter().collect::<Vec<_>>(), ["get foo", "ASKING", "ask foo"]);
+    let message = format!("-> Redirected to slot [12182] located at 127.0.0.1:{}\n", other.port);
     let (_, output, _) = run_line(&first, "-c --no-raw", "get foo\nping\n");
-    assert_eq!(output, format!("{told}there\nthere\n"));
+    assert_eq!(output, format!("{message}there\nthere\n"));
     let (_, output, _) = run_line(&first, "get foo", "");
     assert!(output.starts_with("MOVED 12182 127.0.0.1:"), "{output}");
 }
 
 #[test]
-fn a_redirect_in_a_circle_ends() {
+fn redirect_loop_terminates() {
     static HERE: OnceLock<String> = OnceLock::new();
     let server = server(|_| HERE.get().map(String::as_str));
     HERE.get_or_init(|| format!("-MOVED 1 :{}\r\n", server.port));
@@ -280,15 +280,15 @@ fn a_redirect_in_a_circle_ends() {
 }
 
 #[test]
-fn help_version_and_refusals() {
+fn help_version_and_invalid_options() {
     assert_eq!(run_with("--version", "", &[]), (0, help::version(), String::new()));
     assert!(run_with("--help", "", &[]).1.contains("Usage: redis-cli [OPTIONS]"));
-    let told = "Unrecognized option or bad number of args for: '--x'\n".to_owned();
-    assert_eq!(run_with("--x", "", &[]), (1, String::new(), told));
+    let message = "Unrecognized option or bad number of args for: '--x'\n".to_owned();
+    assert_eq!(run_with("--x", "", &[]), (1, String::new(), message));
 }
 
 #[test]
-fn help_asks_the_server() {
+fn help_queries_the_server() {
     let server = server(|request| {
         Some(match request {
             "COMMAND DOCS get" => {
@@ -298,16 +298,16 @@ fn help_asks_the_server() {
             _ => "-ERR no\r\n",
         })
     });
-    let told = "\n  \x1b[1mGET\x1b[0m \x1b[90mkey\x1b[0m\n  \x1b[33msummary:\x1b[0m Gets.\n  \x1b[33msince:\x1b[0m 1.0.0\n  \
+    let message = "\n  \x1b[1mGET\x1b[0m \x1b[90mkey\x1b[0m\n  \x1b[33msummary:\x1b[0m Gets.\n  \x1b[33msince:\x1b[0m 1.0.0\n  \
                 \x1b[33mgroup:\x1b[0m string\n\n";
-    assert_eq!(run_line(&server, "help get", "").1, told);
-    assert_eq!(run_line(&server, "", "? GET\n").1, told);
-    assert!(run_line(&server, "help @string", "").1.starts_with("No help"));
+    assert_eq!(run_line(&server, "help get", "").1, message);
+    assert_eq!(run_line(&server, "", "? GET\n").1, message);
+    assert!(run_line(&server, "help @string", "").1.starts_with("Help requires"));
 }
 
 #[test]
-fn the_prompt_shows_where_one_is() {
-    let server = server(stock);
+fn prompt_shows_the_connection_state() {
+    let server = server(redis);
     let Ok(Request::Run(options)) = options::parse(&[], true) else { panic!("no options") };
     let mut console = Console { output: Box::new(Sink::default()), ..Console::of_process() };
     let mut session = Session::new(Options { port: server.port, ..*options }, Source::Lines);
@@ -326,12 +326,12 @@ fn the_prompt_shows_where_one_is() {
 }
 
 #[test]
-fn ctrl_c_ends_what_a_command_waits_for_and_not_the_session() {
+fn ctrl_c_interrupts_the_command_but_not_the_session() {
     let server = server(|request| {
         if matches!(request, "ping" | "SELECT 3") {
             return Some("+PONG\r\n");
         }
-        // The command has been sent, so somebody waits for what never comes.
+        // The command has been sent, so the client is waiting for a reply that never arrives.
         signal_hook::low_level::raise(signal_hook::consts::SIGINT).unwrap();
         Some(if request.starts_with("blpop") { "" } else { "+OK\r\n" })
     });
@@ -345,20 +345,20 @@ fn ctrl_c_ends_what_a_command_waits_for_and_not_the_session() {
     {
         let mut send = |line: &str, repeat: i64| {
             let words: Vec<Vec<u8>> = line.split(' ').map(Into::into).collect();
-            session.holds_interrupt(true);
+            session.catch_interrupt(true);
             session.run(&mut console, &words, repeat)
         };
         let (repeat, line) = line.strip_prefix("-1 ").map_or((1, line), |line| (-1, line));
-        assert!(matches!(send(line, repeat), Err(Ended::Interrupted)), "{line}");
-        // As the prompt does, which then shows where one is.
-        session.holds_interrupt(false);
+        assert!(matches!(send(line, repeat), Err(CliError::Interrupted)), "{line}");
+        // Reconnect as the REPL does, so that the prompt shows the address and database.
+        session.catch_interrupt(false);
         session.connect(&mut console).unwrap();
         assert_eq!(session.prompt(), format!("127.0.0.1:{}[3]> ", server.port));
     }
 }
 
-/// A server whose scripts are followed.
-#[allow(clippy::unnecessary_wraps, reason = "it is an `Answer`")]
+/// Mocks a server with a Lua debugger.
+#[allow(clippy::unnecessary_wraps, reason = "it must match `Handler`")]
 fn debugger(request: &str) -> Option<&'static str> {
     Some(match request {
         "SCRIPT DEBUG yes" | "SCRIPT DEBUG sync" | "script debug yes" => "+OK\r\n",
@@ -378,17 +378,17 @@ const STOPPED: &str = "* Stopped at 1, stop reason = step over\n-> 1   return KE
 const ENDED: &str = "\n1) \"a\"\n2) \"b\"\n\n(Lua debugging session ended";
 
 #[test]
-fn scripts_are_run_and_followed() {
+fn scripts_are_run_and_debugged() {
     let server = server(debugger);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
-        std::fs::write(folder.path().join(name), text).unwrap();
-        folder.path().join(name).display().to_string()
+        std::fs::write(directory.path().join(name), text).unwrap();
+        directory.path().join(name).display().to_string()
     };
     let (script, wrong) = (file("a.lua", "return KEYS"), file("b.lua", "wrong"));
     let run = |line: &str, input: &str| run_line(&server, line, input);
     assert_eq!(run(&format!("--eval {script} k l , v"), ""), (0, STOPPED.into(), String::new()));
-    assert_eq!(server.asked.recv().unwrap(), "EVAL return KEYS 2 k l v");
+    assert_eq!(server.requests.recv().unwrap(), "EVAL return KEYS 2 k l v");
     for (line, input, expected) in [
         (
             format!("--ldb --eval {script} , v"),
@@ -421,6 +421,6 @@ fn scripts_are_run_and_followed() {
     let none = "Options --ldb and --ldb-sync-mode require --eval.\n";
     assert_eq!(run("--ldb", ""), (1, String::new(), none.into()));
     let absent = run("--eval /nosuch/file", "");
-    let told = "Can't open file '/nosuch/file': No such file or directory\n";
-    assert_eq!(absent, (1, String::new(), told.into()));
+    let message = "Can't open file '/nosuch/file': No such file or directory\n";
+    assert_eq!(absent, (1, String::new(), message.into()));
 }

@@ -1,55 +1,52 @@
-//! What passes over the connection as it is: requests from standard input, snapshots, the stream of changes.
+//! Raw transfers over the connection: requests from standard input, snapshots and the replication stream.
 
 pub(crate) mod pipe;
 pub(crate) mod snapshot;
 pub(crate) mod stream;
 
 use crate::console::Console;
-use crate::session::Ended;
+use crate::session::CliError;
 use std::io;
 use thiserror::Error;
 use wireclient::{Client, ClientError};
 
-/// Why it came to nothing.
+/// The failure of a transfer.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
     #[error("Error: {0}")]
     Connection(#[from] ClientError),
     #[error("{0}")]
-    Told(String),
-    /// What there is to say has been said.
+    Message(String),
+    /// The error has already been printed.
     #[error("")]
-    Shown,
+    Reported,
     #[error(transparent)]
     Output(#[from] io::Error),
 }
 
 impl Failure {
-    /// Says what happened.
-    pub(crate) fn tell(self, console: &mut Console) -> Ended {
+    /// Prints the error and converts it.
+    pub(crate) fn report(self, console: &mut Console) -> CliError {
         match self {
-            Failure::Output(error) => return Ended::Output(error),
+            Failure::Output(error) => return CliError::Output(error),
             Failure::Connection(ClientError::Closed) => {
-                console.complain("Error: Server closed the connection");
+                console.print_error("Error: Server closed the connection");
             }
-            Failure::Shown => {}
-            other => console.complain(other.to_string()),
+            Failure::Reported => {}
+            other => console.print_error(other.to_string()),
         }
-        Ended::Failed
+        CliError::Failed
     }
 }
 
-/// Says what we are to a server that is about to send a snapshot. One that does not know it goes on without.
-fn introduce(
-    client: &mut Client,
-    console: &mut Console,
-    words: [&str; 2],
-) -> Result<bool, Failure> {
-    let [name, value] = words;
-    console.complain(format!("sending REPLCONF {name} {value}"));
+/// Sends a REPLCONF option before SYNC and returns whether the server accepted it. A rejection is printed but is not an
+/// error.
+fn replconf(client: &mut Client, console: &mut Console, args: [&str; 2]) -> Result<bool, Failure> {
+    let [name, value] = args;
+    console.print_error(format!("sending REPLCONF {name} {value}"));
     let reply = client.call(&["REPLCONF", name, value])?;
     if let Some(text) = reply.as_error() {
-        console.complain(format!("REPLCONF {name} error: {text}"));
+        console.print_error(format!("REPLCONF {name} error: {text}"));
     }
     Ok(!reply.is_error())
 }

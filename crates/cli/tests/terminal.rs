@@ -1,8 +1,8 @@
-//! The prompt at a pseudo-terminal: hints, TAB, Ctrl-R, and what `~/.redisclirc` says.
+//! Tests of the prompt on a pseudo-terminal: hints, TAB, Ctrl-R and `~/.redisclirc`.
 //!
-//! This program starts itself at the terminal, where it is the client; the server is a thread of the test.
+//! The test binary runs itself on the terminal as the client. The server is a thread of the test.
 
-#![allow(clippy::unwrap_used, reason = "all of it is a test, though the harness does not know")]
+#![allow(clippy::unwrap_used, reason = "this file is a test without the standard harness")]
 
 use resp::{Arguments, Limits, Parser, Progress};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -14,10 +14,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::spawn;
 use std::time::Duration;
 
-/// Set where this program is the client.
+/// The environment variable that makes this binary run as the client.
 const IS_CLIENT: &str = "TEST_IS_CLIENT";
-/// How long the client may take to show something.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The timeout for expected output.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn main() {
     if std::env::var_os(IS_CLIENT).is_some() {
@@ -26,20 +26,20 @@ fn main() {
     }
     preferences_are_read_first();
     arguments_are_shown_and_names_completed();
-    lines_are_found_again();
+    history_is_searchable();
     pasted_lines_are_run_one_by_one();
 }
 
-/// A client at a terminal.
+/// A client running on a pseudo-terminal.
 struct Terminal {
     client: Child,
     keys: File,
     screen: Receiver<Vec<u8>>,
-    seen: String,
+    output: String,
 }
 
 impl Terminal {
-    /// Starts a client whose home has this `.redisclirc`.
+    /// Starts a client with `preferences` as its `.redisclirc`.
     fn open(home: &tempfile::TempDir, preferences: &str) -> Terminal {
         std::fs::write(home.path().join(".redisclirc"), preferences).unwrap();
         let keys = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
@@ -66,24 +66,24 @@ impl Terminal {
                 let _ = show.send(bytes[..count].to_vec());
             }
         });
-        Terminal { client, keys: File::from(keys), screen, seen: String::new() }
+        Terminal { client, keys: File::from(keys), screen, output: String::new() }
     }
 
     fn press(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
     }
 
-    /// Waits until `text` is shown, and gives what was shown before it.
+    /// Waits until `text` is displayed, and returns the output up to that point.
     fn expect(&mut self, text: &str) -> String {
         loop {
-            if let Some(at) = self.seen.find(text) {
-                let rest = self.seen.split_off(at + text.len());
-                return std::mem::replace(&mut self.seen, rest);
+            if let Some(at) = self.output.find(text) {
+                let rest = self.output.split_off(at + text.len());
+                return std::mem::replace(&mut self.output, rest);
             }
-            let Ok(bytes) = self.screen.recv_timeout(PATIENCE) else {
-                panic!("waited in vain for {text:?}; shown was {:?}", self.seen)
+            let Ok(bytes) = self.screen.recv_timeout(TIMEOUT) else {
+                panic!("waited in vain for {text:?}; shown was {:?}", self.output)
             };
-            self.seen.push_str(&String::from_utf8_lossy(&bytes));
+            self.output.push_str(&String::from_utf8_lossy(&bytes));
         }
     }
 }
@@ -95,7 +95,7 @@ impl Drop for Terminal {
     }
 }
 
-/// A server that answers every request with its own words, and tells of two commands.
+/// Starts a mock server that echoes every request and documents two commands.
 fn server() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -131,7 +131,7 @@ fn serve(mut stream: TcpStream) {
     }
 }
 
-/// GET and SET with their arguments, as COMMAND DOCS has them.
+/// Returns the COMMAND DOCS reply for GET and SET.
 fn docs() -> String {
     let argument = |name: &str| format!("*4\r\n+name\r\n+{name}\r\n+type\r\n+string\r\n");
     let command = |name: &str, arguments: &[&str]| {
@@ -172,7 +172,7 @@ fn arguments_are_shown_and_names_completed() {
     terminal.expect("answer to GET k");
 }
 
-fn lines_are_found_again() {
+fn history_is_searchable() {
     let home = tempfile::tempdir().unwrap();
     let mut terminal = Terminal::open(&home, "");
     for line in ["echo one", "ping two"] {

@@ -1,44 +1,45 @@
-//! What the machine asks its driver to do.
+//! Actions that the state machine emits for its driver.
 //!
-//! Actions are performed strictly in the order in which [`crate::Cluster::poll_action`] gives them. What is sent
-//! behind a [`Action::Save`] rests on state that is durable then: a vote, an epoch, slots that were taken.
+//! The driver must perform actions strictly in the order in which [`crate::Cluster::poll_action`] returns them.
+//! Messages that follow an [`Action::Save`] depend on the saved state being durable: a vote, an epoch or newly claimed
+//! slots.
 
 use base::HostPort;
 use std::sync::Arc;
 
-/// Names one connection. Never used twice by one machine.
+/// Identifies a connection. A state machine never reuses an ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// One thing for the driver to do.
+/// An operation for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make [`crate::Cluster::file`] durable, if it is not yet, and tell by `handle_saved` or
-    /// `handle_save_failed`, before any later action.
+    /// Write [`crate::Cluster::file`] durably if it has changed, and call `handle_saved` or `handle_save_failed` before
+    /// performing any later action.
     Save,
-    /// What the server is to do has changed: see [`crate::Cluster::duty`].
-    Duty,
-    /// Open a connection; answer with `handle_connected` or `handle_closed`.
+    /// Apply the server's desired role, which has changed. See [`crate::Cluster::duty`].
+    DesiredRole,
+    /// Open a connection, then call `handle_connected` or `handle_closed`.
     Connect(LinkId, HostPort),
     /// Send a message.
     Send(LinkId, Arc<[u8]>),
-    /// Close a connection; the machine has forgotten it already.
+    /// Close a connection that the state machine has already removed.
     Disconnect(LinkId),
-    /// Hand on what was published at another node.
+    /// Deliver a Pub/Sub message from another node to local subscribers.
     Publish(crate::wire::Publication),
     /// Log a line.
     Log(Level, String),
 }
 
-/// How loud a line of the log is.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// For who looks for a fault.
+    /// The `debug` level of Redis.
     Debug,
-    /// What stock calls verbose.
+    /// The `verbose` level of Redis.
     Verbose,
-    /// What stock calls notice.
+    /// The `notice` level of Redis.
     Notice,
-    /// Somebody should look.
+    /// The `warning` level of Redis, for conditions that need an operator's attention.
     Warning,
 }

@@ -1,66 +1,71 @@
-//! Whose a slot is: who claims it under the highest epoch.
+//! Slot ownership: a slot belongs to the node that claims it with the highest epoch.
 //!
-//! Each primary tells its slots in every header. A claim counts if nobody has the slot, if who has it claims it no
-//! more, or if it did so under a lower epoch. Everybody who sees the same claims comes to the same map.
+//! Each primary lists its slots in every header. A claim is accepted if the slot has no owner, if the owner no longer
+//! claims it, or if the owner's epoch is lower. All nodes that receive the same claims converge on the same slot map.
 
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
 use crate::node::{Node, Role};
 use crate::slots::SlotSet;
-use crate::wire::{Body, Header, Marks, Message};
+use crate::wire::{Body, Header, Message, MessageFlags};
 use base::{Millis, NodeId};
 
 impl Cluster {
-    /// A known node says whom it follows.
-    pub(crate) fn hear_role(&mut self, now: Millis, id: NodeId, header: &Header) {
+    /// Updates the role of a known node from its header.
+    pub(crate) fn process_role(&mut self, now: Millis, id: NodeId, header: &Header) {
         let role = header.primary.map_or(Role::Primary, |primary| Role::Replica(Some(primary)));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // A header from before the sender's promotion can arrive late on its other connection. It attributes the sender's
         // slots to the former primary, under a lower epoch. Accepting it would leave those slots without an owner.
         let predates_promotion = header.primary.is_some()
-            && header.marks.has(Marks::MOVES)
+            && header.marks.has(MessageFlags::MOVES)
             && header.epoch < peer.epoch
             && header.slots.meets(&peer.slots);
         if peer.role != role && !predates_promotion {
             let before = std::mem::replace(&mut peer.role, role);
             let slots = std::mem::take(&mut peer.slots);
-            self.bequeath(header.primary, &slots.and(&header.slots));
+            self.reassign_to_new_primary(header.primary, &slots.and(&header.slots));
             match (before, role) {
                 (Role::Replica(Some(former)), Role::Primary) => {
                     self.succeed(former, id, &header.slots);
                 }
-                (Role::Primary, Role::Replica(Some(heir))) => self.redirect_moves(id, heir),
+                (Role::Primary, Role::Replica(Some(new_primary))) => {
+                    self.redirect_moves(id, new_primary);
+                }
                 _ => {}
             }
             if let Some(primary) = header.primary.and_then(|id| self.node_mut(id)) {
                 primary.takes_replicas = true;
             }
-            self.changed(Unsaved::Knowledge);
-            self.duty_changed();
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
         }
         self.leave_other_replica(now);
     }
 
-    /// A primary has turned replica: what its new primary claims is that one's. Were these slots free until it says so
-    /// itself, they would be out of service.
-    fn bequeath(&mut self, heir: Option<NodeId>, slots: &SlotSet) {
-        let heir = heir.and_then(|id| self.peers.get_mut(&id)).filter(|heir| heir.is_primary());
-        if let Some(heir) = heir {
-            heir.slots = heir.slots.or(slots);
-            let id = heir.id;
+    /// Assigns the slots of a demoted primary to its new primary. Leaving them unassigned until the new primary claims
+    /// them would make them unavailable.
+    fn reassign_to_new_primary(&mut self, new_primary: Option<NodeId>, slots: &SlotSet) {
+        let new_primary = new_primary
+            .and_then(|id| self.peers.get_mut(&id))
+            .filter(|new_primary| new_primary.is_primary());
+        if let Some(new_primary) = new_primary {
+            new_primary.slots = new_primary.slots.or(slots);
+            let id = new_primary.id;
             self.redirect_imports(id, slots);
         }
     }
 
-    /// A replica has become a primary: the successor of the one that it has followed, if it claims slots of that one.
-    fn succeed(&mut self, former: NodeId, heir: NodeId, claimed: &SlotSet) {
+    /// Handles the promotion of a replica. It is the successor of its former primary if it claims any of that primary's
+    /// slots.
+    fn succeed(&mut self, former: NodeId, new_primary: NodeId, claimed: &SlotSet) {
         if self.node(former).is_some_and(|former| former.slots.meets(claimed)) {
-            self.redirect_moves(former, heir);
+            self.redirect_moves(former, new_primary);
         }
     }
 
-    /// Slots that this node imports come from whoever has them now.
+    /// Makes `owner` the source of any of `slots` that this node is importing.
     fn redirect_imports(&mut self, owner: NodeId, slots: &SlotSet) {
         for (&slot, one) in &mut self.moves {
             if matches!(one, Move::From(_)) && slots.contains(slot) {
@@ -69,14 +74,14 @@ impl Cluster {
         }
     }
 
-    /// Whoever follows a replica follows its primary instead.
+    /// If this node replicates from a replica, switches to that replica's primary.
     fn leave_other_replica(&mut self, now: Millis) {
         let of_mine = self.my_primary().and_then(Node::primary);
         if let Some(next) = of_mine.filter(|&next| next != self.myself.id)
             && !self.myself.is_primary()
             && self.peers.contains_key(&next)
         {
-            let name = self.called(next);
+            let name = self.display_name(next);
             self.log(
                 Level::Notice,
                 format!(
@@ -87,9 +92,9 @@ impl Cluster {
         }
     }
 
-    /// A known node tells which slots it has, or its primary.
-    pub(crate) fn hear_slots(&mut self, now: Millis, id: NodeId, header: &Header) {
-        let is_stale = self.hear_epoch(id, header);
+    /// Processes the slots in a known node's header, which are its own or its primary's.
+    pub(crate) fn process_slots(&mut self, now: Millis, id: NodeId, header: &Header) {
+        let is_stale = self.process_epoch(id, header);
         self.confirm(id, header);
         let Some(peer) = self.peers.get(&id) else { return };
         let known = if peer.is_primary() {
@@ -101,28 +106,29 @@ impl Cluster {
             |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
         if known.is_some_and(is_news) {
             if peer.is_primary() && !is_stale {
-                self.take_claims(now, id, &header.slots);
+                self.apply_claims(now, id, &header.slots);
             }
             self.correct(id, header);
         }
-        self.part_epochs(now, id);
+        self.fix_epoch_collision(now, id);
     }
 
-    /// Takes the epoch of a primary, which counts only together with its slots. True if the header is stale: a later one has come
-    /// by the other connection. Of Redis that cannot be told, for it may come back with a lower epoch than it has said.
-    fn hear_epoch(&mut self, id: NodeId, header: &Header) -> bool {
-        // A replica tells the epoch of its primary.
+    /// Records the epoch of a primary, which is valid only together with its slots. Returns whether the header is stale
+    /// because a newer one has arrived on the other connection. This cannot be detected for a Redis node, which may
+    /// restart with a lower epoch than it has announced.
+    fn process_epoch(&mut self, id: NodeId, header: &Header) -> bool {
+        // A replica's header carries the epoch of its primary.
         let peer = self.peers.get_mut(&id).filter(|_| header.primary.is_none());
         let Some(peer) = peer else { return false };
         let known = peer.epoch;
         if header.epoch > known {
             peer.epoch = header.epoch;
-            self.changed(Unsaved::Knowledge);
+            self.changed(UnsavedChanges::Recoverable);
         }
-        header.epoch < known && header.marks.has(Marks::MOVES)
+        header.epoch < known && header.marks.has(MessageFlags::MOVES)
     }
 
-    /// Tells a node whose slots those are that it claims wrongly, or believes to be its primary's.
+    /// Sends an UPDATE with the actual owner of each slot that a node wrongly claims for itself or its primary.
     pub(crate) fn correct(&mut self, id: NodeId, header: &Header) {
         let is_newer = |owner: &&Node| {
             owner.id != id
@@ -138,7 +144,8 @@ impl Cluster {
                 slots: self.claims_of(owner),
             })
             .collect();
-        // Also where its pings are answered: a primary that is vouched for there must hear of its successor.
+        // Also use the connection that carries its pings: a primary whose lease is renewed there must learn of its
+        // successor.
         let links = self.peers.get(&id).map(|peer| [peer.outbound, peer.inbound]);
         for update in updates {
             let message = Message::Full(Box::new(self.header()), update);
@@ -148,23 +155,23 @@ impl Cluster {
         }
     }
 
-    /// Somebody says whose slots are, who knows it under a higher epoch.
-    pub(crate) fn hear_update(&mut self, now: Millis, id: NodeId, epoch: u64, slots: &SlotSet) {
+    /// Handles an UPDATE message, which reports the slots of a node with a newer epoch.
+    pub(crate) fn process_update(&mut self, now: Millis, id: NodeId, epoch: u64, slots: &SlotSet) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.epoch < epoch {
             peer.epoch = epoch;
             if let Role::Replica(Some(former)) = std::mem::replace(&mut peer.role, Role::Primary) {
                 self.succeed(former, id, slots);
             }
-            self.changed(Unsaved::Knowledge);
-            self.duty_changed();
-            self.take_claims(now, id, slots);
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
+            self.apply_claims(now, id, slots);
         }
     }
 
-    /// `claimant`, another node, claims exactly these slots.
-    fn take_claims(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
-        self.insist(now, claimant, claimed);
+    /// Applies the claim of another node, `claimant`, to exactly the slots in `claimed`.
+    fn apply_claims(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
+        self.reclaim_imported(now, claimant, claimed);
         let Some(epoch) = self.node(claimant).map(|node| node.epoch) else { return };
         let mine = self.my_primary().map(|primary| primary.id);
         let unclaimed = std::mem::take(&mut self.unclaimed);
@@ -192,8 +199,12 @@ impl Cluster {
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));
-        self.changed(if lost.is_empty() { Unsaved::Knowledge } else { Unsaved::Promises });
-        self.duty_changed();
+        self.changed(if lost.is_empty() {
+            UnsavedChanges::Recoverable
+        } else {
+            UnsavedChanges::Critical
+        });
+        self.role_changed();
         // A replica would discard the keys of stranded slots in its full sync.
         let is_bare = stranded.is_empty()
             && self.my_primary().is_some_and(|primary| primary.slots.is_empty());
@@ -208,7 +219,7 @@ impl Cluster {
             self.follow(now, claimant);
         } else if self.myself.is_primary() {
             if !lost.is_empty() && is_bare {
-                self.tell_bare(claimant);
+                self.log_empty_primary(claimant);
             }
             self.lose_slots(&lost.without(&stranded));
             self.take_abandoned(now, claimant, &given_up);
@@ -220,7 +231,7 @@ impl Cluster {
     /// Makes this primary, whose last slot has moved to `owner`, a replica of `owner` if the settings allow it.
     pub(crate) fn leave_last_slot(&mut self, now: Millis, owner: NodeId) {
         if !self.settings.replicas_may_move {
-            return self.tell_bare(owner);
+            return self.log_empty_primary(owner);
         }
         let text =
             format!("Configuration change detected. Reconfiguring myself as a replica of {owner}");
@@ -228,15 +239,15 @@ impl Cluster {
         self.follow(now, owner);
     }
 
-    /// Tells the log that this primary has given its last slot to `owner`, and follows nobody.
-    pub(crate) fn tell_bare(&mut self, owner: NodeId) {
-        let owner = self.called(owner);
+    /// Logs that this primary has migrated its last slot to `owner` and remains a primary.
+    pub(crate) fn log_empty_primary(&mut self, owner: NodeId) {
+        let owner = self.display_name(owner);
         let text = format!("My last slot was migrated to node {owner}. I am now an empty primary.");
         self.log(Level::Notice, text);
     }
 
-    /// Two primaries never keep one epoch: the one with the smaller id takes a new one.
-    fn part_epochs(&mut self, now: Millis, id: NodeId) {
+    /// Resolves an epoch collision between two primaries: the one with the smaller ID increments its epoch.
+    fn fix_epoch_collision(&mut self, now: Millis, id: NodeId) {
         let Some(peer) = self.peers.get(&id) else { return };
         let collide = self.myself.is_primary()
             && peer.is_primary()
@@ -254,17 +265,17 @@ impl Cluster {
         }
     }
 
-    /// Puts this node's slots under an epoch that nobody has, as far as it knows, and tells everybody.
+    /// Gives this node a config epoch higher than any that it has seen, and broadcasts it.
     pub(crate) fn raise_epoch(&mut self, now: Millis) {
         self.take_next_epoch();
-        self.tell_news(now);
+        self.broadcast_state(now);
     }
 
     /// Like [`Cluster::raise_epoch`], without the broadcast.
     pub(crate) fn take_next_epoch(&mut self) {
         self.current_epoch = self.current_epoch.saturating_add(1);
         self.myself.epoch = self.current_epoch;
-        self.changed(Unsaved::Promises);
+        self.changed(UnsavedChanges::Critical);
     }
 
     /// Becomes a replica of `primary`.
@@ -275,7 +286,7 @@ impl Cluster {
         self.myself.slots = SlotSet::default();
         self.left = SlotSet::default();
         self.moves.clear();
-        self.change_office(now);
+        self.finish_role_change(now);
         if let Some(primary) = self.peers.get_mut(&primary) {
             primary.takes_replicas = true;
         }
@@ -285,17 +296,18 @@ impl Cluster {
     pub(crate) fn lead(&mut self, now: Millis) {
         self.data_of = self.shard_of(&self.myself);
         self.myself.shard = Some(self.data_of);
-        (self.myself.role, self.standing.is_new_in_office) = (Role::Primary, true);
-        self.change_office(now);
+        (self.myself.role, self.health_state.is_promotion_unsaved) = (Role::Primary, true);
+        self.finish_role_change(now);
     }
 
-    /// The role is another: no vote, order or promise of the old one counts any more. All are told.
-    fn change_office(&mut self, now: Millis) {
+    /// Handles a role change: cancels any election or manual failover of the previous role, and broadcasts the new
+    /// role.
+    fn finish_role_change(&mut self, now: Millis) {
         self.election = None;
         self.order = None;
-        self.yielding = None;
-        self.changed(Unsaved::Promises);
-        self.duty_changed();
-        self.tell_news(now);
+        self.failover_pause = None;
+        self.changed(UnsavedChanges::Critical);
+        self.role_changed();
+        self.broadcast_state(now);
     }
 }

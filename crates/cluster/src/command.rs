@@ -1,7 +1,7 @@
-//! The subcommands of CLUSTER that need no keys, as functions of the machine, the arguments and the time.
+//! The CLUSTER subcommands that do not access keys, as functions of the state machine, the arguments and the time.
 //!
-//! An answer is given back at once. What it promises is durable only when the driver has performed the `Save` that was
-//! queued, or has saved by itself: it does so before the client is told.
+//! A reply is returned immediately. The change that it confirms is durable only after the driver has performed the
+//! queued `Save` or has saved on its own. The driver does so before it sends the reply to the client.
 
 mod faults;
 mod members;
@@ -16,60 +16,60 @@ use crate::settings::KeyCounts;
 use base::{Millis, NodeId};
 use resp::Value;
 
-/// Who asks.
+/// The client that sent a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
-    /// Its connection.
+    /// The ID of the client's connection.
     pub id: u64,
-    /// The address by which the client has reached this node; empty if it is none of IP.
+    /// The local IP address of the client's connection; empty if it is not an IP connection.
     pub reached: String,
-    /// Whether it should be told ports for encrypted connections.
+    /// Whether replies to the client should contain TLS ports.
     pub is_encrypted: bool,
 }
 
 impl Client {
-    /// Whether it has come by IPv6.
+    /// Returns whether the client is connected over IPv6.
     pub(crate) fn comes_by_ipv6(&self) -> bool {
         self.reached.contains(':')
     }
 }
 
-/// An answer, and what the server must do before it leaves.
+/// A reply, and the work that the server must do before sending it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
-    /// To the client.
+pub struct CommandOutput {
+    /// The reply to the client.
     pub reply: Value,
-    /// All data are to be dropped: they were a primary's that this node has left.
+    /// Whether the server must flush all data, because it came from a primary that this node has left.
     pub drops_data: bool,
 }
 
-impl From<Value> for Answer {
-    fn from(reply: Value) -> Answer {
-        Answer { reply, drops_data: false }
+impl From<Value> for CommandOutput {
+    fn from(reply: Value) -> CommandOutput {
+        CommandOutput { reply, drops_data: false }
     }
 }
 
 /// The text of an error reply, without its code.
-pub(crate) type Refusal = String;
+pub(crate) type ErrorText = String;
 
-/// What a command is given.
+/// The input of a subcommand.
 pub(crate) struct Request<'a> {
     pub(crate) now: Millis,
-    /// What follows the subcommand.
+    /// The arguments after the subcommand name.
     pub(crate) args: &'a [&'a [u8]],
     pub(crate) keys: &'a dyn KeyCounts,
 }
 
 impl Cluster {
-    /// Answers `CLUSTER words...`, and the `DEBUG words...` that concern the bus. How many words there may be was seen to.
+    /// Runs a CLUSTER subcommand, or a DEBUG subcommand for the cluster bus. The caller has already checked the arity.
     pub fn handle_command(
         &mut self,
         now: Millis,
-        words: &[&[u8]],
+        arguments: &[&[u8]],
         keys: &dyn KeyCounts,
-        asker: &Client,
-    ) -> Answer {
-        let Some((name, args)) = words.split_first() else { return refused("syntax error") };
+        client: &Client,
+    ) -> CommandOutput {
+        let Some((name, args)) = arguments.split_first() else { return refused("syntax error") };
         let request = Request { now, args, keys };
         let name = name.to_ascii_lowercase();
         let answer = match name.as_slice() {
@@ -91,20 +91,20 @@ impl Cluster {
             b"migration" => self.migration(&request),
             b"myid" => Ok(bulk(self.myself.id)),
             b"myshardid" => Ok(bulk(self.shard_of(&self.myself))),
-            b"nodes" => Ok(text(self.all_lines(now, asker))),
-            b"receiveslots" => self.receive_slots(&request, asker),
-            b"replicas" | b"slaves" => self.show_replicas(&request, asker),
+            b"nodes" => Ok(text(self.all_lines(now, client))),
+            b"receiveslots" => self.receive_slots(&request, client),
+            b"replicas" | b"slaves" => self.show_replicas(&request, client),
             b"replicate" => self.replicate(&request),
             b"reset" => return self.reset(&request).unwrap_or_else(|text| refused(&text)),
             b"saveconfig" => Ok(self.save_config()),
             b"sendslots" => self.send_slots(&request),
             b"set-config-epoch" => self.set_config_epoch(&request),
             b"setslot" => self.set_slot(&request),
-            b"shards" => Ok(self.show_shards(asker)),
-            b"slots" => Ok(self.show_slots(asker)),
-            b"takeslots" => Ok(self.take_slots(&request, asker)),
-            b"drop-cluster-packet-filter" => Ok(self.be_deaf(&request)),
-            b"close-cluster-link-on-packet-drop" => Ok(self.close_when_deaf(&request)),
+            b"shards" => Ok(self.show_shards(client)),
+            b"slots" => Ok(self.show_slots(client)),
+            b"takeslots" => Ok(self.take_slots(&request, client)),
+            b"drop-cluster-packet-filter" => Ok(self.set_packet_filter(&request)),
+            b"close-cluster-link-on-packet-drop" => Ok(self.set_close_on_drop(&request)),
             b"clusterlink" => self.kill_links(&request),
             _ => {
                 let name = String::from_utf8_lossy(&name);
@@ -112,28 +112,28 @@ impl Cluster {
             }
         };
         self.finish();
-        answer.map_or_else(|text| refused(&text), Answer::from)
+        answer.map_or_else(|text| refused(&text), CommandOutput::from)
     }
 
-    /// The node that an argument names, by its id.
-    fn named(&self, word: &[u8]) -> Result<&Node, Refusal> {
-        let node = NodeId::parse(word).and_then(|id| self.node(id));
-        node.ok_or_else(|| format!("Unknown node {}", printable(word)))
+    /// Returns the node whose ID is given in an argument.
+    fn named(&self, arg: &[u8]) -> Result<&Node, ErrorText> {
+        let node = NodeId::parse(arg).and_then(|id| self.node(id));
+        node.ok_or_else(|| format!("Unknown node {}", printable(arg)))
     }
 }
 
 impl Request<'_> {
-    /// An argument; empty if it is not there.
-    fn word(&self, at: usize) -> &[u8] {
+    /// Returns an argument, or an empty slice if it is missing.
+    fn arg(&self, at: usize) -> &[u8] {
         self.args.get(at).copied().unwrap_or_default()
     }
 
-    fn is(&self, at: usize, word: &str) -> bool {
-        self.word(at).eq_ignore_ascii_case(word.as_bytes())
+    fn is(&self, at: usize, arg: &str) -> bool {
+        self.arg(at).eq_ignore_ascii_case(arg.as_bytes())
     }
 }
 
-fn refused(text: &str) -> Answer {
+fn refused(text: &str) -> CommandOutput {
     Value::Error(format!("ERR {text}").into_bytes()).into()
 }
 
@@ -141,7 +141,7 @@ fn ok() -> Value {
     Value::Simple(b"OK".to_vec())
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "ids and texts are given as they are")]
+#[expect(clippy::needless_pass_by_value, reason = "callers pass IDs and strings by value")]
 fn bulk(text: impl ToString) -> Value {
     Value::Bulk(text.to_string().into_bytes())
 }
@@ -150,12 +150,12 @@ fn integer(number: usize) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// Text for people, and for programs that read lines.
+/// Builds a verbatim string reply for line-oriented text.
 fn text(text: String) -> Value {
     Value::Verbatim { kind: *b"txt", text: text.into_bytes() }
 }
 
-/// Bytes of a client as an error may carry them.
+/// Truncates and sanitizes client input for use in an error reply.
 fn printable(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(128)]).replace(['\r', '\n'], " ")
 }

@@ -1,19 +1,19 @@
-//! A node as one line, for the file and for CLUSTER NODES.
+//! Formats a node as a line of nodes.conf or CLUSTER NODES.
 
 use crate::command::Client;
 use crate::machine::Cluster;
 use crate::moves::Move;
-use crate::node::{Health, Node, Role, Stranger};
+use crate::node::{Handshake, Health, Node, Role};
 use crate::wire::Address;
 use base::{Millis, NodeId};
 use std::fmt::Write;
 
 impl Cluster {
-    /// The line of a node for `asker`, or for the file, which says more.
-    pub(crate) fn line(&self, node: &Node, now: Millis, asker: Option<&Client>) -> String {
-        let (is_me, is_for_file) = (node.id == self.myself.id, asker.is_none());
-        let ip = asker.map_or(&*node.address.ip, |asker| node.ip_for(asker.comes_by_ipv6()));
-        let port = asker.map_or(node.address.port, |asker| self.port_for(node, asker));
+    /// Formats the line of a node for `client`, or, without a client, for nodes.conf, which has more fields.
+    pub(crate) fn line(&self, node: &Node, now: Millis, client: Option<&Client>) -> String {
+        let (is_me, is_for_file) = (node.id == self.myself.id, client.is_none());
+        let ip = client.map_or(&*node.address.ip, |client| node.ip_for(client.comes_by_ipv6()));
+        let port = client.map_or(node.address.port, |client| self.port_for(node, client));
         let mut line = format!("{} {ip}:{port}@{}", node.id, node.address.bus_port);
         if !node.host_name.is_empty() {
             line.extend([",", &node.host_name]);
@@ -44,7 +44,7 @@ impl Cluster {
             " {} {primary} {} {} {} {}",
             flags.join(","),
             at(node.pinged),
-            at(node.answered),
+            at(node.last_pong),
             self.epoch_of(node),
             if is_linked { "connected" } else { "disconnected" },
         );
@@ -63,7 +63,7 @@ impl Cluster {
         line
     }
 
-    /// What files have since 7.2, as far as it cannot be known otherwise.
+    /// Appends the fields that Redis 7.2 added to nodes.conf, except those that can be derived.
     fn add_fields(&self, node: &Node, line: &mut String) {
         let mut fields = Vec::new();
         if node.shard.is_some_and(|shard| shard != self.usual_shard(node)) {
@@ -90,28 +90,28 @@ impl Cluster {
         }
     }
 
-    /// The line of a node that is being met.
-    pub(crate) fn stranger_line(&self, now: Millis, id: NodeId, stranger: &Stranger) -> String {
-        let Address { ip, port, bus_port, .. } = &stranger.address;
-        let since = self.unix(now, stranger.since);
-        let link = if stranger.link.is_some() { "connected" } else { "disconnected" };
+    /// Formats the line of a node that is in the handshake state.
+    pub(crate) fn handshake_line(&self, now: Millis, id: NodeId, handshake: &Handshake) -> String {
+        let Address { ip, port, bus_port, .. } = &handshake.address;
+        let since = self.unix(now, handshake.since);
+        let link = if handshake.link.is_some() { "connected" } else { "disconnected" };
         format!("{id} {ip}:{port}@{bus_port} handshake - {since} 0 0 {link}")
     }
 
-    /// A node as the log names it: by its id, and the name by which people know it.
-    pub(crate) fn called(&self, id: NodeId) -> String {
+    /// Formats a node for the log: its ID, and its human-readable name if it has one.
+    pub(crate) fn display_name(&self, id: NodeId) -> String {
         match self.node(id) {
             Some(node) if !node.human_name.is_empty() => format!("{id} ({})", node.human_name),
             _ => id.to_string(),
         }
     }
 
-    /// The epoch of a node's slots, or of its primary's.
+    /// Returns the config epoch of a node, or of its primary if it is a replica.
     pub(crate) fn epoch_of(&self, node: &Node) -> u64 {
         node.primary().and_then(|id| self.node(id)).unwrap_or(node).epoch
     }
 
-    /// The id of a node's shard: what it says, or else that of its primary.
+    /// Returns the shard ID that a node announces, or else that of its primary.
     pub(crate) fn shard_of(&self, node: &Node) -> NodeId {
         node.shard.unwrap_or_else(|| self.usual_shard(node))
     }

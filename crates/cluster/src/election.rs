@@ -1,84 +1,85 @@
-//! How a replica takes the place of its failed primary: it asks all primaries for their votes.
+//! Failover elections: a replica of a failed primary requests votes from all primaries.
 //!
-//! It waits first, the shorter the more it holds, so that the best replica asks alone, almost at once. Votes are counted by who gave
-//! them and for which epoch: one that was given to an earlier attempt is none.
+//! Each replica waits first. The higher its offset, the shorter the delay, so the best replica starts almost
+//! immediately and without competition. Votes are counted per voter and epoch, so a vote for an earlier attempt does
+//! not count.
 
 use crate::action::{Level, LinkId};
-use crate::handover::Order;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
+use crate::manual_failover::ManualFailover;
 use crate::node::{Health, Node};
 use crate::settings::Settings;
-use crate::wire::{Body, Header, Marks, Message};
+use crate::wire::{Body, Header, Message, MessageFlags};
 use base::{Millis, NodeId};
 use std::collections::BTreeSet;
 
-/// Before a replica asks, so that all have heard that the primary has failed: this part of the node timeout, ...
+/// The node timeout is divided by this to get the initial delay, which lets the FAIL state reach all nodes.
 const DELAY_PART: u64 = 30;
-/// ... but no longer than this.
+/// The maximum initial delay, in milliseconds.
 const DELAY_MAX: u64 = 500;
-/// For each replica that goes first.
+/// The additional delay for each replica with a better rank, in milliseconds.
 const DELAY_PER_RANK: u64 = 1_000;
-/// For each other failed primary that goes first: their replicas would take each other's votes.
+/// The additional delay for each failed primary that is replaced first. Concurrent elections would split the votes.
 const DELAY_PER_PRIMARY: u64 = 500;
-/// Who has not voted is asked again after this time: it may have heard later that the primary has failed.
-const ASKS_AGAIN: Millis = Millis(500);
-/// Votes are awaited for this long at least.
-const AWAITED_MIN: Millis = Millis(2_000);
+/// The interval at which the vote request is repeated, because a voter may have learned of the failure late.
+const VOTE_RETRY_INTERVAL: Millis = Millis(500);
+/// The minimum time to wait for votes.
+const VOTE_TIMEOUT_MIN: Millis = Millis(2_000);
 
-/// The same reason for which there is no election is told again after this time.
-const TOLD_AGAIN: Millis = Millis(300_000);
-/// So long, and a node timeout, an election may take before anybody is told what hinders it.
-const TOLD_AFTER: Millis = Millis(5_000);
+/// The interval at which the same reason for a blocked failover is logged again.
+const LOG_REPEAT_INTERVAL: Millis = Millis(300_000);
+/// The reason for a blocked failover is logged only after this time plus the node timeout.
+const LOG_DELAY: Millis = Millis(5_000);
 
 /// An attempt to become the primary.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
-    /// When votes are asked for, or were.
+    /// When the first vote request is, or was, due.
     at: Millis,
-    /// When they were last.
+    /// When votes were last requested.
     asked: Millis,
-    /// How many other replicas of the primary go first.
+    /// The number of replicas of the same primary that have a better rank.
     rank: u64,
-    /// The epoch in which they were asked for.
+    /// The epoch in which votes were requested.
     epoch: Option<u64>,
     votes: BTreeSet<NodeId>,
 }
 
 impl Election {
-    /// When its next step is due, if that is known.
+    /// Returns when the vote request is due, unless it has been sent.
     pub(crate) fn due(&self) -> Option<Millis> {
         self.epoch.is_none().then_some(self.at)
     }
 }
 
 impl Cluster {
-    /// Takes the next step towards the primary's office, if there is one to be taken.
-    pub(crate) fn stand_for_election(&mut self, now: Millis) {
-        let is_ordered = self.order.as_ref().is_some_and(Order::is_ready);
-        if !self.may_stand(now, is_ordered) {
+    /// Starts or advances an election, if this replica is eligible.
+    pub(crate) fn run_election(&mut self, now: Millis) {
+        let is_ordered = self.order.as_ref().is_some_and(ManualFailover::is_ready);
+        if !self.is_eligible(now, is_ordered) {
             if self.election.take().is_some_and(|election| election.epoch.is_none()) {
-                self.log(Level::Debug, "The election is called off.".to_owned());
+                self.log(Level::Debug, "Failover election cancelled.".to_owned());
             }
-            self.tell_hindrance(
+            self.log_blocked_failover(
                 now,
                 "Disconnected from master for longer than allowed. Please check the \
                  'cluster-replica-validity-factor' configuration option.",
             );
             return;
         }
-        let awaited = self.twice_the_timeout().max(AWAITED_MIN);
+        let awaited = self.twice_the_timeout().max(VOTE_TIMEOUT_MIN);
         let (rank, offset) = (self.rank(), self.myself.offset);
         match &mut self.election {
             Some(election) if now.since(election.at).0 > 2 * awaited.0 => self.election = None,
             Some(election) if election.epoch.is_some() => {
                 let is_over = now.since(election.at) > awaited;
-                if !is_over && now.since(election.asked) >= ASKS_AGAIN {
+                if !is_over && now.since(election.asked) >= VOTE_RETRY_INTERVAL {
                     election.asked = now;
                     self.ask_again();
                 }
                 let lost = "Failover attempt expired.";
                 let open = "Waiting for votes, but majority still not reached.";
-                return self.tell_hindrance(now, if is_over { lost } else { open });
+                return self.log_blocked_failover(now, if is_over { lost } else { open });
             }
             Some(election) if !is_ordered && rank > election.rank => {
                 let more = (rank - election.rank) * DELAY_PER_RANK;
@@ -107,42 +108,43 @@ impl Cluster {
                     "Start of election delayed for {delay} milliseconds (rank #{rank}, offset {offset})."
                 ),
             );
-            // The other replicas learn from it how much this one holds.
+            // Send this replica's offset to the other replicas.
             let primary = self.myself.primary();
-            self.tell_news_to(now, |peer| peer.primary() == primary);
+            self.send_state_to(now, |peer| peer.primary() == primary);
         }
         if self.election.as_ref().and_then(Election::due).is_some_and(|at| at <= now) {
             self.ask_for_votes();
         }
     }
 
-    /// Tells the log why this replica does not take the place of its primary, if that has failed for a while.
-    fn tell_hindrance(&mut self, now: Millis, why: &'static str) {
+    /// Logs why this replica cannot fail over, once its primary has been in the FAIL state for long enough.
+    fn log_blocked_failover(&mut self, now: Millis, why: &'static str) {
         let primary = self.myself.primary().and_then(|id| self.peers.get(&id));
-        let patience = self.settings.node_timeout + TOLD_AFTER;
+        let log_delay = self.settings.node_timeout + LOG_DELAY;
         let is_due = primary.is_some_and(|primary| match primary.health {
-            Health::Failed(since) => !primary.slots.is_empty() && now.since(since) > patience,
+            Health::Failed(since) => !primary.slots.is_empty() && now.since(since) > log_delay,
             Health::Fine | Health::Suspect => false,
         });
-        let is_told =
-            self.hindrance.is_some_and(|(told, at)| told == why && now.since(at) < TOLD_AGAIN);
-        if is_due && !self.settings.no_failover && !is_told {
-            self.hindrance = Some((why, now));
+        let is_logged = self
+            .blocked_reason
+            .is_some_and(|(logged, at)| logged == why && now.since(at) < LOG_REPEAT_INTERVAL);
+        if is_due && !self.settings.no_failover && !is_logged {
+            self.blocked_reason = Some((why, now));
             self.log(Level::Warning, format!("Currently unable to failover: {why}"));
         }
     }
 
-    /// Whether this node is a replica that can and should take its primary's place.
-    fn may_stand(&self, now: Millis, is_ordered: bool) -> bool {
+    /// Returns whether this node is a replica that can and should replace its primary.
+    fn is_eligible(&self, now: Millis, is_ordered: bool) -> bool {
         let Some(primary) = self.myself.primary().and_then(|id| self.peers.get(&id)) else {
             return false;
         };
         let is_wanted = is_ordered || (primary.has_failed() && !self.settings.no_failover);
-        is_wanted && !primary.slots.is_empty() && (is_ordered || self.holds_enough(now))
+        is_wanted && !primary.slots.is_empty() && (is_ordered || self.has_recent_data(now))
     }
 
-    /// Whether what this replica holds is recent enough.
-    pub(crate) fn holds_enough(&self, now: Millis) -> bool {
+    /// Returns whether this replica's data is recent enough for a failover.
+    pub(crate) fn has_recent_data(&self, now: Millis) -> bool {
         let Settings { validity_factor, node_timeout, replica_ping_period, .. } = &self.settings;
         if self.is_incomplete() {
             return false;
@@ -157,21 +159,21 @@ impl Cluster {
             <= replica_ping_period.0.saturating_add(node_timeout.0.saturating_mul(*validity_factor))
     }
 
-    /// How many replicas of the same primary go first.
+    /// Returns the number of replicas of the same primary that have a better rank.
     pub(crate) fn rank(&self) -> u64 {
         let Some(primary) = self.myself.primary() else { return 0 };
         self.replicas(primary).filter(|peer| self.goes_first(peer)).count() as u64
     }
 
-    /// Whether another replica goes first: it holds more than this one, or as much and has a smaller id, so that no two ask
-    /// at once.
+    /// Returns whether another replica has a better rank: a higher offset, or the same offset and a smaller ID. The
+    /// tie-break prevents simultaneous elections.
     fn goes_first(&self, other: &Node) -> bool {
-        let place = |node: &Node| (std::cmp::Reverse(node.offset), node.id);
-        !other.no_failover && !other.has_failed() && place(other) < place(&self.myself)
+        let sort_key = |node: &Node| (std::cmp::Reverse(node.offset), node.id);
+        !other.no_failover && !other.has_failed() && sort_key(other) < sort_key(&self.myself)
     }
 
-    /// Another replica of this node's primary asks for votes, which takes a while if voters have heard of the primary lately.
-    /// One that goes first is not interrupted: votes of two epochs are of use to nobody.
+    /// Delays this node's election if a better-ranked replica of the same primary is requesting votes. That can take a
+    /// while if the voters were recently in contact with the primary, and a second epoch would invalidate its votes.
     pub(crate) fn give_precedence(&mut self, now: Millis, to: NodeId) {
         let primary = self.myself.primary();
         let goes_first =
@@ -183,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// How many other failed primaries go first: those with smaller ids.
+    /// Returns the number of failed primaries that are replaced first, which are those with smaller IDs.
     fn rank_of_primary(&self) -> u64 {
         let own = self.myself.primary();
         let failed = self.peers.values().filter(|peer| peer.is_voter() && peer.has_failed());
@@ -191,13 +193,13 @@ impl Cluster {
     }
 
     fn ask_for_votes(&mut self) {
-        // The primary may have taken the next one, and have told nobody.
+        // Skip one epoch, which the primary may have used without announcing it.
         self.current_epoch = self.current_epoch.saturating_add(2);
         let epoch = self.current_epoch;
         if let Some(election) = &mut self.election {
             election.epoch = Some(epoch);
         }
-        self.changed(Unsaved::Promises);
+        self.changed(UnsavedChanges::Critical);
         self.log(Level::Notice, format!("Starting a failover election for epoch {epoch}."));
         let links: Vec<LinkId> = self.peers.values().filter_map(|peer| peer.outbound).collect();
         for link in links {
@@ -207,12 +209,12 @@ impl Cluster {
 
     fn ask_for_vote(&mut self, link: LinkId) {
         let mut header = self.header();
-        let is_ordered = self.order.as_ref().is_some_and(Order::is_ready);
-        header.marks = header.marks | Marks::FORCED.when(is_ordered);
+        let is_ordered = self.order.as_ref().is_some_and(ManualFailover::is_ready);
+        header.marks = header.marks | MessageFlags::FORCED.when(is_ordered);
         self.send(link, &Message::Full(Box::new(header), Body::VoteRequest));
     }
 
-    /// Asks those who have not voted yet, as long as nobody has begun another epoch.
+    /// Repeats the request to nodes that have not voted, unless a newer epoch has started.
     fn ask_again(&mut self) {
         let Some(election) = &self.election else { return };
         if election.epoch != Some(self.current_epoch) {
@@ -225,17 +227,17 @@ impl Cluster {
         }
     }
 
-    /// A connection has come up while votes are awaited: the one behind it was not asked, perhaps.
-    pub(crate) fn ask_latecomer(&mut self, link: LinkId) {
+    /// Requests a vote on a connection that opened during the election, because that node may have missed the request.
+    pub(crate) fn request_vote_on_new_link(&mut self, link: LinkId) {
         let epoch = self.election.as_ref().and_then(|election| election.epoch);
         if epoch == Some(self.current_epoch) {
             self.ask_for_vote(link);
         }
     }
 
-    /// A node gives its vote.
+    /// Counts a vote, and promotes this node if it has a majority.
     pub(crate) fn count_vote(&mut self, now: Millis, from: NodeId, header: &Header) {
-        let awaited = self.twice_the_timeout().max(AWAITED_MIN);
+        let awaited = self.twice_the_timeout().max(VOTE_TIMEOUT_MIN);
         let is_voter = self.peers.get(&from).is_some_and(Node::is_voter);
         let quorum = self.quorum();
         let Some(election) = &mut self.election else { return };
@@ -253,12 +255,12 @@ impl Cluster {
                 Level::Notice,
                 format!("configEpoch set to {epoch} after successful failover"),
             );
-            self.take_office(now, epoch);
+            self.promote_self(now, epoch);
         }
     }
 
-    /// Takes the place of this node's primary, and its slots.
-    pub(crate) fn take_office(&mut self, now: Millis, epoch: u64) {
+    /// Promotes this replica and takes over the slots of its primary.
+    pub(crate) fn promote_self(&mut self, now: Millis, epoch: u64) {
         let former = self.myself.primary().and_then(|id| self.peers.get_mut(&id));
         if let Some(former) = former {
             self.myself.slots = std::mem::take(&mut former.slots);
@@ -266,7 +268,7 @@ impl Cluster {
         self.myself.epoch = self.myself.epoch.max(epoch);
         self.unclaimed = self.unclaimed.without(&self.myself.slots);
         self.left = self.left.without(&self.myself.slots);
-        // Keys that come one by one are not what was left.
+        // Keys that are being migrated key by key are not stale.
         let coming = self.moves.keys().copied().collect();
         self.lost = self.lost.or(&self.left.without(&coming));
         self.myself.takes_replicas = true;

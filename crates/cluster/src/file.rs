@@ -1,16 +1,17 @@
-//! The file in which a node keeps what it knows of the cluster, `nodes.conf`.
+//! The cluster config file, `nodes.conf`, which persists a node's view of the cluster.
 //!
-//! A line for each node, as CLUSTER NODES has it, and one of variables:
+//! It has one line per node in the format of CLUSTER NODES, and one line of variables:
 //!
 //!     <id> <ip>:<port>@<bus port>[,<host name>] <flags> <primary or -> <ping> <pong> <epoch> <link> <slots>...
 //!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000] [granted <name>:<target>:<epoch>:100-199]...
 //!
-//! `left` are slots whose keys are old here, `granted` those of which their target has yet to say whether it has taken them.
-//! Redis passes over both.
+//! `left` lists slots whose local keys are stale. `granted` lists slots whose migration target has not yet confirmed or
+//! refused the grant. Redis ignores both.
 //!
-//! Since 7.2 there may be more behind the host name: `,shard-id=<id>,nodename=<name>`. Such fields are read, and written
-//! only if they say what nothing else does, so that older nodes can go on from the file. Those versions put the plaintext
-//! port into the address and add `tls-port`. Without such a field, the port is the TLS port if the bus is encrypted.
+//! Since Redis 7.2, more fields can follow the host name: `,shard-id=<id>,nodename=<name>`. They are always read, but
+//! written only if they cannot be derived, so that older versions can still load the file. Redis 7.2 and later put the
+//! plaintext port into the address and add `tls-port`. Without such a field, the port is the TLS port if the bus is
+//! encrypted.
 
 use crate::machine::Cluster;
 use crate::moves::Move;
@@ -27,20 +28,20 @@ use std::ops::RangeInclusive;
 use std::str::SplitWhitespace;
 use thiserror::Error;
 
-/// Between the port for clients and that of the bus, unless said otherwise.
+/// The default offset from the client port to the bus port.
 pub const BUS_PORT_DISTANCE: u16 = 10_000;
 
-/// What is wrong with a file.
+/// An error in the cluster config file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {what}")]
 pub struct FileError {
-    /// The number of the line, from 1 on.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong there.
+    /// A description of the error.
     pub what: String,
 }
 
-/// What the file says of a transfer whose slots are granted.
+/// The persisted state of a migration whose slots have been granted.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
     name: RunId,
@@ -49,9 +50,9 @@ pub(crate) struct Grant {
     slots: SlotSet,
 }
 
-/// What a file has remembered.
+/// The state loaded from the cluster config file.
 #[derive(Clone, Debug)]
-pub struct Remembered {
+pub struct SavedConfig {
     pub(crate) myself: Node,
     pub(crate) peers: BTreeMap<NodeId, Node>,
     pub(crate) moves: BTreeMap<u16, Move>,
@@ -65,10 +66,10 @@ pub struct Remembered {
     pub(crate) had_secret: bool,
 }
 
-impl Remembered {
-    /// What a new node knows: who it is.
-    pub(crate) fn new(random: &mut Random) -> Remembered {
-        Remembered {
+impl SavedConfig {
+    /// Creates the state of a new node, which has only a random ID.
+    pub(crate) fn new(random: &mut Random) -> SavedConfig {
+        SavedConfig {
             myself: Node::new(NodeId::generate(random), Address::default()),
             peers: BTreeMap::new(),
             moves: BTreeMap::new(),
@@ -90,40 +91,40 @@ impl Remembered {
         }
     }
 
-    /// Reads the text of a file, at the time `now`; nothing is remembered in an empty one.
+    /// Parses a cluster config file at time `now`. Returns `None` if the file is empty.
     ///
     /// # Errors
-    /// The file is damaged.
-    pub fn parse(text: &str, now: Millis) -> Result<Option<Remembered>, FileError> {
+    /// Returns an error if the file is malformed.
+    pub fn parse(text: &str, now: Millis) -> Result<Option<SavedConfig>, FileError> {
         if text.is_empty() {
             return Ok(None);
         }
-        let mut found = Found::default();
+        let mut parser = FileParser::default();
         for (line, text) in (1..).zip(text.lines()) {
-            found.line(text, now).map_err(|what| FileError { line, what })?;
+            parser.line(text, now).map_err(|what| FileError { line, what })?;
         }
         let missing = || FileError {
             line: text.lines().count(),
-            what: "no line says which node this is (\"myself\")".to_owned(),
+            what: "no node has the \"myself\" flag".to_owned(),
         };
-        let myself = found.myself.ok_or_else(missing)?;
-        let epochs = std::iter::once(&myself).chain(found.peers.values()).map(|node| node.epoch);
-        Ok(Some(Remembered {
-            current_epoch: epochs.fold(found.current_epoch, u64::max),
-            voted_epoch: found.voted_epoch,
-            left: found.left,
-            grants: found.grants,
-            is_tls_port_first: found.is_tls_port_first,
-            had_secret: found.had_secret,
+        let myself = parser.myself.ok_or_else(missing)?;
+        let epochs = std::iter::once(&myself).chain(parser.peers.values()).map(|node| node.epoch);
+        Ok(Some(SavedConfig {
+            current_epoch: epochs.fold(parser.current_epoch, u64::max),
+            voted_epoch: parser.voted_epoch,
+            left: parser.left,
+            grants: parser.grants,
+            is_tls_port_first: parser.is_tls_port_first,
+            had_secret: parser.had_secret,
             myself,
-            peers: found.peers,
-            moves: found.moves,
+            peers: parser.peers,
+            moves: parser.moves,
         }))
     }
 }
 
 #[derive(Default)]
-struct Found {
+struct FileParser {
     myself: Option<Node>,
     peers: BTreeMap<NodeId, Node>,
     moves: BTreeMap<u16, Move>,
@@ -135,7 +136,7 @@ struct Found {
     had_secret: bool,
 }
 
-impl Found {
+impl FileParser {
     fn line(&mut self, line: &str, now: Millis) -> Result<(), String> {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { return Ok(()) };
@@ -143,15 +144,15 @@ impl Found {
             return self.variables(words);
         }
         let id =
-            NodeId::parse(first.as_bytes()).ok_or_else(|| format!("'{first}' is no node id"))?;
-        let mut next = |what: &str| words.next().ok_or_else(|| format!("it ends before {what}"));
+            NodeId::parse(first.as_bytes()).ok_or_else(|| format!("invalid node ID '{first}'"))?;
+        let mut next = |what: &str| words.next().ok_or_else(|| format!("missing {what}"));
         let mut node = Node::new(id, Address::default());
-        self.place(&mut node, next("the address")?)?;
-        let flags = next("the flags")?;
-        let primary = next("the primary")?;
-        let _times = (next("the time of the ping")?, next("the time of the pong")?);
-        node.epoch = number(next("the epoch")?)?;
-        let _link = next("the state of the link")?;
+        self.parse_address(&mut node, next("address")?)?;
+        let flags = next("flags")?;
+        let primary = next("primary ID")?;
+        let _times = (next("ping time")?, next("pong time")?);
+        node.epoch = number(next("config epoch")?)?;
+        let _link = next("link state")?;
         let mut is_myself = false;
         for flag in flags.split(',') {
             match flag {
@@ -165,7 +166,7 @@ impl Found {
                 "noaddr" => node.address = Address::default(),
                 "nofailover" => node.no_failover = true,
                 "handshake" => return Ok(()),
-                other => return Err(format!("'{other}' is no flag of a node")),
+                other => return Err(format!("unknown node flag '{other}'")),
             }
         }
         for word in words {
@@ -174,7 +175,7 @@ impl Found {
         if is_myself {
             (node.health, node.no_failover) = (Health::Fine, false);
             if self.myself.replace(node).is_some() {
-                return Err("a second line says that it is this node".to_owned());
+                return Err("more than one node has the \"myself\" flag".to_owned());
             }
         } else {
             self.peers.insert(id, node);
@@ -182,14 +183,14 @@ impl Found {
         Ok(())
     }
 
-    /// `7`, `0-5460`, `[7->-<id>]` or `[7-<-<id>]`.
+    /// Parses `7`, `0-5460`, `[7->-<id>]` or `[7-<-<id>]`.
     fn slots(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
-        let odd = || format!("'{word}' says nothing of slots");
+        let invalid = || format!("invalid slot migration entry '{word}'");
         if let Some(open) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
             let there = open.split_once("->-").map(|(slot, id)| (slot, id, true));
             let here = || open.split_once("-<-").map(|(slot, id)| (slot, id, false));
-            let (slot, id, is_leaving) = there.or_else(here).ok_or_else(odd)?;
-            let id = NodeId::parse(id.as_bytes()).ok_or_else(odd)?;
+            let (slot, id, is_leaving) = there.or_else(here).ok_or_else(invalid)?;
+            let id = NodeId::parse(id.as_bytes()).ok_or_else(invalid)?;
             let one = if is_leaving { Move::To(id) } else { Move::From(id) };
             self.moves.insert(slot_number(slot)?, one);
             return Ok(());
@@ -209,27 +210,27 @@ impl Found {
                 "lastVoteEpoch" => self.voted_epoch = number(value)?,
                 "left" => self.left = slot_list(value)?,
                 "granted" => self.grants.push(grant(value)?),
-                // Of a later version.
+                // Ignore variables from newer versions.
                 _ => {}
             }
         }
         Ok(())
     }
 
-    /// `<ip>:<port>@<bus port>,<host name>,<name>=<value>...`
-    fn place(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
+    /// Parses `<ip>:<port>@<bus port>,<host name>,<name>=<value>...`.
+    fn parse_address(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
         let mut fields = word.split(',');
         // The error omits the other fields, which may contain a secret.
         let address = fields.next().unwrap_or_default();
-        let odd = || format!("'{address}' is no address of a node");
-        let (ip, ports) = address.rsplit_once(':').ok_or_else(odd)?;
+        let invalid = || format!("invalid node address '{address}'");
+        let (ip, ports) = address.rsplit_once(':').ok_or_else(invalid)?;
         let (port, bus_port) = if let Some((port, bus)) = ports.split_once('@') {
             (port.parse().ok(), bus.parse().ok())
         } else {
             let port = ports.parse::<u16>().ok();
             (port, port.map(|port| port.saturating_add(BUS_PORT_DISTANCE)))
         };
-        let (port, bus_port) = port.zip(bus_port).ok_or_else(odd)?;
+        let (port, bus_port) = port.zip(bus_port).ok_or_else(invalid)?;
         node.address = Address { ip: ip.to_owned(), port, other_port: 0, bus_port };
         for field in fields {
             match field.split_once('=') {
@@ -257,27 +258,27 @@ impl Found {
 }
 
 fn number(word: &str) -> Result<u64, String> {
-    word.parse().map_err(|_| format!("'{word}' is no number"))
+    word.parse().map_err(|_| format!("invalid number '{word}'"))
 }
 
-/// `<name>:<target>:<epoch>:<slots>`
+/// Parses `<name>:<target>:<epoch>:<slots>`.
 fn grant(word: &str) -> Result<Grant, String> {
-    let odd = || format!("'{word}' is no grant of slots");
+    let invalid = || format!("invalid slot grant '{word}'");
     let [name, target, above, slots] = word.split(':').collect::<Vec<_>>()[..] else {
-        return Err(odd());
+        return Err(invalid());
     };
-    let id = |word: &str| NodeId::parse(word.as_bytes()).ok_or_else(odd);
+    let id = |word: &str| NodeId::parse(word.as_bytes()).ok_or_else(invalid);
     let (name, target) = (id(name)?, id(target)?);
     Ok(Grant { name, target, above: number(above)?, slots: slot_list(slots)? })
 }
 
-/// `0-99,7000`
+/// Parses a list such as `0-99,7000`.
 fn slot_list(word: &str) -> Result<SlotSet, String> {
     let add = |all: SlotSet, range| Ok(all.or(&slot_range(range)?.collect()));
     word.split(',').try_fold(SlotSet::default(), add)
 }
 
-/// `7` or `0-5460`.
+/// Parses `7` or `0-5460`.
 fn slot_range(word: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = word.split_once('-').unwrap_or((word, word));
     Ok(slot_number(first)?..=slot_number(last)?)
@@ -285,11 +286,11 @@ fn slot_range(word: &str) -> Result<RangeInclusive<u16>, String> {
 
 fn slot_number(word: &str) -> Result<u16, String> {
     let slot = word.parse().ok().filter(|&slot| slot < SLOTS);
-    slot.ok_or_else(|| format!("'{word}' is no slot"))
+    slot.ok_or_else(|| format!("invalid slot '{word}'"))
 }
 
 impl Cluster {
-    /// What this node has granted, and has not heard the end of.
+    /// Returns this node's grants whose outcome is still unknown.
     fn open_grants(&self) -> impl Iterator<Item = Grant> {
         self.transfers.under_way(false).filter_map(|one| {
             let (above, slots) = (one.granted_above?, one.slots.clone());
@@ -297,7 +298,7 @@ impl Cluster {
         })
     }
 
-    /// Goes on with what the process before this one has granted.
+    /// Resumes the migrations that were granted before the restart.
     pub(crate) fn resume_grants(&mut self, grants: Vec<Grant>) {
         for Grant { name, target, above, slots } in grants {
             if slots.meets(&self.myself.slots) {
@@ -308,7 +309,7 @@ impl Cluster {
         }
     }
 
-    /// The text of the file.
+    /// Formats the contents of the cluster config file.
     pub(crate) fn to_file(&self) -> String {
         let mut text = String::new();
         for node in self.nodes() {

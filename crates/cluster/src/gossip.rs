@@ -1,24 +1,27 @@
-//! Pings, and what nodes tell each other of third ones in them.
+//! Heartbeats (PING, PONG and MEET) and the gossip that they carry about other nodes.
 //!
-//! Every node is pinged once in half a node timeout at least. A ping tells of a tenth of the cluster, three nodes at
-//! least, and of all that seem to have failed: so within a node timeout everybody has heard of everybody from most.
+//! Every node is pinged at least once per half node timeout. A ping describes 10% of the cluster, with a minimum of 3
+//! nodes, and all suspect nodes. Within one node timeout, every node therefore receives reports about every other node
+//! from a majority.
 
 use crate::action::{Action, Level, LinkId};
 use crate::links::End;
-use crate::machine::{Cluster, TICK, Unsaved};
+use crate::machine::{Cluster, TICK, UnsavedChanges};
 use crate::node::{Forgotten, Health, Node, Role};
-use crate::wire::{Body, Dialect, Extension, Flags, Gossip, Greeting, Header, Marks, Message};
+use crate::wire::{
+    Body, Dialect, Extension, Flags, Gossip, Header, Heartbeat, Message, MessageFlags,
+};
 use base::{Millis, NodeId};
 
-/// Of so many, the one that was heard of least lately.
-const DRAWN_FOR_PING: usize = 5;
-/// A ping tells of so many nodes at least, if there are as many.
+/// The number of nodes sampled for the random ping. The one with the oldest PONG is pinged.
+const PING_SAMPLE_SIZE: usize = 5;
+/// The minimum number of gossip entries in a heartbeat, if the cluster has enough nodes.
 const GOSSIP_MIN: usize = 3;
-/// So far ahead may another node's clock be when it tells of an answer.
+/// The maximum time, in milliseconds, by which a PONG time in gossip may be ahead of the local clock.
 const AHEAD_MAX: u64 = 500;
 
 impl Cluster {
-    /// What this node says of itself.
+    /// Builds the header that describes this node.
     pub(crate) fn header(&self) -> Header {
         let primary = self.my_primary().unwrap_or(&self.myself);
         let (incomplete, withheld) = (self.is_incomplete(), self.withheld());
@@ -28,14 +31,14 @@ impl Cluster {
             | Flags::LIGHT
             | Flags::NO_FAILOVER.when(incomplete);
         let mut address = self.myself.address.clone();
-        // Others see where it comes from, unless the user wants them to believe something else.
+        // Without an announced IP address, receivers use the source address of the connection.
         address.ip.clone_from(&self.settings.announced.ip);
         Header {
             sender: self.myself.id,
             primary: self.myself.primary(),
             current_epoch: self.current_epoch,
             epoch: primary.epoch,
-            // Stock takes 0 for "it has yet to copy its primary's data", and does not show such a replica to clients.
+            // Redis treats offset 0 as "not yet synced", and hides such a replica from clients.
             offset: match (incomplete, self.myself.is_primary()) {
                 (true, _) => 0,
                 (false, true) => self.myself.offset,
@@ -44,17 +47,17 @@ impl Cluster {
             slots: primary.slots.without(&withheld),
             address,
             flags,
-            finds_down: !self.standing.is_up(),
-            marks: Marks::EXTENSIONS
-                | Marks::MOVES
-                | Marks::DATABASES.when(self.settings.has_databases)
-                | Marks::PAUSED.when(self.stands_still())
-                | Marks::WITHHOLDS.when(!withheld.is_empty()),
+            finds_down: !self.health_state.is_up(),
+            marks: MessageFlags::EXTENSIONS
+                | MessageFlags::MOVES
+                | MessageFlags::DATABASES.when(self.settings.has_databases)
+                | MessageFlags::PAUSED.when(self.is_write_paused())
+                | MessageFlags::WITHHOLDS.when(!withheld.is_empty()),
         }
     }
 
-    /// Greets whoever is at the other end of a connection.
-    pub(crate) fn greet(&mut self, now: Millis, link: LinkId, kind: Greeting) {
+    /// Sends a PING, PONG or MEET on a connection.
+    pub(crate) fn send_heartbeat(&mut self, now: Millis, link: LinkId, kind: Heartbeat) {
         let open = self.links.get(&link).filter(|link| link.is_open && !self.is_silent);
         let Some((end, dialect)) = open.map(|link| (link.end, link.dialect)) else { return };
         let to = match end {
@@ -64,11 +67,11 @@ impl Cluster {
         let knows_extensions = to.as_ref().is_some_and(|peer| peer.knows_extensions);
         let id = to.as_ref().map(|peer| peer.id);
         if let Some(peer) = to
-            && kind != Greeting::Pong
+            && kind != Heartbeat::Pong
         {
             peer.pinged.get_or_insert(now);
         }
-        if let Some(link) = self.links.get_mut(&link).filter(|_| kind != Greeting::Pong) {
+        if let Some(link) = self.links.get_mut(&link).filter(|_| kind != Heartbeat::Pong) {
             link.asked.push_back(now);
         }
         let gossip = self.gossip(now, id);
@@ -79,32 +82,32 @@ impl Cluster {
         }
         extensions.extend(self.moves_for(id));
         if knows_extensions {
-            extensions.extend(self.told_forgotten(now));
+            extensions.extend(self.forgotten_extensions(now));
         }
-        let body = Body::Greeting { kind, gossip, extensions };
+        let body = Body::Heartbeat { kind, gossip, extensions };
         self.send(link, &Message::Full(Box::new(self.header()), body));
     }
 
-    /// Tells everybody how this node stands, at once.
-    pub(crate) fn tell_news(&mut self, now: Millis) {
-        self.tell_news_to(now, |_| true);
+    /// Broadcasts this node's state immediately.
+    pub(crate) fn broadcast_state(&mut self, now: Millis) {
+        self.send_state_to(now, |_| true);
     }
 
-    /// Tells those nodes how this node stands.
-    pub(crate) fn tell_news_to(&mut self, now: Millis, whom: impl Fn(&Node) -> bool) {
-        let peers = self.peers.values().filter(|peer| whom(peer));
+    /// Sends this node's state to the peers that match the predicate.
+    pub(crate) fn send_state_to(&mut self, now: Millis, filter_by: impl Fn(&Node) -> bool) {
+        let peers = self.peers.values().filter(|peer| filter_by(peer));
         let links: Vec<LinkId> = peers.filter_map(|peer| peer.outbound).collect();
         for link in links {
-            self.greet(now, link, Greeting::Pong);
+            self.send_heartbeat(now, link, Heartbeat::Pong);
         }
     }
 
     fn extensions(&self) -> Vec<Extension> {
         let (host, human) = (&self.myself.host_name, &self.myself.human_name);
-        let told = |text: &String, kind: fn(String) -> Extension| {
+        let items = |text: &String, kind: fn(String) -> Extension| {
             (!text.is_empty()).then(|| kind(text.clone()))
         };
-        let names = [told(host, Extension::HostName), told(human, Extension::HumanName)];
+        let names = [items(host, Extension::HostName), items(human, Extension::HumanName)];
         let shard = Extension::Shard(self.shard_of(&self.myself));
         names.into_iter().flatten().chain([shard]).collect()
     }
@@ -122,16 +125,17 @@ impl Cluster {
         extensions.into_iter().flatten().collect()
     }
 
-    /// The nodes that a user has had this one forget: the others are to forget them, too.
-    fn told_forgotten(&self, now: Millis) -> impl Iterator<Item = Extension> {
-        let told = self.forgotten.iter().filter(move |(_, one)| one.is_told && one.until > now);
-        told.map(move |(&id, one)| Extension::Forgotten {
+    /// Returns extensions that propagate the CLUSTER FORGET commands run on this node.
+    fn forgotten_extensions(&self, now: Millis) -> impl Iterator<Item = Extension> {
+        let items =
+            self.forgotten.iter().filter(move |(_, one)| one.is_propagated && one.until > now);
+        items.map(move |(&id, one)| Extension::Forgotten {
             id,
             seconds: one.until.since(now).0.div_ceil(1000),
         })
     }
 
-    /// What a node is told of others: some by chance, and all that do not answer.
+    /// Selects the gossip for a node: a random sample of nodes, and all suspect nodes.
     fn gossip(&mut self, now: Millis, to: Option<NodeId>) -> Vec<Gossip> {
         let known = self.peers.len() + 1;
         let wanted = (known * self.settings.gossip_percent / 100)
@@ -142,34 +146,35 @@ impl Cluster {
             Some(peer.id) != to && !peer.is_lost() && is_there
         };
         let peers = self.peers.values().filter(is_worth_it);
-        let (mut told, mut others): (Vec<NodeId>, Vec<NodeId>) = (Vec::new(), Vec::new());
+        let (mut items, mut others): (Vec<NodeId>, Vec<NodeId>) = (Vec::new(), Vec::new());
         for peer in peers {
-            let list = if peer.health == Health::Suspect { &mut told } else { &mut others };
+            let list = if peer.health == Health::Suspect { &mut items } else { &mut others };
             list.push(peer.id);
         }
         for _ in 0..wanted.min(others.len()) {
-            let drawn = self.random.below(others.len() as u64);
-            told.push(others.swap_remove(usize::try_from(drawn).unwrap_or(0)));
+            let sampled = self.random.below(others.len() as u64);
+            items.push(others.swap_remove(usize::try_from(sampled).unwrap_or(0)));
         }
         let seconds = |at: Option<Millis>| {
             at.map_or(0, |at| u32::try_from(self.unix(now, at) / 1000).unwrap_or(u32::MAX))
         };
-        let told = told.iter().filter_map(|id| self.peers.get(id));
-        told.map(|peer| Gossip {
-            id: peer.id,
-            ping_s: seconds(peer.pinged),
-            pong_s: seconds(peer.answered),
-            address: peer.address.clone(),
-            flags: peer.flags(),
-        })
-        .collect()
+        let items = items.iter().filter_map(|id| self.peers.get(id));
+        items
+            .map(|peer| Gossip {
+                id: peer.id,
+                ping_s: seconds(peer.pinged),
+                pong_s: seconds(peer.last_pong),
+                address: peer.address.clone(),
+                flags: peer.flags(),
+            })
+            .collect()
     }
 
-    /// Pings a random node each second, whoever was not heard of for half a node timeout, and those who vouch for this
-    /// node, more often.
-    pub(crate) fn ping_somebody(&mut self, now: Millis) {
+    /// Pings a random node every second, every node that has not replied for half the node timeout, and, more
+    /// frequently, the primaries that renew this node's lease.
+    pub(crate) fn send_pings(&mut self, now: Millis) {
         let half = Millis(self.settings.node_timeout.0 / 2);
-        // Silence counts from before a connection is open, and a node whose file cannot be saved says nothing on it.
+        // The timeout starts before a connection is open, and a node that cannot save its config sends nothing on it.
         let is_unasked =
             |link| self.links.get(&link).is_some_and(|link| link.is_open && link.asked.is_empty());
         let is_idle = |peer: &&Node| {
@@ -178,33 +183,34 @@ impl Cluster {
         let mut idle: Vec<&Node> = self.peers.values().filter(is_idle).collect();
         let mut chosen: Vec<LinkId> = idle
             .iter()
-            .filter(|peer| peer.answered.is_none_or(|at| now.since(at) > half))
+            .filter(|peer| peer.last_pong.is_none_or(|at| now.since(at) > half))
             .filter_map(|peer| peer.outbound)
             .collect();
         if self.ticks.is_multiple_of((self.settings.ping_interval.0 / TICK.0).max(1)) {
-            let mut drawn = Vec::new();
-            for _ in 0..DRAWN_FOR_PING.min(idle.len()) {
+            let mut sampled = Vec::new();
+            for _ in 0..PING_SAMPLE_SIZE.min(idle.len()) {
                 let at = self.random.below(idle.len() as u64);
-                drawn.push(idle.swap_remove(usize::try_from(at).unwrap_or(0)));
+                sampled.push(idle.swap_remove(usize::try_from(at).unwrap_or(0)));
             }
-            let stalest = drawn.into_iter().min_by_key(|peer| (peer.answered, peer.id));
+            let stalest = sampled.into_iter().min_by_key(|peer| (peer.last_pong, peer.id));
             chosen.extend(stalest.and_then(|peer| peer.outbound));
         }
-        chosen.extend(self.due_to_vouch(now));
+        chosen.extend(self.due_for_lease_renewal(now));
         chosen.sort_unstable();
         chosen.dedup();
         for link in chosen {
-            self.greet(now, link, Greeting::Ping);
+            self.send_heartbeat(now, link, Heartbeat::Ping);
         }
         self.meet_again(now);
     }
 
-    /// A node that does not call back after a handshake has not heard of it: it is asked again. So is one
-    /// that has called back, and given up before it had an answer: then its connection ends within the time for that.
+    /// Repeats the MEET if a node does not connect back after a handshake, because it has not added this node. This
+    /// also covers a node that connected back but timed out waiting for the reply: its connection closes within the
+    /// handshake timeout.
     fn meet_again(&mut self, now: Millis) {
-        let patience = self.patience();
-        let is_over = |since: Millis| now.since(since) > patience;
-        let mut deaf = Vec::new();
+        let handshake_timeout = self.handshake_timeout();
+        let is_over = |since: Millis| now.since(since) > handshake_timeout;
+        let mut unconfirmed = Vec::new();
         for peer in self.peers.values_mut() {
             if !peer.met.is_some_and(is_over) {
                 continue;
@@ -214,24 +220,29 @@ impl Cluster {
                 peer.met = None;
             } else if let (None, Some(link)) = (call, peer.outbound) {
                 peer.met = Some(now);
-                deaf.push(link);
+                unconfirmed.push(link);
             }
         }
-        for link in deaf {
-            self.greet(now, link, Greeting::Meet);
+        for link in unconfirmed {
+            self.send_heartbeat(now, link, Heartbeat::Meet);
         }
     }
 
-    /// `sender`, if it is known, or somebody whom this node is to meet, tells of others.
-    pub(crate) fn hear_gossip(&mut self, now: Millis, sender: Option<NodeId>, told: Vec<Gossip>) {
+    /// Processes gossip from `sender`, which is `None` for a node that is still in the handshake.
+    pub(crate) fn process_gossip(
+        &mut self,
+        now: Millis,
+        sender: Option<NodeId>,
+        items: Vec<Gossip>,
+    ) {
         let is_primary = sender.and_then(|id| self.peers.get(&id)).is_some_and(Node::is_primary);
-        for entry in told {
+        for entry in items {
             if entry.id == self.myself.id {
                 continue;
             }
             let is_down = entry.flags.has(Flags::SUSPECT | Flags::FAILED);
             if !self.peers.contains_key(&entry.id) {
-                self.hear_of_new(now, sender, entry);
+                self.add_gossiped_node(now, sender, entry);
                 continue;
             }
             if let Some(sender) = sender.filter(|_| is_primary) {
@@ -243,7 +254,7 @@ impl Cluster {
             if !is_down && peer.pinged.is_none() && peer.reports.is_empty() && entry.pong_s > 0 {
                 let at = Millis(now.0.saturating_sub(unix.since(pong).0));
                 if pong.0 <= unix.0 + AHEAD_MAX {
-                    peer.answered = peer.answered.max(Some(at));
+                    peer.last_pong = peer.last_pong.max(Some(at));
                 }
             }
             let has_moved = peer.health != Health::Fine
@@ -255,8 +266,8 @@ impl Cluster {
                 peer.address = entry.address;
                 let outbound = peer.outbound;
                 self.note_moved(entry.id);
-                self.changed(Unsaved::Knowledge);
-                self.duty_changed();
+                self.changed(UnsavedChanges::Recoverable);
+                self.role_changed();
                 if let Some(link) = outbound {
                     self.close(link);
                 }
@@ -264,7 +275,7 @@ impl Cluster {
         }
     }
 
-    fn hear_of_new(&mut self, now: Millis, sender: Option<NodeId>, entry: Gossip) {
+    fn add_gossiped_node(&mut self, now: Millis, sender: Option<NodeId>, entry: Gossip) {
         let is_somewhere = !entry.flags.has(Flags::NO_ADDRESS | Flags::HANDSHAKE)
             && !entry.address.ip.is_empty()
             && entry.address.bus_port != 0;
@@ -282,28 +293,28 @@ impl Cluster {
         self.forgotten.get(&id).is_some_and(|one| one.until > now)
     }
 
-    /// Takes what a node tells of itself beyond its header. The first greeting on a connection may omit the client
-    /// endpoint, because its sender has not seen this node's dialect yet.
-    pub(crate) fn hear_extensions(
+    /// Applies the extensions of a heartbeat. The first heartbeat on a connection may omit the client endpoint, because
+    /// its sender has not seen this node's dialect yet.
+    pub(crate) fn process_extensions(
         &mut self,
         now: Millis,
         sender: NodeId,
-        told: Vec<Extension>,
+        items: Vec<Extension>,
         is_first: bool,
     ) {
         let Some(peer) = self.peers.get_mut(&sender) else { return };
-        let said = |peer: &Node| {
+        let announced = |peer: &Node| {
             let for_clients = (peer.client_ips.clone(), peer.client_ports);
             (peer.host_name.clone(), peer.human_name.clone(), for_clients, peer.shard)
         };
-        let before = said(peer);
-        // Who does not tell a name has none.
+        let before = announced(peer);
+        // A missing extension means that the node has no host name.
         peer.host_name = String::new();
         if !is_first {
             (peer.client_ips, peer.client_ports) = Default::default();
         }
         let mut forgotten = Vec::new();
-        for extension in told {
+        for extension in items {
             match extension {
                 Extension::HostName(name) => peer.host_name = name,
                 Extension::HumanName(name) => peer.human_name = name,
@@ -316,9 +327,9 @@ impl Cluster {
                 Extension::Moves(_) | Extension::Unknown(_) => {}
             }
         }
-        if before != said(peer) {
-            self.changed(Unsaved::Knowledge);
-            self.duty_changed();
+        if before != announced(peer) {
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
         }
         for (id, seconds) in forgotten {
             let is_mine = self.myself.follows(id) || id == self.myself.id;
@@ -328,16 +339,16 @@ impl Cluster {
         }
     }
 
-    /// Takes a node out, and keeps gossip from bringing it back for that span. Others are told if `is_told`.
-    pub(crate) fn forget(&mut self, now: Millis, id: NodeId, span: Millis, is_told: bool) {
-        self.forgotten.insert(id, Forgotten { until: now + span, is_told });
+    /// Removes a node and ignores gossip about it for `span`. Propagates the removal to other nodes if `is_propagated`.
+    pub(crate) fn forget(&mut self, now: Millis, id: NodeId, span: Millis, is_propagated: bool) {
+        self.forgotten.insert(id, Forgotten { until: now + span, is_propagated });
         self.remove_peer(id);
     }
 
-    /// Tells the log of what cannot be understood.
-    pub(crate) fn complain(&mut self, link: LinkId, why: &str) {
+    /// Logs a message that cannot be parsed.
+    pub(crate) fn log_invalid_message(&mut self, link: LinkId, why: &str) {
         let from = self.links.get(&link).map_or("", |link| &link.peer_ip);
-        let text = format!("A message on the cluster bus from '{from}' is passed over: {why}");
+        let text = format!("Ignoring a cluster bus message from '{from}': {why}");
         self.cause(Action::Log(Level::Verbose, text));
     }
 }

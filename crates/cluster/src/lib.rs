@@ -1,36 +1,37 @@
-//! Redis Cluster: which node serves which part of the keys, and how nodes agree on it.
+//! Redis Cluster: the assignment of keys to nodes, and the protocol by which nodes agree on it.
 //!
-//! Every key has a slot, every slot an owner. [`Routes`] says for one node who owns what, and decides from that whether
-//! a command runs here or which other node its client is sent to.
+//! Every key has a slot, and every slot has an owner. [`Routes`] is one node's slot map. It determines whether a
+//! command runs locally or is redirected to another node.
 //!
-//! [`Cluster`] is a node as a state machine without I/O, compatible with stock nodes and clients: it takes messages and
-//! time and gives back actions to perform in order. A driver owns sockets, clock and disk, and the simulator runs the same
-//! machine by the thousand. How the protocol works, what is stricter than stock, and why, is in this crate's `README.md`.
+//! [`Cluster`] implements a node as a state machine without I/O, compatible with Redis nodes and clients. It consumes
+//! messages and time, and emits actions to perform in order. A driver owns the sockets, clock and disk, so the
+//! simulator can run thousands of instances of the same code. This crate's `README.md` describes the protocol, and
+//! where and why it is stricter than Redis.
 
 mod action;
 mod claims;
 mod command;
 mod describe;
-mod duty;
+mod desired_role;
 mod election;
-mod failing;
+mod failure_detection;
 mod file;
 mod gossip;
-mod granted;
-mod handover;
-mod hear;
+mod grants;
+mod health;
 mod links;
 mod machine;
+mod manual_failover;
 mod moves;
 mod node;
 mod orphans;
 mod publish;
+mod receive;
 mod repair;
-mod returned;
+mod restart;
 mod routes;
 mod settings;
 mod slots;
-mod standing;
 mod successor;
 #[cfg(test)]
 mod tests;
@@ -39,15 +40,15 @@ mod vote;
 pub mod wire;
 
 pub use action::{Action, Level, LinkId};
-pub use command::{Answer, Client};
-pub use duty::Duty;
-pub use file::{BUS_PORT_DISTANCE, FileError, Remembered};
+pub use command::{Client, CommandOutput};
+pub use desired_role::DesiredRole;
+pub use file::{BUS_PORT_DISTANCE, FileError, SavedConfig};
 pub use machine::Cluster;
 pub use moves::Move;
 pub use routes::{
-    Asker, Endpoint, Keys, Kind, NodePlace, Open, Opening, Owner, Redirect, Route, Routes,
-    SLOT_COUNT, Wanted,
+    ClientFlags, CommandAccess, Endpoint, KeyPresence, Kind, NodeIndex, OpenSlot, Owner,
+    PendingRoute, Redirect, Route, Routes, SLOT_COUNT,
 };
 pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};
-pub use transfers::{Arrivals, Errand, Phase};
+pub use transfers::{MigrationTask, Phase, StagedKeyWork};

@@ -1,24 +1,25 @@
-//! Connections to and from other nodes, and who is at their ends.
+//! Bus connections to and from other nodes.
 //!
-//! Every two nodes have two connections, each opened by one of them. What a node has to say goes out on its own;
-//! on the other's it only answers. So a node that hears another can speak to it, too, or finds out that it cannot.
+//! Each pair of nodes has two connections, one opened by each node. A node sends its own messages on its outbound
+//! connection, and only replies on the inbound one. It therefore detects when it can receive from a peer but cannot
+//! reach it.
 
 use crate::action::{Action, Level, LinkId};
-use crate::machine::{Cluster, PATIENCE_MIN, Unsaved};
-use crate::node::{Node, Stranger};
-use crate::wire::{Address, Body, Dialect, Greeting, Header, Message};
+use crate::machine::{Cluster, TIMEOUT_MIN, UnsavedChanges};
+use crate::node::{Handshake, Node};
+use crate::wire::{Address, Body, Dialect, Header, Heartbeat, Message};
 use base::{HostPort, Millis, NodeId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Who is at the other end.
+/// The identity of a connection's remote end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// It has not said so yet.
+    /// The remote end has not identified itself yet.
     Unknown,
-    /// The stranger of that made-up id.
-    Stranger(NodeId),
-    /// That node.
+    /// A node in the handshake state, with its temporary ID.
+    Handshake(NodeId),
+    /// A known node.
     Node(NodeId),
 }
 
@@ -26,20 +27,20 @@ pub(crate) enum End {
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) end: End,
-    /// Whether the other end has opened it.
+    /// Whether the remote end opened the connection.
     pub(crate) is_inbound: bool,
     /// Whether messages can be sent.
     pub(crate) is_open: bool,
     pub(crate) since: Millis,
-    /// The address of the other end, and ours, as the sockets have them.
+    /// The remote IP address of the socket, followed by the local one.
     pub(crate) peer_ip: String,
     pub(crate) own_ip: String,
-    /// Bytes that wait to be sent, and those of memory that they take.
+    /// The number of bytes waiting to be sent, and the memory allocated for them.
     pub(crate) unsent: (usize, usize),
-    /// When the pings were sent that are not answered yet. Answers come in their order.
+    /// The send times of the pings that have no reply yet. Replies arrive in the same order.
     pub(crate) asked: VecDeque<Millis>,
-    /// The dialect of the other end, once it has sent a greeting here. It is not stored per node, because a node can restart
-    /// as another product under the same ID.
+    /// The dialect of the remote end, once it has sent a heartbeat on this connection. It is not stored per node,
+    /// because a node can restart as another product under the same ID.
     pub(crate) dialect: Option<Dialect>,
 }
 
@@ -61,7 +62,7 @@ impl Link {
 }
 
 impl Cluster {
-    /// Somebody has connected, from `peer_ip` to `own_ip`.
+    /// Registers an inbound connection from `peer_ip` to `own_ip`.
     pub fn handle_accepted(&mut self, now: Millis, peer_ip: &str, own_ip: &str) -> LinkId {
         let id = self.fresh_link();
         let mut link = Link::new(End::Unknown, true, now);
@@ -70,28 +71,31 @@ impl Cluster {
         id
     }
 
-    /// A connection that `Connect` asked for is open; `own_ip` is our address there.
+    /// Handles the completion of a `Connect` action. `own_ip` is the local address of the connection.
     pub fn handle_connected(&mut self, now: Millis, id: LinkId, own_ip: &str) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.is_open = true;
         own_ip.clone_into(&mut link.own_ip);
         let kind = match link.end {
-            End::Stranger(name) if self.strangers.get(&name).is_some_and(|one| one.is_to_meet) => {
-                Greeting::Meet
+            End::Handshake(name)
+                if self.handshakes.get(&name).is_some_and(|one| one.sends_meet) =>
+            {
+                Heartbeat::Meet
             }
-            _ => Greeting::Ping,
+            _ => Heartbeat::Ping,
         };
-        self.greet(now, id, kind);
-        self.ask_latecomer(id);
+        self.send_heartbeat(now, id, kind);
+        self.request_vote_on_new_link(id);
         self.finish();
     }
 
-    /// A connection was closed by the other end, or could not be opened.
+    /// Handles a connection that the remote end closed or that could not be opened.
     pub fn handle_closed(&mut self, id: LinkId) {
         self.forget_link(id);
     }
 
-    /// So much waits to be sent on a connection: bytes, and those of memory that they take.
+    /// Records the used and allocated size of a connection's send buffer, and closes the connection if it exceeds the
+    /// limit.
     pub fn handle_unsent(&mut self, id: LinkId, bytes: usize, memory: usize) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.unsent = (bytes, memory);
@@ -100,20 +104,20 @@ impl Cluster {
             return;
         }
         let (way, end) = (if link.is_inbound { "from" } else { "to" }, link.end);
-        let who = match end {
-            End::Node(id) | End::Stranger(id) => id.to_string(),
+        let peer_name = match end {
+            End::Node(id) | End::Handshake(id) => id.to_string(),
             End::Unknown => String::new(),
         };
         self.overfull_links += 1;
         self.log(
             Level::Warning,
-            format!("Freeing outbound cluster link {way} node {who}: {memory} bytes wait, more than {most}"),
+            format!("Freeing outbound cluster link {way} node {peer_name}: send buffer of {memory} bytes exceeds the limit of {most}"),
         );
         self.close(id);
         self.finish();
     }
 
-    /// Closes a connection of ours.
+    /// Closes a connection.
     pub(crate) fn close(&mut self, id: LinkId) {
         if self.forget_link(id) {
             self.cause(Action::Disconnect(id));
@@ -124,23 +128,23 @@ impl Cluster {
         let Some(link) = self.links.remove(&id) else { return false };
         match link.end {
             End::Unknown => {}
-            End::Stranger(name) => {
-                if let Some(stranger) = self.strangers.get_mut(&name) {
-                    stranger.link = None;
+            End::Handshake(name) => {
+                if let Some(handshake) = self.handshakes.get_mut(&name) {
+                    handshake.link = None;
                 }
             }
             End::Node(name) => {
                 if let Some(peer) = self.peers.get_mut(&name) {
-                    let place =
+                    let field =
                         if link.is_inbound { &mut peer.inbound } else { &mut peer.outbound };
-                    *place = None;
+                    *field = None;
                 }
             }
         }
         true
     }
 
-    /// Closes whatever connections a node has with this one.
+    /// Closes all connections with a node.
     pub(crate) fn close_links_of(&mut self, node: NodeId) {
         let Some(peer) = self.peers.get(&node) else { return };
         for link in [peer.inbound, peer.outbound].into_iter().flatten() {
@@ -148,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Closes what others have opened: they open it again, and ask anew.
+    /// Closes all inbound connections, so that peers reconnect and repeat their requests.
     pub(crate) fn close_inbound(&mut self) {
         let inbound = self.links.iter().filter(|(_, link)| link.is_inbound);
         let ids: Vec<LinkId> = inbound.map(|(&id, _)| id).collect();
@@ -157,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// That node has said something on a connection which it has opened: it is its only one from now on.
+    /// Makes this connection the only inbound connection of `node`, which has sent a message on it.
     pub(crate) fn bind_inbound(&mut self, id: LinkId, node: NodeId) {
         if let Some(Link { end: End::Node(other), .. }) = self.links.get(&id)
             && *other != node
@@ -178,50 +182,51 @@ impl Cluster {
         }
     }
 
-    /// Begins to meet somebody, unless that is under way. What goes wrong ends with the time for it.
-    pub(crate) fn begin_to_meet(&mut self, now: Millis, address: Address, is_to_meet: bool) {
-        let is_known = |one: &Stranger| {
+    /// Starts a handshake, unless one with that address is in progress. A handshake that fails is removed after its
+    /// timeout.
+    pub(crate) fn start_handshake(&mut self, now: Millis, address: Address, sends_meet: bool) {
+        let is_known = |one: &Handshake| {
             (&one.address.ip, one.address.bus_port) == (&address.ip, address.bus_port)
         };
-        if !self.strangers.values().any(is_known) {
+        if !self.handshakes.values().any(is_known) {
             let name = NodeId::generate(&mut self.random);
-            let stranger = Stranger { address, since: now, is_to_meet, link: None };
-            self.strangers.insert(name, stranger);
+            let handshake = Handshake { address, since: now, sends_meet, link: None };
+            self.handshakes.insert(name, handshake);
             self.next_tick = now;
         }
     }
 
-    /// How long a stranger is waited for.
-    pub(crate) fn patience(&self) -> Millis {
-        self.settings.node_timeout.max(PATIENCE_MIN)
+    /// Returns the handshake timeout.
+    pub(crate) fn handshake_timeout(&self) -> Millis {
+        self.settings.node_timeout.max(TIMEOUT_MIN)
     }
 
-    pub(crate) fn forget_stranger(&mut self, name: NodeId) {
-        if let Some(link) = self.strangers.remove(&name).and_then(|stranger| stranger.link) {
+    pub(crate) fn remove_handshake(&mut self, name: NodeId) {
+        if let Some(link) = self.handshakes.remove(&name).and_then(|handshake| handshake.link) {
             self.close(link);
         }
     }
 
-    /// Connects to those who are to be met, and gives up who has not answered for long.
-    pub(crate) fn tend_strangers(&mut self, now: Millis) {
-        let patience = self.patience();
-        let names: Vec<NodeId> = self.strangers.keys().copied().collect();
+    /// Opens connections for pending handshakes, and removes handshakes that have timed out.
+    pub(crate) fn maintain_handshakes(&mut self, now: Millis) {
+        let handshake_timeout = self.handshake_timeout();
+        let names: Vec<NodeId> = self.handshakes.keys().copied().collect();
         for name in names {
-            let Some(stranger) = self.strangers.get(&name) else { continue };
-            if now.since(stranger.since) > patience {
-                self.forget_stranger(name);
-            } else if stranger.link.is_none() {
-                let to = HostPort::new(stranger.address.ip.clone(), stranger.address.bus_port);
-                let link = self.connect(now, End::Stranger(name), to);
-                if let Some(stranger) = self.strangers.get_mut(&name) {
-                    stranger.link = Some(link);
+            let Some(handshake) = self.handshakes.get(&name) else { continue };
+            if now.since(handshake.since) > handshake_timeout {
+                self.remove_handshake(name);
+            } else if handshake.link.is_none() {
+                let to = HostPort::new(handshake.address.ip.clone(), handshake.address.bus_port);
+                let link = self.connect(now, End::Handshake(name), to);
+                if let Some(handshake) = self.handshakes.get_mut(&name) {
+                    handshake.link = Some(link);
                 }
             }
         }
     }
 
     /// Connects to nodes to which there is no connection, and closes connections that seem dead.
-    pub(crate) fn tend_links(&mut self, now: Millis) {
+    pub(crate) fn maintain_links(&mut self, now: Millis) {
         let timeout = self.settings.node_timeout;
         let half = Millis(timeout.0 / 2);
         let names: Vec<NodeId> = self.peers.keys().copied().collect();
@@ -230,7 +235,7 @@ impl Cluster {
             let Some(id) = peer.outbound else {
                 if !peer.is_lost() {
                     let to = HostPort::new(peer.address.ip.clone(), peer.address.bus_port);
-                    // Its silence counts from here on, should it not even accept.
+                    // Start the timeout now, in case the node never accepts the connection.
                     peer.pinged.get_or_insert(now);
                     let link = self.connect(now, End::Node(name), to);
                     if let Some(peer) = self.peers.get_mut(&name) {
@@ -243,12 +248,12 @@ impl Cluster {
                 |since: Option<Millis>, span| since.is_none_or(|since| now.since(since) > span);
             let link = self.links.get(&id);
             let since = link.map(|link| link.since);
-            // One ping that is never answered would have every later answer count for an earlier ping.
+            // After a lost reply, every later reply would be matched to an earlier ping.
             let oldest = link.and_then(|link| link.asked.front().copied());
             let is_stuck = oldest.is_some_and(|at| now.since(at) > half);
             let is_silent = peer.pinged.is_some()
                 && is_longer(peer.pinged, half)
-                && is_longer(peer.heard, half);
+                && is_longer(peer.last_received, half);
             if (is_silent || is_stuck) && is_longer(since, timeout) {
                 self.close(id);
             }
@@ -264,16 +269,16 @@ impl Cluster {
         id
     }
 
-    /// Takes a node in whose id is known.
+    /// Adds a node whose ID is known.
     pub(crate) fn add_peer(&mut self, node: Node) {
         if node.id != self.myself.id && !self.peers.contains_key(&node.id) {
             self.peers.insert(node.id, node);
-            self.changed(Unsaved::Knowledge);
-            self.duty_changed();
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
         }
     }
 
-    /// Forgets a node, and whatever is known through it.
+    /// Removes a node, together with its failure reports and migrations.
     pub(crate) fn remove_peer(&mut self, id: NodeId) {
         self.close_links_of(id);
         self.peers.remove(&id);
@@ -281,20 +286,20 @@ impl Cluster {
             node.reports.remove(&id);
         }
         self.moves.retain(|_, one| one.other() != id);
-        self.changed(Unsaved::Promises);
-        self.duty_changed();
+        self.changed(UnsavedChanges::Critical);
+        self.role_changed();
     }
 
-    /// Sends a message to a node, if there is a connection to it.
-    pub(crate) fn tell(&mut self, to: NodeId, header: Header, body: Body) {
+    /// Sends a message to a node, if it is connected.
+    pub(crate) fn send_to(&mut self, to: NodeId, header: Header, body: Body) {
         let link = self.peers.get(&to).and_then(|peer| peer.outbound);
         if let Some(link) = link {
             self.send(link, &Message::Full(Box::new(header), body));
         }
     }
 
-    /// Sends a message to all nodes to which there is a connection.
-    pub(crate) fn tell_all(&mut self, body: Body) {
+    /// Sends a message to all connected nodes.
+    pub(crate) fn broadcast(&mut self, body: Body) {
         let message = Message::Full(Box::new(self.header()), body);
         let kind = message.kind();
         let bytes: Arc<[u8]> = message.to_bytes().into();
@@ -308,7 +313,8 @@ impl Cluster {
         self.send_bytes(link, message.kind(), message.to_bytes().into());
     }
 
-    /// Sends bytes of a message of that kind, unless the connection is not open yet or this node must be silent.
+    /// Sends an encoded message of type `kind`, unless the connection is not open yet or sending is suspended after a
+    /// failed save.
     pub(crate) fn send_bytes(&mut self, link: LinkId, kind: u16, bytes: Arc<[u8]>) {
         if self.is_silent || !self.links.get(&link).is_some_and(|link| link.is_open) {
             return;

@@ -1,124 +1,125 @@
-//! A node of the cluster as a state machine: what goes in, what comes out, and who owns which state.
+//! The state machine of a cluster node: its inputs, outputs and state.
 //!
-//! Inputs are `handle_*` calls with the time of the event; outputs are the actions of [`Cluster::poll_action`], to be
-//! performed strictly in order, and the time of the next [`Cluster::handle_timeout`]. No clock, socket, disk or random
-//! source is read, and all maps are ordered: the same inputs and seed give the same outputs, byte for byte.
+//! Inputs are `handle_*` calls that carry the time of the event. Outputs are the actions of [`Cluster::poll_action`],
+//! which must be performed strictly in order, and the time of the next [`Cluster::handle_timeout`]. The state machine
+//! does not access a clock, socket, disk or random source, and all its maps are ordered, so the same inputs and seed
+//! produce identical outputs.
 //!
-//! Invariants: a slot is in the set of one node at most, and that one is a primary; a [`LinkId`] in `links` is known to
-//! exactly the node or stranger that the link names; whatever an input causes to be sent stands behind the `Save`
-//! of what it has changed.
+//! Invariants: a slot belongs to at most one node, which is a primary. A [`LinkId`] in `links` is referenced by exactly
+//! the node or handshake that the link identifies. Messages caused by an input are queued after the `Save` of that
+//! input's changes.
 
 use crate::action::{Action, Level, LinkId};
 use crate::election::Election;
-use crate::file::Remembered;
-use crate::handover::{Order, Yielding};
+use crate::file::SavedConfig;
+use crate::health::ClusterHealth;
 use crate::links::Link;
+use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
-use crate::node::{Forgotten, Node, Stranger};
-use crate::returned::Moved;
+use crate::node::{Forgotten, Handshake, Node};
+use crate::restart::RelocatedPrimary;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
-use crate::standing::Standing;
 use crate::transfers::Transfers;
 use crate::wire::{Header, KINDS};
 use base::random::Random;
 use base::{Millis, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Between two turns of the timers.
+/// The interval between timer ticks.
 pub const TICK: Millis = Millis(100);
-/// The shortest time for which a stranger is waited for, and between two tries to save.
-pub(crate) const PATIENCE_MIN: Millis = Millis(1_000);
+/// The minimum handshake timeout, and the minimum interval between save attempts.
+pub(crate) const TIMEOUT_MIN: Millis = Millis(1_000);
 
-/// Wall time and the time of events are read one after the other, and in whole milliseconds: so far they may seem to part
-/// without having done so. Whoever asks twice when something was is told the same.
-const CLOCKS_APART: Millis = Millis(2);
+/// The tolerated difference between the wall clock and the event clock, which are read separately and in whole
+/// milliseconds. Ignoring it keeps reported timestamps stable across queries.
+const CLOCK_TOLERANCE: Millis = Millis(2);
 
-/// How much depends on a change that is not saved yet.
+/// The importance of the unsaved changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Unsaved {
-    /// There is none.
+pub(crate) enum UnsavedChanges {
+    /// There are no unsaved changes.
     #[default]
     Nothing,
-    /// It could be found out again: who is where. It is saved once a second at most, for as a slot moves all nodes of a
-    /// cluster learn of it, and each of them may have its disk in common with others.
-    Knowledge,
-    /// Others rely on it: this node's id, its votes, epochs and slots.
-    Promises,
+    /// State that can be learned again, such as addresses and the slot map. It is saved at most once per second,
+    /// because every node sees each slot migration and several nodes may share a disk.
+    Recoverable,
+    /// State that other nodes rely on: this node's ID, votes, epochs and slots.
+    Critical,
 }
 
-/// A node of the cluster, without I/O.
+/// A cluster node, implemented as a state machine without I/O.
 #[derive(Debug)]
 pub struct Cluster {
     pub(crate) settings: Settings,
     pub(crate) facts: Facts,
-    /// When they were told.
+    /// When `facts` was last updated.
     pub(crate) learned: Millis,
     /// This node.
     pub(crate) myself: Node,
-    /// The others.
+    /// All other known nodes.
     pub(crate) peers: BTreeMap<NodeId, Node>,
-    /// Nodes that are being met, by ids made up for them.
-    pub(crate) strangers: BTreeMap<NodeId, Stranger>,
+    /// Nodes in the handshake state, by temporary ID.
+    pub(crate) handshakes: BTreeMap<NodeId, Handshake>,
     pub(crate) links: BTreeMap<LinkId, Link>,
-    /// Who was forgotten lately.
+    /// Nodes that were recently removed with CLUSTER FORGET.
     pub(crate) forgotten: BTreeMap<NodeId, Forgotten>,
-    /// Slots that their owners do not claim any more: whoever does may have them.
+    /// Slots that their owners no longer claim. Any claim to them is accepted.
     pub(crate) unclaimed: SlotSet,
-    /// Slots whose keys are to be deleted here, since another primary has taken them over.
+    /// Slots whose local keys must be deleted, because another primary has taken them over.
     pub(crate) lost: SlotSet,
-    /// Slots that this node, or the primary which it follows, has had, and others have now. Keys of them are old, wherever they
-    /// turn up: in a file that was written before, or since whoever was to delete them has died.
+    /// Slots that have moved from this node or its primary to other nodes. Any keys in them are stale, whether they
+    /// come from an older file or remain because the primary failed before deleting them.
     pub(crate) left: SlotSet,
-    /// Slots that are on their way from or to this node.
+    /// Slots that are being migrated key by key from or to this node.
     pub(crate) moves: BTreeMap<u16, Move>,
     /// Slots whose keys must survive a change of owner.
     pub(crate) repair: Repair,
-    /// Slots that change hands as a whole.
+    /// Atomic slot migrations.
     pub(crate) transfers: Transfers,
     /// The shard whose data this node has.
     pub(crate) data_of: NodeId,
-    /// The primary whose stream has reached this node since that became its primary.
+    /// The primary from which this node has received the replication stream since becoming its replica.
     pub(crate) stream_of: Option<NodeId>,
-    /// It has another address now.
-    pub(crate) moved: Option<Moved>,
+    /// Set while the primary has a new address that has not been verified yet.
+    pub(crate) moved: Option<RelocatedPrimary>,
     /// The highest epoch that this node has seen.
     pub(crate) current_epoch: u64,
-    /// The epoch in which it has voted last.
+    /// The epoch of this node's last vote.
     pub(crate) voted_epoch: u64,
-    pub(crate) standing: Standing,
-    /// Its attempt to take its primary's place.
+    pub(crate) health_state: ClusterHealth,
+    /// This replica's current election.
     pub(crate) election: Option<Election>,
-    /// What the log has been told last of why it does not, and when.
-    pub(crate) hindrance: Option<(&'static str, Millis)>,
-    /// An order to take its primary's place.
-    pub(crate) order: Option<Order>,
-    /// A candidate that gets its answer later.
+    /// The last logged reason for a blocked failover, and when it was logged.
+    pub(crate) blocked_reason: Option<(&'static str, Millis)>,
+    /// The manual failover that this replica is performing.
+    pub(crate) order: Option<ManualFailover>,
+    /// A vote request whose reply has been deferred.
     pub(crate) candidate: Option<(NodeId, Box<Header>)>,
-    /// A replica that takes this node's place by order.
-    pub(crate) yielding: Option<Yielding>,
-    /// Messages sent and received, by the places in [`KINDS`].
+    /// The manual failover for which this primary pauses writes.
+    pub(crate) failover_pause: Option<FailoverPause>,
+    /// The numbers of messages sent and received, indexed like [`KINDS`].
     pub(crate) sent: [u64; KINDS.len()],
     pub(crate) received: [u64; KINDS.len()],
-    /// What tests want to go wrong.
+    /// Faults injected by tests.
     pub(crate) faults: Faults,
-    /// Links that were closed since too much waited to be sent.
+    /// The number of links that were closed for exceeding the send buffer limit.
     pub(crate) overfull_links: u64,
     pub(crate) random: Random,
-    /// What the present input has caused.
+    /// The actions caused by the current input.
     caused: Vec<Action>,
     actions: VecDeque<Action>,
-    unsaved: Unsaved,
-    being_saved: Unsaved,
-    /// From when on mere knowledge is saved again.
-    save_knowledge: Millis,
-    /// When it is tried again to save what could not be saved.
+    unsaved: UnsavedChanges,
+    being_saved: UnsavedChanges,
+    /// The earliest time at which non-critical changes are saved again.
+    next_lazy_save: Millis,
+    /// When a failed save is retried.
     save_again: Option<Millis>,
-    /// What others rely on could not be saved: nothing is sent.
+    /// Whether sending is suspended because critical state could not be saved.
     pub(crate) is_silent: bool,
-    /// Somebody may have got no answer for that.
-    pub(crate) owes_answers: bool,
-    duty_changed: bool,
+    /// Whether replies may have been dropped while sending was suspended.
+    pub(crate) dropped_replies: bool,
+    role_changed: bool,
     next_link: u64,
     pub(crate) ticks: u64,
     pub(crate) next_tick: Millis,
@@ -126,44 +127,44 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A node that starts at `now` with what its file has remembered; all its chance comes from `random`.
+    /// Creates a node that starts at `now` with the state from its config file. All randomness comes from `random`.
     pub fn new(
         settings: Settings,
-        remembered: Option<Remembered>,
+        saved: Option<SavedConfig>,
         mut random: Random,
         now: Millis,
     ) -> Cluster {
-        let is_new = remembered.is_none();
-        let mut remembered = remembered.unwrap_or_else(|| Remembered::new(&mut random));
-        remembered.order_ports(settings.is_encrypted);
-        let data_of = remembered.myself.id;
-        let standing = Standing::new(now, !remembered.myself.slots.is_empty());
+        let is_new = saved.is_none();
+        let mut saved = saved.unwrap_or_else(|| SavedConfig::new(&mut random));
+        saved.order_ports(settings.is_encrypted);
+        let data_of = saved.myself.id;
+        let health_state = ClusterHealth::new(now, !saved.myself.slots.is_empty());
         let mut cluster = Cluster {
             settings: Settings::default(),
             facts: Facts::default(),
             learned: now,
-            myself: remembered.myself,
-            peers: remembered.peers,
-            strangers: BTreeMap::new(),
+            myself: saved.myself,
+            peers: saved.peers,
+            handshakes: BTreeMap::new(),
             links: BTreeMap::new(),
             forgotten: BTreeMap::new(),
             unclaimed: SlotSet::default(),
             lost: SlotSet::default(),
-            left: remembered.left,
-            moves: remembered.moves,
+            left: saved.left,
+            moves: saved.moves,
             repair: Repair::default(),
             transfers: Transfers::default(),
             data_of,
             stream_of: None,
             moved: None,
-            current_epoch: remembered.current_epoch,
-            voted_epoch: remembered.voted_epoch,
-            standing,
+            current_epoch: saved.current_epoch,
+            voted_epoch: saved.voted_epoch,
+            health_state,
             election: None,
-            hindrance: None,
+            blocked_reason: None,
             order: None,
             candidate: None,
-            yielding: None,
+            failover_pause: None,
             sent: [0; KINDS.len()],
             received: [0; KINDS.len()],
             faults: Faults::default(),
@@ -171,21 +172,21 @@ impl Cluster {
             random,
             caused: Vec::new(),
             actions: VecDeque::new(),
-            unsaved: Unsaved::Promises,
-            being_saved: Unsaved::Nothing,
-            save_knowledge: now,
+            unsaved: UnsavedChanges::Critical,
+            being_saved: UnsavedChanges::Nothing,
+            next_lazy_save: now,
             save_again: None,
             is_silent: false,
-            owes_answers: false,
-            duty_changed: true,
+            dropped_replies: false,
+            role_changed: true,
             next_link: 0,
             ticks: 0,
             next_tick: now,
             last_tick: now,
         };
         cluster.data_of = cluster.shard_of(&cluster.myself);
-        cluster.log_start(is_new, remembered.had_secret);
-        cluster.resume_grants(remembered.grants);
+        cluster.log_start(is_new, saved.had_secret);
+        cluster.resume_grants(saved.grants);
         cluster.set_settings(settings);
         cluster
     }
@@ -202,29 +203,30 @@ impl Cluster {
         }
     }
 
-    /// This node's id.
+    /// Returns this node's ID.
     pub fn id(&self) -> NodeId {
         self.myself.id
     }
 
-    /// The slots that this node has.
+    /// Returns the slots that this node owns.
     pub fn own_slots(&self) -> SlotSet {
         self.myself.slots.clone()
     }
 
-    /// Slots that this node has lost since it was asked last, and whose keys are to be deleted.
+    /// Returns the slots that this node has lost since the last call. Their keys must be deleted.
     pub fn take_lost(&mut self) -> SlotSet {
         std::mem::take(&mut self.lost)
     }
 
-    /// Another primary has taken these slots over: their keys are to be deleted here.
+    /// Schedules the deletion of the keys in slots that another primary has taken over.
     pub(crate) fn lose_slots(&mut self, slots: &SlotSet) {
         self.lost = self.lost.or(slots);
         self.left = self.left.or(slots);
     }
 
-    /// The server has loaded its data, which are in these slots. Those that this node has left were saved before that. If others
-    /// have a slot that was never here, its keys are kept until somebody says what is to become of them.
+    /// Reconciles the slot map with the loaded data, which has keys in `with_keys`. Keys in slots that this node has
+    /// given away are stale and are deleted. Keys in any other slot of another node are retained, and the slot is
+    /// marked as importing.
     pub fn handle_loaded(&mut self, with_keys: &SlotSet) {
         if !self.myself.is_primary() {
             return;
@@ -251,13 +253,13 @@ impl Cluster {
                 );
                 self.myself.slots.insert(slot);
             }
-            self.changed(Unsaved::Promises);
-            self.duty_changed();
+            self.changed(UnsavedChanges::Critical);
+            self.role_changed();
         }
         self.finish();
     }
 
-    /// Takes new settings.
+    /// Applies new settings.
     pub fn set_settings(&mut self, settings: Settings) {
         let node_timeout = settings.node_timeout.max(NODE_TIMEOUT_MIN);
         self.settings = Settings { node_timeout, ..settings };
@@ -275,18 +277,18 @@ impl Cluster {
         self.myself.no_failover = self.settings.no_failover;
         if self.myself.address != address {
             self.myself.address = address;
-            self.changed(Unsaved::Knowledge);
+            self.changed(UnsavedChanges::Recoverable);
         }
-        self.duty_changed();
+        self.role_changed();
         self.finish();
     }
 
-    /// Takes what has become of the server.
-    pub fn learn(&mut self, now: Millis, facts: Facts) {
-        let stands_still = facts.is_paused && !self.facts.is_paused;
+    /// Updates the state machine's view of the server.
+    pub fn update_facts(&mut self, now: Millis, facts: Facts) {
+        let is_write_paused = facts.is_paused && !self.facts.is_paused;
         let expected = self.facts.unix + now.since(self.learned);
-        let is_told = expected.0.abs_diff(facts.unix.0) <= CLOCKS_APART.0;
-        let unix = if is_told { expected } else { facts.unix };
+        let is_within_tolerance = expected.0.abs_diff(facts.unix.0) <= CLOCK_TOLERANCE.0;
+        let unix = if is_within_tolerance { expected } else { facts.unix };
         if self.facts.unix == Millis(0) {
             self.transfers.date_all(unix);
         }
@@ -298,8 +300,8 @@ impl Cluster {
         } else if self.myself.is_primary() {
             self.stream_of = None;
         }
-        if stands_still {
-            self.tell_successor(now);
+        if is_write_paused {
+            self.send_final_offset(now);
         }
         if self.order.is_some() {
             self.follow_to_end(now);
@@ -307,12 +309,12 @@ impl Cluster {
         self.finish();
     }
 
-    /// The next action to perform. O(1).
+    /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    /// When [`Cluster::handle_timeout`] wants to be called next.
+    /// Returns when [`Cluster::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Millis {
         let election = self.election.as_ref().and_then(Election::due);
         election.map_or(self.next_tick, |at| at.min(self.next_tick))
@@ -321,29 +323,29 @@ impl Cluster {
     /// Runs every timer that is due. O(nodes).
     pub fn handle_timeout(&mut self, now: Millis) {
         if now >= self.next_tick {
-            self.forgive_own_sleep(now);
+            self.reset_timeouts_after_pause(now);
             self.ticks += 1;
             (self.last_tick, self.next_tick) = (now, now + TICK);
             self.save_again(now);
             self.forgotten.retain(|_, one| one.until > now);
-            self.tend_strangers(now);
-            self.tend_links(now);
-            self.ping_somebody(now);
-            self.judge_silence(now);
-            self.tend_taken(now);
-            self.tend_repair(now);
-            self.tend_order(now);
+            self.maintain_handshakes(now);
+            self.maintain_links(now);
+            self.send_pings(now);
+            self.detect_timeouts(now);
+            self.expire_unconfirmed(now);
+            self.run_repair_timers(now);
+            self.advance_manual_failover(now);
             self.follow_moved(now);
-            self.answer_late(now);
-            self.look_for_orphans(now);
+            self.retry_deferred_vote(now);
+            self.check_orphaned_primaries(now);
         }
-        self.stand_for_election(now);
-        self.judge_cluster(now);
+        self.run_election(now);
+        self.update_health(now);
         self.finish();
     }
 
-    /// Time in which this process did not run is no silence of others.
-    fn forgive_own_sleep(&mut self, now: Millis) {
+    /// Restarts the ping timeouts after this process was paused, so that peers are not marked as failing.
+    fn reset_timeouts_after_pause(&mut self, now: Millis) {
         let slept = now.since(self.last_tick + TICK);
         if slept.0 > self.settings.node_timeout.0 / 4 {
             let waiting = self.peers.values_mut().filter(|peer| peer.pinged.is_some());
@@ -351,7 +353,7 @@ impl Cluster {
         }
     }
 
-    /// A node of that id, this one or another.
+    /// Returns the node with the given ID, which may be this node.
     pub(crate) fn node(&self, id: NodeId) -> Option<&Node> {
         if id == self.myself.id { Some(&self.myself) } else { self.peers.get(&id) }
     }
@@ -360,7 +362,7 @@ impl Cluster {
         if id == self.myself.id { Some(&mut self.myself) } else { self.peers.get_mut(&id) }
     }
 
-    /// All nodes whose ids are known, this one first.
+    /// Returns all known nodes, starting with this node.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         std::iter::once(&self.myself).chain(self.peers.values())
     }
@@ -369,12 +371,12 @@ impl Cluster {
         std::iter::once(&mut self.myself).chain(self.peers.values_mut())
     }
 
-    /// The replicas of `primary`.
+    /// Returns the replicas of `primary`.
     pub(crate) fn replicas(&self, primary: NodeId) -> impl Iterator<Item = &Node> {
         self.nodes().filter(move |node| node.follows(primary))
     }
 
-    /// This node if it is a primary, or the one that it follows.
+    /// Returns this node if it is a primary, or else its primary.
     pub(crate) fn my_primary(&self) -> Option<&Node> {
         match self.myself.primary() {
             Some(id) => self.node(id),
@@ -383,28 +385,28 @@ impl Cluster {
         }
     }
 
-    /// Whether this node is a replica that has yet to copy its primary's data.
+    /// Returns whether this node is a replica that has not yet synced with its primary.
     pub(crate) fn is_incomplete(&self) -> bool {
         !self.myself.is_primary() && self.data_of != self.shard_of(&self.myself)
     }
 
-    /// How many connections there are to and from others, and the bytes that they take.
+    /// Returns the number of bus connections and their memory usage in bytes.
     pub fn links(&self) -> (usize, usize) {
         let bytes = |link: &Link| size_of::<Link>() + link.unsent.1;
         (self.links.len(), self.links.values().map(bytes).sum())
     }
 
-    /// How many primaries are a majority of those that decide.
+    /// Returns the size of a majority of the primaries with slots.
     pub(crate) fn quorum(&self) -> usize {
         self.nodes().filter(|node| node.is_voter()).count() / 2 + 1
     }
 
-    /// For so long a vote counts, and the report of a silence.
+    /// Returns twice the node timeout, which is how long votes and failure reports are valid.
     pub(crate) fn twice_the_timeout(&self) -> Millis {
         Millis(self.settings.node_timeout.0.saturating_mul(2))
     }
 
-    /// Wall time of a moment, in milliseconds.
+    /// Converts the event time `at` to Unix time in milliseconds.
     pub(crate) fn unix(&self, now: Millis, at: Millis) -> u64 {
         self.facts.unix.since(now.since(at)).0
     }
@@ -418,80 +420,81 @@ impl Cluster {
         self.cause(Action::Log(level, text));
     }
 
-    /// Has the driver do something once what has changed is saved.
+    /// Queues an action, which is performed after the changes of the current input are saved.
     pub(crate) fn cause(&mut self, action: Action) {
         self.caused.push(action);
     }
 
-    /// Something is to be saved.
-    pub(crate) fn changed(&mut self, what: Unsaved) {
+    /// Marks the config file as needing a save.
+    pub(crate) fn changed(&mut self, what: UnsavedChanges) {
         self.unsaved = self.unsaved.max(what);
     }
 
-    /// What [`Cluster::duty`] tells may have changed.
-    pub(crate) fn duty_changed(&mut self) {
-        self.duty_changed = true;
+    /// Records that the result of [`Cluster::duty`] may have changed.
+    pub(crate) fn role_changed(&mut self) {
+        self.role_changed = true;
     }
 
-    /// Ends an input: what it has changed is saved before anything that it has caused is done.
+    /// Finishes an input: queues the save of its changes ahead of the actions that it caused.
     pub(crate) fn finish(&mut self) {
         let is_due = match self.unsaved {
-            Unsaved::Nothing => false,
-            Unsaved::Knowledge => {
-                self.save_again.is_none() && self.last_tick >= self.save_knowledge
+            UnsavedChanges::Nothing => false,
+            UnsavedChanges::Recoverable => {
+                self.save_again.is_none() && self.last_tick >= self.next_lazy_save
             }
-            Unsaved::Promises => !self.is_silent,
+            UnsavedChanges::Critical => !self.is_silent,
         };
         if is_due {
-            self.save_knowledge = self.last_tick + PATIENCE_MIN;
+            self.next_lazy_save = self.last_tick + TIMEOUT_MIN;
             self.actions.push_back(Action::Save);
         }
-        if std::mem::take(&mut self.duty_changed) {
-            self.actions.push_back(Action::Duty);
+        if std::mem::take(&mut self.role_changed) {
+            self.actions.push_back(Action::DesiredRole);
         }
         self.actions.extend(self.caused.drain(..));
     }
 
-    /// What the file is to hold, unless it does already. `handle_saved` or `handle_save_failed` must follow.
+    /// Returns the new contents of the config file, if they have changed. The caller must then call `handle_saved` or
+    /// `handle_save_failed`.
     pub fn file(&mut self) -> Option<String> {
         self.being_saved = std::mem::take(&mut self.unsaved);
-        (self.being_saved != Unsaved::Nothing).then(|| self.to_file())
+        (self.being_saved != UnsavedChanges::Nothing).then(|| self.to_file())
     }
 
-    /// What [`Cluster::file`] gave is durable.
+    /// Records that the contents returned by [`Cluster::file`] are durable.
     pub fn handle_saved(&mut self) {
-        self.being_saved = Unsaved::Nothing;
-        self.standing.is_new_in_office &= self.has_open_promises();
-        if std::mem::take(&mut self.owes_answers) {
-            // Redis asks once on a connection, and finds a node failed for as long as it gets no answer there.
+        self.being_saved = UnsavedChanges::Nothing;
+        self.health_state.is_promotion_unsaved &= self.has_unsaved_critical_state();
+        if std::mem::take(&mut self.dropped_replies) {
+            // Redis does not repeat a ping on a connection, and considers a node failing until that ping gets a reply.
             self.close_inbound();
             self.finish();
         }
         if self.waits_to_settle() {
-            self.duty_changed();
+            self.role_changed();
             self.finish();
         }
     }
 
-    /// Whether others are to rely on something that is not durable yet.
-    pub(crate) fn has_open_promises(&self) -> bool {
-        self.unsaved.max(self.being_saved) == Unsaved::Promises
+    /// Returns whether state that other nodes rely on is not durable yet.
+    pub(crate) fn has_unsaved_critical_state(&self) -> bool {
+        self.unsaved.max(self.being_saved) == UnsavedChanges::Critical
     }
 
-    /// It could not be made durable. Whoever cannot keep a promise makes none: if others would rely on it, what was
-    /// to be sent is forgotten, and nothing is sent until it is saved.
+    /// Handles a failed save. If other nodes would rely on the unsaved state, pending messages are dropped and sending
+    /// is suspended until a save succeeds.
     pub fn handle_save_failed(&mut self, now: Millis) {
         let lost = std::mem::take(&mut self.being_saved);
         self.unsaved = self.unsaved.max(lost);
-        self.save_again = Some(now + PATIENCE_MIN);
-        if lost == Unsaved::Promises {
-            (self.is_silent, self.owes_answers) = (true, true);
+        self.save_again = Some(now + TIMEOUT_MIN);
+        if lost == UnsavedChanges::Critical {
+            (self.is_silent, self.dropped_replies) = (true, true);
             self.actions.retain(|action| !matches!(action, Action::Send(..)));
-            self.judge_cluster(now);
+            self.update_health(now);
         }
     }
 
-    /// Tries again to save what could not be saved; what is sent from here on waits for that.
+    /// Retries a failed save. Messages sent from now on are queued after that save.
     fn save_again(&mut self, now: Millis) {
         if self.save_again.is_some_and(|at| now >= at) {
             self.save_again = None;

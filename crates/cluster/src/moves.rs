@@ -1,26 +1,26 @@
-//! Slots that are on their way from one node to another, key by key.
+//! The state of key-by-key slot migrations.
 
 use crate::slots::SlotSet;
 use base::{Millis, NodeId};
 
-/// Where a slot is going, at one of the two nodes.
+/// The direction of a slot migration, as seen from one of its two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// From this node, to that one.
+    /// The slot is migrating from this node to the given node.
     To(NodeId),
-    /// To this node, from that one.
+    /// This node is importing the slot from the given node.
     From(NodeId),
 }
 
 impl Move {
-    /// The other node.
+    /// Returns the other node of the migration.
     pub fn other(self) -> NodeId {
         match self {
             Move::To(id) | Move::From(id) => id,
         }
     }
 
-    /// The same move, with another node at the other end.
+    /// Returns the same migration with a different node at the other end.
     pub fn with(self, other: NodeId) -> Move {
         match self {
             Move::To(_) => Move::To(other),

@@ -1,4 +1,4 @@
-//! What is known of one node of the cluster.
+//! The state that is tracked for each node of the cluster.
 
 use crate::action::LinkId;
 use crate::slots::SlotSet;
@@ -6,93 +6,93 @@ use crate::wire::{Address, Flags};
 use base::{Millis, NodeId};
 use std::collections::BTreeMap;
 
-/// Whether a node answers.
+/// The failure detection state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {
-    /// As far as is known.
+    /// No failure has been detected.
     #[default]
     Fine,
-    /// Not this node.
+    /// The node does not reply to this node (PFAIL).
     Suspect,
-    /// Not most primaries, since then.
+    /// A majority of primaries cannot reach the node (FAIL), since the given time.
     Failed(Millis),
 }
 
-/// What a node is.
+/// The replication role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It may have slots.
+    /// A primary, which can own slots.
     #[default]
     Primary,
-    /// It follows that primary; who it is may have to be heard from the node itself.
+    /// A replica of the given primary. The primary may be unknown until the node itself reports it.
     Replica(Option<NodeId>),
 }
 
 /// A node.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own, not a state")]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub struct Node {
-    /// Its id, for life.
+    /// The node's permanent ID.
     pub id: NodeId,
-    /// What it is.
+    /// The node's role.
     pub role: Role,
-    /// Where it is. Without an IP nobody knows; this node itself has none until it has met another.
+    /// The node's address. An empty IP address means unknown, as it is for this node until its first handshake.
     pub address: Address,
-    /// Its host name, if it says one.
+    /// The node's host name, if it announces one.
     pub host_name: String,
-    /// The name by which people know it, if it says one.
+    /// The node's human-readable name, if it announces one.
     pub human_name: String,
-    /// The addresses that clients are told who come by IPv4, and by IPv6, if they are not the one of the bus.
+    /// The addresses reported to IPv4 and IPv6 clients, if they differ from the bus address.
     pub client_ips: [String; 2],
-    /// The ports that clients are told who come without TLS, and with it; 0 for those that other nodes use.
+    /// The ports reported to plaintext and TLS clients. 0 selects the port that other nodes use.
     pub client_ports: [u16; 2],
-    /// The id of its shard, if it says one.
+    /// The node's shard ID, if it announces one.
     pub shard: Option<NodeId>,
-    /// The epoch of its slots.
+    /// The node's config epoch.
     pub epoch: u64,
-    /// Its slots. No slot is in the sets of two nodes.
+    /// The node's slots. No slot belongs to two nodes.
     pub slots: SlotSet,
-    /// How far it has come in its log.
+    /// The node's replication offset.
     pub offset: u64,
-    /// Whether it answers.
+    /// The node's failure detection state.
     pub health: Health,
-    /// It does not take its primary's place.
+    /// Whether automatic failover is disabled on the node.
     pub no_failover: bool,
-    /// Replicas may leave their primary for it.
+    /// Whether replicas may migrate to the node.
     pub takes_replicas: bool,
-    /// It has shown that it knows extensions beyond those of 7.0.
+    /// Whether the node supports extensions newer than Redis 7.0.
     pub knows_extensions: bool,
-    /// It has shown that it understands light messages.
+    /// Whether the node supports light messages.
     pub knows_light: bool,
-    /// It has shown that it understands of its primary's moves.
+    /// Whether the node supports the extension that lists its primary's migrations.
     pub knows_moves: bool,
-    /// Since when a ping waits for its answer.
+    /// When the oldest ping without a reply was sent.
     pub pinged: Option<Millis>,
-    /// When it answered last.
-    pub answered: Option<Millis>,
-    /// When the ping was sent that it has answered last: it does not miss this node before the node timeout is over
-    /// from then on.
-    pub vouched: Option<Millis>,
-    /// When anything came from it last.
-    pub heard: Option<Millis>,
-    /// Since when it has slots, and no replica that works.
+    /// When the last PONG was received.
+    pub last_pong: Option<Millis>,
+    /// When the last acknowledged ping was sent. This starts a lease: the node will not mark this node as failing until
+    /// one node timeout later.
+    pub lease_start: Option<Millis>,
+    /// When the last message of any type was received.
+    pub last_received: Option<Millis>,
+    /// Since when the node has had slots but no healthy replica.
     pub orphaned: Option<Millis>,
-    /// When the handshake with it ended or MEET was last repeated, until it has certainly added this node.
+    /// When the handshake finished or the MEET was last repeated. Cleared once the node has certainly added this node.
     pub met: Option<Millis>,
-    /// It sent the MEET, and has sent no ping since. It may have abandoned the handshake before the reply arrived.
+    /// Whether the node sent the MEET and no ping since. It may have abandoned the handshake before the reply arrived.
     pub awaits_first_ping: bool,
-    /// When this node has voted for one of its replicas last.
+    /// When this node last voted for one of the node's replicas.
     pub voted: Option<Millis>,
-    /// Which primaries say that it does not answer, and when they said so last.
+    /// The primaries that report the node as failing, with the time of each last report.
     pub reports: BTreeMap<NodeId, Millis>,
-    /// Our connection to it.
+    /// The connection to the node.
     pub outbound: Option<LinkId>,
-    /// Its connection to us.
+    /// The connection from the node.
     pub inbound: Option<LinkId>,
 }
 
 impl Node {
-    /// A primary of which no more is known than where it is.
+    /// Creates a primary for which only the ID and address are known.
     pub fn new(id: NodeId, address: Address) -> Node {
         Node {
             id,
@@ -113,9 +113,9 @@ impl Node {
             knows_light: false,
             knows_moves: false,
             pinged: None,
-            answered: None,
-            vouched: None,
-            heard: None,
+            last_pong: None,
+            lease_start: None,
+            last_received: None,
             orphaned: None,
             met: None,
             awaits_first_ping: false,
@@ -126,12 +126,12 @@ impl Node {
         }
     }
 
-    /// Whether it follows nobody.
+    /// Returns whether the node is a primary.
     pub fn is_primary(&self) -> bool {
         self.role == Role::Primary
     }
 
-    /// Whom it follows, as far as is known.
+    /// Returns the node's primary, if it is a replica and its primary is known.
     pub fn primary(&self) -> Option<NodeId> {
         match self.role {
             Role::Primary => None,
@@ -139,33 +139,33 @@ impl Node {
         }
     }
 
-    /// Whether it follows `primary`.
+    /// Returns whether the node is a replica of `primary`.
     pub fn follows(&self, primary: NodeId) -> bool {
         self.primary() == Some(primary)
     }
 
-    /// Whether it is a primary with slots: one of those that decide.
+    /// Returns whether the node is a primary with slots, which gives it a vote.
     pub fn is_voter(&self) -> bool {
         self.is_primary() && !self.slots.is_empty()
     }
 
-    /// Whether most primaries agree that it does not answer.
+    /// Returns whether a majority of primaries consider the node failed.
     pub fn has_failed(&self) -> bool {
         matches!(self.health, Health::Failed(_))
     }
 
-    /// The address that clients are told, who come by IPv6 or not.
+    /// Returns the address reported to IPv6 or IPv4 clients.
     pub fn ip_for(&self, by_ipv6: bool) -> &str {
         let own = &self.client_ips[usize::from(by_ipv6)];
         if own.is_empty() { &self.address.ip } else { own }
     }
 
-    /// Whether nobody knows where it is.
+    /// Returns whether the node's address is unknown.
     pub fn is_lost(&self) -> bool {
         self.address.ip.is_empty() || self.address.bus_port == 0
     }
 
-    /// What it is, in the bits of the bus.
+    /// Returns the node's flags as they are sent on the bus.
     pub fn flags(&self) -> Flags {
         let role = if self.is_primary() { Flags::PRIMARY } else { Flags::REPLICA };
         role | Flags::SUSPECT.when(self.health == Health::Suspect)
@@ -175,23 +175,23 @@ impl Node {
     }
 }
 
-/// A node that gossip does not bring back.
+/// A ban that prevents gossip from re-adding a forgotten node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Forgotten {
     pub(crate) until: Millis,
-    /// Others are to forget it, too.
-    pub(crate) is_told: bool,
+    /// Whether the ban is propagated to other nodes.
+    pub(crate) is_propagated: bool,
 }
 
-/// Somebody whom this node has been told to meet, and whose id it has yet to hear.
+/// A handshake with a node whose ID is not known yet.
 #[derive(Clone, Debug)]
-pub struct Stranger {
-    /// Where.
+pub struct Handshake {
+    /// The node's address.
     pub address: Address,
-    /// Since when.
+    /// When the handshake started.
     pub since: Millis,
-    /// Whether it is to take this node in; else it has asked for that itself.
-    pub is_to_meet: bool,
-    /// Our connection.
+    /// Whether this node sends the MEET. If false, the other node has sent it.
+    pub sends_meet: bool,
+    /// The connection to the node.
     pub link: Option<LinkId>,
 }

@@ -1,4 +1,4 @@
-//! Publishing to other nodes: to all, or to those of this node's shard.
+//! Propagation of Pub/Sub messages to all nodes, or to the nodes of this shard.
 
 use crate::action::LinkId;
 use crate::machine::Cluster;
@@ -6,13 +6,13 @@ use crate::wire::{Body, Message, Publication};
 use std::sync::Arc;
 
 impl Cluster {
-    /// A client has published something here. Nodes that understand light messages get one.
+    /// Propagates a message that a local client has published. Nodes that support light messages receive that format.
     pub fn publish(&mut self, publication: Publication) {
         let shard = self.my_primary().map_or(self.myself.id, |primary| primary.id);
         let is_sharded = publication.is_sharded;
         let is_meant =
             |peer: &&crate::node::Node| !is_sharded || peer.id == shard || peer.follows(shard);
-        // Once it has called back, it has heard who we are.
+        // A node that has connected back has already identified this node.
         let links: Vec<(LinkId, bool)> = (self.peers.values().filter(is_meant))
             .filter_map(|peer| Some((peer.outbound?, peer.knows_light && peer.inbound.is_some())))
             .collect();

@@ -11,7 +11,7 @@
 //! Invariant: a stranded slot is in neither `lost` nor `left`, so its keys also survive a restart.
 
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
 use crate::settings::KeyCounts;
 use crate::slots::SlotSet;
@@ -34,16 +34,16 @@ impl Cluster {
     }
 
     /// Runs the timers of this module.
-    pub(crate) fn tend_repair(&mut self, now: Millis) {
+    pub(crate) fn run_repair_timers(&mut self, now: Millis) {
         if now >= self.repair.unassigned_until {
             self.repair.unassigned = SlotSet::default();
         }
         if self.repair.broadcast_at.take_if(|at| now >= *at).is_some() {
-            self.tell_news(now);
+            self.broadcast_state(now);
         }
     }
 
-    /// Marks as stranded those of the `lost` slots of which `claimant` may lack keys, and returns them.
+    /// Marks as stranded the `lost` slots for which `claimant` may be missing keys, and returns them.
     pub(crate) fn strand(&mut self, claimant: NodeId, lost: &SlotSet) -> SlotSet {
         if lost.is_empty() || !self.myself.is_primary() {
             return SlotSet::default();
@@ -93,10 +93,10 @@ impl Cluster {
         if let Some(owner) = last_owner.filter(|_| is_bare) {
             self.leave_last_slot(now, owner);
         }
-        self.changed(Unsaved::Promises);
-        self.duty_changed();
+        self.changed(UnsavedChanges::Critical);
+        self.role_changed();
         let id = self.myself.id;
-        self.tell_news_to(now, |peer| peer.follows(id));
+        self.send_state_to(now, |peer| peer.follows(id));
         self.finish();
     }
 }

@@ -1,29 +1,29 @@
-//! Who serves which slot, as one node sees it, and where that sends a command.
+//! The routing table: one node's slot map, and the redirection rules for commands.
 //!
-//! A table is made as a whole and then never changes: whoever decides by it, or tells clients of it, sees one state
-//! of the cluster. A slot that is *open* is on its way from one node to another, key by key. There it depends on
-//! which keys are here yet or still; so that this can be looked up under their locks, a command is asked about twice:
-//! [`Routes::route`] before, [`Opening::settle`] with them.
+//! A table is immutable once built, so routing decisions and topology replies see a consistent state of the cluster. An
+//! *open* slot is being migrated key by key. Routing in such a slot depends on which keys exist locally, which must be
+//! checked under their locks. A command is therefore checked twice: by [`Routes::route`] before locking, and by
+//! [`PendingRoute::settle`] with the locks held.
 //!
-//! Source: Redis cluster specification, "MOVED Redirection", "ASK redirection" and "Multi-key operations"; the order
-//! in which reasons are given, and their texts, are those of Redis 7.0.15.
+//! Source: Redis cluster specification, "MOVED Redirection", "ASK redirection" and "Multi-key operations". The
+//! precedence and the texts of the errors are those of Redis 7.0.15.
 
 use crate::slots::SlotSet;
 use base::HostPort;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// How many slots there are.
+/// The number of hash slots.
 pub const SLOT_COUNT: usize = 16384;
 
-/// Another node, by its place in [`Routes::nodes`].
-pub type NodePlace = u16;
+/// The index of another node in [`Routes::nodes`].
+pub type NodeIndex = u16;
 
-/// Where clients reach a node.
+/// The address at which clients reach a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
-    /// An address or a name, as clients are to be told it: `?` if it has no name but is to be called by one, empty if
-    /// clients are to take the host that they are connected to.
+    /// The IP address or host name reported to clients. It is `?` if a host name is required but unknown, and empty if
+    /// clients should reuse the host that they are connected to.
     pub host: String,
     /// The port without TLS; 0 if there is none.
     pub port: u16,
@@ -32,123 +32,123 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// The port for clients who speak TLS, or do not. The other one where a node has one alone.
+    /// Returns the TLS or plaintext port. Falls back to the other port if the node has only one.
     fn port_for(&self, encrypted: bool) -> u16 {
-        let (wanted, other) =
+        let (preferred, other) =
             if encrypted { (self.tls_port, self.port) } else { (self.port, self.tls_port) };
-        if wanted == 0 { other } else { wanted }
+        if preferred == 0 { other } else { preferred }
     }
 }
 
-/// Who owns a slot.
+/// The owner of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Owner {
-    /// Nobody.
+    /// The slot is unassigned.
     #[default]
-    Nobody,
+    Unassigned,
     /// This node.
     Me,
-    /// Another one.
-    Other(NodePlace),
+    /// Another node.
+    Other(NodeIndex),
 }
 
-/// What happens to a slot that is on its way.
+/// The migration state of an open slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Open {
-    /// Its keys leave this node for another one.
-    MigratingTo(NodePlace),
-    /// Its keys come here from another node.
-    ImportingFrom(NodePlace),
+pub enum OpenSlot {
+    /// The slot's keys are migrating to another node.
+    MigratingTo(NodeIndex),
+    /// The slot's keys are being imported from another node.
+    ImportingFrom(NodeIndex),
 }
 
-/// Which node serves which slot.
+/// The routing table, which maps slots to nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Routes {
     /// The owner of each slot.
     pub owners: Box<[Owner]>,
-    /// Slots that are on their way from here or to here.
-    pub open: BTreeMap<u16, Open>,
-    /// Slots of this node whose clients wait, since they are about to leave or have just come.
+    /// The slots that this node is migrating or importing key by key.
+    pub open: BTreeMap<u16, OpenSlot>,
+    /// This node's slots whose clients are blocked during the final step of an atomic migration.
     pub held: SlotSet,
     /// The other nodes.
     pub nodes: Vec<Endpoint>,
-    /// The hosts that clients are told who come by IPv6, where they are others.
-    pub ipv6_hosts: BTreeMap<NodePlace, String>,
+    /// The hosts reported to IPv6 clients, where they differ from those in `nodes`.
+    pub ipv6_hosts: BTreeMap<NodeIndex, String>,
     /// For each node with a plaintext and a TLS port: its address with the port that nodes do not use, and the port that
     /// they do use. A tool passes the ports of its own connection type to MIGRATE, which connects like the bus.
     pub migrate_ports: BTreeMap<HostPort, u16>,
-    /// The node whose replica this is; `None` for a primary.
-    pub primary: Option<NodePlace>,
-    /// Too much of the cluster is missing: it serves nobody, or reads alone.
+    /// This node's primary; `None` if this node is a primary.
+    pub primary: Option<NodeIndex>,
+    /// Whether the cluster is down, so that it serves no keys, or only reads.
     pub is_down: bool,
 }
 
-/// What a command does with what it names.
+/// How a command accesses its keys or channels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It reads keys.
+    /// The command reads keys.
     Read,
-    /// It may write keys.
+    /// The command may write keys.
     Write,
-    /// It sends keys to another server: MIGRATE.
+    /// The command is MIGRATE, which sends keys to another server.
     Migrate,
-    /// It names shard channels, which have slots as keys have.
+    /// The command uses shard channels, which map to slots like keys.
     Channels,
 }
 
-/// What a command wants.
+/// The properties of a command that affect routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
-    /// What it does.
+pub struct CommandAccess {
+    /// The type of access.
     pub kind: Kind,
-    /// It may run while the cluster is down, unless it writes.
+    /// Whether the command may run while the cluster is down, provided that it does not write.
     pub runs_when_down: bool,
 }
 
-/// What the connection has said and is.
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own, not a state")]
+/// The properties of a client connection that affect routing.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Asker {
-    /// It has been sent here for a slot that is on its way (ASKING).
+pub struct ClientFlags {
+    /// Whether the client has sent ASKING after an ASK redirection.
     pub is_asking: bool,
-    /// It reads from replicas (READONLY).
+    /// Whether the client has enabled replica reads with READONLY.
     pub reads_replicas: bool,
-    /// It speaks TLS.
+    /// Whether the client uses TLS.
     pub is_encrypted: bool,
-    /// It has come by IPv6.
+    /// Whether the client is connected over IPv6.
     pub comes_by_ipv6: bool,
 }
 
-/// Where a command runs, if it is not refused.
+/// The routing decision for a command that is not rejected outright.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Here.
+    /// The command runs on this node.
     Here,
-    /// Here if the right ones of its keys are here.
-    Depends(Opening),
+    /// The decision depends on which of the command's keys exist locally.
+    Depends(PendingRoute),
 }
 
-/// What becomes of a command in an open slot, by its keys.
+/// The pending routing decision for a command in an open slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Opening {
-    /// Its keys leave: a client whose keys are all gone is sent after them.
+pub enum PendingRoute {
+    /// The slot is migrating. If none of the keys exist locally, the client gets this redirection.
     Leaving(Redirect),
-    /// Its keys arrive.
+    /// The slot is being imported.
     Arriving,
 }
 
-/// How many of a command's keys are here.
+/// The numbers of a command's keys that do and do not exist locally.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Keys {
-    /// Those that are.
+pub struct KeyPresence {
+    /// The number of keys that exist.
     pub present: usize,
-    /// Those that are not.
+    /// The number of keys that do not exist.
     pub missing: usize,
-    /// It names more than one key, the same one twice not counted.
+    /// Whether the command has more than one distinct key.
     pub are_several: bool,
 }
 
-/// Why a command does not run here, in the words that clients of a cluster go by.
+/// The reason why a command does not run on this node. Cluster clients parse these error texts.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Redirect {
     /// Another node owns the slot.
@@ -158,41 +158,41 @@ pub enum Redirect {
         slot: u16,
         /// The other node's host.
         host: String,
-        /// Its port.
+        /// The other node's port.
         port: u16,
     },
-    /// The keys may be at another node already, which is asked for them this once.
+    /// The keys may already be on another node. The client should retry there, for this command only.
     #[error("ASK {slot} {host}:{port}")]
     Ask {
         /// The slot.
         slot: u16,
         /// The other node's host.
         host: String,
-        /// Its port.
+        /// The other node's port.
         port: u16,
     },
-    /// Some keys are here and some are not.
+    /// Only some of the keys exist on this node.
     #[error("TRYAGAIN Multiple keys request during rehashing of slot")]
     TryAgain,
-    /// Keys of several slots.
+    /// The keys belong to different slots.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
-    /// Nobody owns the slot.
+    /// The slot is unassigned.
     #[error("CLUSTERDOWN Hash slot not served")]
     NotServed,
-    /// The cluster serves nobody.
+    /// The cluster is down.
     #[error("CLUSTERDOWN The cluster is down")]
     Down,
-    /// The cluster serves reads alone.
+    /// The cluster is down and serves only reads.
     #[error("CLUSTERDOWN The cluster is down and only accepts read commands")]
     OnlyReads,
 }
 
 impl Default for Routes {
-    /// The table of a node that knows no other and owns nothing: the cluster is down.
+    /// Returns the table of a node without peers or slots, for which the cluster is down.
     fn default() -> Routes {
         Routes {
-            owners: vec![Owner::Nobody; SLOT_COUNT].into_boxed_slice(),
+            owners: vec![Owner::Unassigned; SLOT_COUNT].into_boxed_slice(),
             open: BTreeMap::new(),
             held: SlotSet::default(),
             nodes: Vec::new(),
@@ -205,101 +205,109 @@ impl Default for Routes {
 }
 
 impl Routes {
-    /// The owner of `slot`.
+    /// Returns the owner of `slot`.
     #[inline]
     pub fn owner(&self, slot: u16) -> Owner {
         self.owners.get(usize::from(slot)).copied().unwrap_or_default()
     }
 
-    /// Whether this node owns `slot`, or its primary does.
+    /// Returns whether this node or its primary owns `slot`.
     #[inline]
-    pub fn is_ours(&self, slot: u16) -> bool {
+    pub fn is_in_own_shard(&self, slot: u16) -> bool {
         match self.owner(slot) {
             Owner::Me => true,
             Owner::Other(node) => self.primary == Some(node),
-            Owner::Nobody => false,
+            Owner::Unassigned => false,
         }
     }
 
-    /// Where a command runs that names keys or channels of `slots`, one slot for each of them.
+    /// Routes a command. `slots` yields the slot of each of its keys or channels.
     ///
     /// # Errors
-    /// What its client is told if it does not run here, whatever keys there are.
+    /// Returns the error for the client if the command cannot run on this node, regardless of which keys exist.
     pub fn route(
         &self,
         slots: impl IntoIterator<Item = u16>,
-        wanted: Wanted,
-        asker: Asker,
+        access: CommandAccess,
+        client: ClientFlags,
     ) -> Result<Route, Redirect> {
         let mut slots = slots.into_iter();
         let Some(slot) = slots.next() else { return Ok(Route::Here) };
         let owner = self.owner(slot);
-        if owner == Owner::Nobody {
+        if owner == Owner::Unassigned {
             return Err(Redirect::NotServed);
         }
         if slots.any(|other| other != slot) {
             return Err(Redirect::CrossSlot);
         }
         if self.is_down {
-            match wanted.kind {
-                _ if !wanted.runs_when_down => return Err(Redirect::Down),
+            match access.kind {
+                _ if !access.runs_when_down => return Err(Redirect::Down),
                 Kind::Write | Kind::Migrate => return Err(Redirect::OnlyReads),
                 Kind::Read | Kind::Channels => {}
             }
         }
         let reads_here = match owner {
-            Owner::Other(node) => self.primary == Some(node) && asker.reads_replicas,
-            Owner::Me | Owner::Nobody => false,
-        } && wanted.kind == Kind::Read;
-        let is_open = |open: &&Open| match open {
-            // The mark of a slot that has left for good may still be there.
-            Open::MigratingTo(_) => owner == Owner::Me || reads_here,
-            Open::ImportingFrom(_) => {
-                self.primary.is_none() || wanted.kind == Kind::Read && asker.reads_replicas
+            Owner::Other(node) => self.primary == Some(node) && client.reads_replicas,
+            Owner::Me | Owner::Unassigned => false,
+        } && access.kind == Kind::Read;
+        let is_open = |open: &&OpenSlot| match open {
+            // A slot can still be marked as migrating after its migration has finished.
+            OpenSlot::MigratingTo(_) => owner == Owner::Me || reads_here,
+            OpenSlot::ImportingFrom(_) => {
+                self.primary.is_none() || access.kind == Kind::Read && client.reads_replicas
             }
         };
-        // Channels stay with the owner until the slot has gone.
-        let has_keys = wanted.kind != Kind::Channels;
+        // Shard channels stay on the owner until the migration finishes.
+        let has_keys = access.kind != Kind::Channels;
         match self.open.get(&slot).filter(is_open) {
-            Some(_) if wanted.kind == Kind::Migrate => return Ok(Route::Here),
-            Some(Open::MigratingTo(node)) if has_keys => {
-                let (host, port) = self.told(*node, asker);
-                return Ok(Route::Depends(Opening::Leaving(Redirect::Ask { slot, host, port })));
+            Some(_) if access.kind == Kind::Migrate => return Ok(Route::Here),
+            Some(OpenSlot::MigratingTo(node)) if has_keys => {
+                let (host, port) = self.redirect_address(*node, client);
+                return Ok(Route::Depends(PendingRoute::Leaving(Redirect::Ask {
+                    slot,
+                    host,
+                    port,
+                })));
             }
-            Some(Open::ImportingFrom(_)) if asker.is_asking => {
-                return Ok(if has_keys { Route::Depends(Opening::Arriving) } else { Route::Here });
+            Some(OpenSlot::ImportingFrom(_)) if client.is_asking => {
+                return Ok(if has_keys {
+                    Route::Depends(PendingRoute::Arriving)
+                } else {
+                    Route::Here
+                });
             }
             _ => {}
         }
         let Owner::Other(node) = owner else { return Ok(Route::Here) };
-        let is_shared = wanted.kind == Kind::Channels && self.primary == Some(node);
+        let is_shared = access.kind == Kind::Channels && self.primary == Some(node);
         if reads_here || is_shared {
             return Ok(Route::Here);
         }
-        let (host, port) = self.told(node, asker);
+        let (host, port) = self.redirect_address(node, client);
         Err(Redirect::Moved { slot, host, port })
     }
 
-    /// Host and port of `node` as `asker` is told them.
-    fn told(&self, node: NodePlace, asker: Asker) -> (String, u16) {
+    /// Returns the host and port of `node` as they are reported to `client`.
+    fn redirect_address(&self, node: NodeIndex, client: ClientFlags) -> (String, u16) {
         let endpoint = self.nodes.get(usize::from(node)).cloned().unwrap_or_default();
-        let port = endpoint.port_for(asker.is_encrypted);
-        let other = self.ipv6_hosts.get(&node).filter(|_| asker.comes_by_ipv6);
+        let port = endpoint.port_for(client.is_encrypted);
+        let other = self.ipv6_hosts.get(&node).filter(|_| client.comes_by_ipv6);
         (other.cloned().unwrap_or(endpoint.host), port)
     }
 }
 
-impl Opening {
-    /// Decides by the keys, which are locked.
+impl PendingRoute {
+    /// Completes the routing decision while the keys are locked.
     ///
     /// # Errors
-    /// What the client is told if the command does not run here.
-    pub fn settle(self, keys: Keys) -> Result<(), Redirect> {
+    /// Returns the error for the client if the command cannot run on this node.
+    pub fn settle(self, keys: KeyPresence) -> Result<(), Redirect> {
         match self {
             _ if keys.missing == 0 => Ok(()),
-            Opening::Leaving(ask) if keys.present == 0 => Err(ask),
-            Opening::Arriving if !keys.are_several => Ok(()),
-            Opening::Leaving(_) | Opening::Arriving => Err(Redirect::TryAgain),
+            PendingRoute::Leaving(ask) if keys.present == 0 => Err(ask),
+            PendingRoute::Arriving if !keys.are_several => Ok(()),
+            PendingRoute::Leaving(_) | PendingRoute::Arriving => Err(Redirect::TryAgain),
         }
     }
 }

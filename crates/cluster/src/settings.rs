@@ -1,82 +1,82 @@
-//! What the user has set, and what the server tells of itself.
+//! The inputs of the state machine: user settings and the state of the server.
 
 use base::Millis;
 
-/// Nodes look at each other ten times a second: a shorter node timeout than this is taken for it.
+/// The minimum node timeout. Shorter values are raised to this, because timers run only every 100 ms.
 pub(crate) const NODE_TIMEOUT_MIN: Millis = Millis(500);
 
-/// What CLUSTER answers and redirections name as the endpoint of a node.
+/// The type of endpoint used in CLUSTER replies and redirections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndpointKind {
-    /// Its address.
+    /// The node's IP address.
     #[default]
     Ip,
-    /// Its host name.
+    /// The node's host name.
     HostName,
-    /// Nothing: the client is to use the address by which it came.
+    /// No endpoint. The client reuses the address that it is connected to.
     Unknown,
 }
 
-/// What this node tells others of itself. What is empty or 0 is found out.
+/// The addresses and names that this node announces. Empty or zero values are detected automatically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
-    /// Its address.
+    /// The IP address.
     pub ip: String,
-    /// Its port for clients.
+    /// The client port.
     pub port: u16,
-    /// Its port for the other kind of clients: those without TLS if the bus is encrypted, else those with it.
+    /// The other client port: the plaintext port if the bus is encrypted, or else the TLS port.
     pub other_port: u16,
-    /// The port of its bus.
+    /// The bus port.
     pub bus_port: u16,
-    /// Its host name.
+    /// The host name.
     pub host_name: String,
-    /// The name by which people know it.
+    /// The human-readable node name.
     pub human_name: String,
-    /// The addresses for clients who come by IPv4, and by IPv6.
+    /// The addresses for IPv4 and IPv6 clients.
     pub client_ips: [String; 2],
-    /// The ports for clients without TLS, and with it, if they are not those that other nodes use.
+    /// The ports for plaintext and TLS clients, if they differ from those that other nodes use.
     pub client_ports: [u16; 2],
 }
 
-/// The settings.
+/// The cluster settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "each is one independent switch")]
 pub struct Settings {
-    /// After such a silence a node is suspect.
+    /// The time without a reply after which a node is marked as suspect.
     pub node_timeout: Millis,
     /// How often a random node is pinged.
     pub ping_interval: Millis,
-    /// For how long gossip does not bring back a node that was forgotten.
-    pub forgets_for: Millis,
-    /// How long a failover by order may take.
-    pub handover_timeout: Millis,
-    /// How old the data of a candidate may be, in node timeouts; 0 is any age.
+    /// How long gossip about a forgotten node is ignored.
+    pub blacklist_ttl: Millis,
+    /// The timeout of a manual failover.
+    pub manual_failover_timeout: Millis,
+    /// The maximum age of a failover candidate's data, in node timeouts. 0 means no limit.
     pub validity_factor: u64,
     /// How often a primary pings its replicas.
     pub replica_ping_period: Millis,
-    /// This replica never takes its primary's place by itself.
+    /// Disables automatic failover on this replica.
     pub no_failover: bool,
-    /// How many working replicas a primary keeps when others need one.
+    /// The number of healthy replicas that a primary must retain when one migrates away.
     pub migration_barrier: usize,
-    /// Replicas may move to primaries without one.
+    /// Whether replicas may migrate to primaries that have no replica.
     pub replicas_may_move: bool,
-    /// Nothing is served while a slot has no owner that works.
+    /// Whether the cluster is down while any slot has no healthy owner.
     pub needs_all_slots: bool,
-    /// Unsent bytes at which a link is closed; 0 is no limit.
+    /// The send buffer size, in bytes, above which a link is closed. 0 means no limit.
     pub link_bytes_max: usize,
-    /// How many transfers of slots are remembered.
+    /// The number of atomic slot migrations retained in the history.
     pub transfers_known_max: usize,
-    /// Of how many in a hundred of the other nodes a greeting tells.
+    /// The percentage of nodes that each heartbeat gossips about.
     pub gossip_percent: usize,
-    /// Clients can choose among several databases.
+    /// Whether clients can select from several databases.
     pub has_databases: bool,
-    /// What clients are told as the endpoint of a node.
+    /// The type of endpoint reported to clients.
     pub endpoint: EndpointKind,
-    /// The bus is encrypted: the first port that nodes tell is that for encrypted connections, too.
+    /// Whether the bus uses TLS. If so, the first port that nodes announce is the TLS port.
     pub is_encrypted: bool,
-    /// So are connections of replicas.
-    pub follows_encrypted: bool,
-    /// What this node tells of itself.
+    /// Whether replication connections use TLS.
+    pub replication_uses_tls: bool,
+    /// The addresses and names that this node announces.
     pub announced: Announced,
 }
 
@@ -85,8 +85,8 @@ impl Default for Settings {
         Settings {
             node_timeout: Millis(15_000),
             ping_interval: Millis(1_000),
-            forgets_for: Millis(60_000),
-            handover_timeout: Millis(5_000),
+            blacklist_ttl: Millis(60_000),
+            manual_failover_timeout: Millis(5_000),
             validity_factor: 10,
             replica_ping_period: Millis(10_000),
             no_failover: false,
@@ -99,46 +99,46 @@ impl Default for Settings {
             has_databases: false,
             endpoint: EndpointKind::Ip,
             is_encrypted: false,
-            follows_encrypted: false,
+            replication_uses_tls: false,
             announced: Announced::default(),
         }
     }
 }
 
-/// What a test wants to go wrong.
+/// Faults injected by tests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Faults {
-    /// Messages of that kind are not heard.
-    pub(crate) deaf_to: Option<u16>,
-    /// The connection ends on which one of them arrives.
+    /// The type of incoming message to drop.
+    pub(crate) dropped_type: Option<u16>,
+    /// Whether dropping a message also closes its connection.
     pub(crate) closes: bool,
 }
 
-/// What the machine has to know of the server. The driver tells it anew before whatever else it tells.
+/// The server state that the state machine requires. The driver updates it before every other input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// The time of the wall clock.
+    /// The wall-clock time.
     pub unix: Millis,
-    /// The end of the log: what was written, or followed of the primary's.
+    /// The replication offset: the end of the replication log.
     pub offset: u64,
-    /// Since when nothing has come from the primary; `None` if its data were never had.
+    /// When data was last received from the primary; `None` if this node has never synced with it.
     pub silence: Option<Millis>,
-    /// Whether a replica has all data of the primary that it is to follow, and gets what is written there.
+    /// Whether this replica has synced with its assigned primary and is replicating from it.
     pub is_synced: bool,
-    /// Whether that reaches it now.
+    /// Whether the replication link is currently up.
     pub is_linked: bool,
-    /// Whether writes stand still because [`crate::Duty::holds_writes`] wants it: `offset` is the last one then.
+    /// Whether writes are paused because of [`crate::Duty::holds_writes`]. If so, `offset` is final.
     pub is_paused: bool,
 }
 
-/// What the machine asks about keys while it answers a command.
+/// Key counts that the state machine queries while it runs a command.
 pub trait KeyCounts {
-    /// How many there are in `slot`.
+    /// Returns the number of keys in `slot`.
     fn count(&self, slot: u16) -> usize;
-    /// How many there are in `slot`, with those that came with it while it is another node's.
+    /// Returns the number of keys in `slot`, including those staged by an import that has not completed.
     fn count_all(&self, slot: u16) -> usize {
         self.count(slot)
     }
-    /// Whether there is none at all.
+    /// Returns whether there are no keys at all.
     fn is_empty(&self) -> bool;
 }

@@ -1,21 +1,21 @@
-//! A set of hash slots, as the bus and the tables have it: one bit for each.
+//! A set of hash slots, stored as the bitmap that the cluster bus uses.
 //!
-//! Slot `s` is bit `s % 8`, lowest first, of byte `s / 8`.
+//! Slot `s` is bit `s % 8` of byte `s / 8`, counting from the least significant bit.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// The hash slots of a cluster.
+/// The number of hash slots in a cluster.
 pub const SLOTS: u16 = 16384;
-/// The bytes of a set.
+/// The size of the bitmap in bytes.
 pub const SET_BYTES: usize = SLOTS as usize / 8;
 
-/// A set of slots. Its copies share their bytes until one changes: each message carries one.
+/// A set of slots. Clones share the bitmap copy-on-write, because every message carries one.
 #[derive(Clone, Default)]
 pub struct SlotSet {
-    /// How many there are: asked far more often than changed.
+    /// The number of slots, cached because it is read far more often than it changes.
     len: usize,
-    /// Most sets are empty, and need none.
+    /// The bitmap. Most sets are empty and do not allocate one.
     bytes: Option<Arc<[u8; SET_BYTES]>>,
 }
 
@@ -28,29 +28,29 @@ impl PartialEq for SlotSet {
 impl Eq for SlotSet {}
 
 impl SlotSet {
-    /// The set that these bytes write.
+    /// Creates a set from a bitmap.
     pub fn from_bytes(bytes: &[u8; SET_BYTES]) -> SlotSet {
         let len = count(bytes);
         SlotSet { len, bytes: (len > 0).then(|| Arc::new(*bytes)) }
     }
 
-    /// The set as bytes.
+    /// Returns the bitmap.
     pub fn as_bytes(&self) -> &[u8; SET_BYTES] {
         self.bytes.as_deref().unwrap_or(&[0; SET_BYTES])
     }
 
-    /// All slots.
+    /// Returns the set of all slots.
     pub fn all() -> SlotSet {
         SlotSet::from_bytes(&[0xff; SET_BYTES])
     }
 
-    /// Whether `slot` is in it.
+    /// Returns whether the set contains `slot`.
     pub fn contains(&self, slot: u16) -> bool {
         let byte = self.as_bytes().get(usize::from(slot / 8));
         byte.is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
     }
 
-    /// Puts `slot` into it.
+    /// Adds `slot` to the set.
     pub fn insert(&mut self, slot: u16) {
         if slot < SLOTS && !self.contains(slot) {
             self.len += 1;
@@ -58,7 +58,7 @@ impl SlotSet {
         }
     }
 
-    /// Takes `slot` out of it.
+    /// Removes `slot` from the set.
     pub fn remove(&mut self, slot: u16) {
         if self.contains(slot) {
             self.len -= 1;
@@ -73,27 +73,27 @@ impl SlotSet {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of slots in the set.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether any slot is in both.
+    /// Returns whether the two sets intersect.
     pub fn meets(&self, other: &SlotSet) -> bool {
-        // Mostly one of them is empty.
+        // Usually one of the sets is empty.
         self.len.min(other.len) > 0 && {
-            // Without an early end the compiler takes many bytes at once.
+            // Without an early exit, the compiler can vectorize the loop.
             let pairs = self.as_bytes().iter().zip(other.as_bytes());
             pairs.fold(0, |both, (one, other)| both | one & other) != 0
         }
     }
 
-    /// What is in both.
+    /// Returns the intersection of the two sets.
     pub fn and(&self, other: &SlotSet) -> SlotSet {
         if self.meets(other) {
             self.combine(other, |one, other| one & other)
@@ -102,7 +102,7 @@ impl SlotSet {
         }
     }
 
-    /// What is in either.
+    /// Returns the union of the two sets.
     pub fn or(&self, other: &SlotSet) -> SlotSet {
         match (self.is_empty(), other.is_empty()) {
             (_, true) => self.clone(),
@@ -111,7 +111,7 @@ impl SlotSet {
         }
     }
 
-    /// What is in this one alone.
+    /// Returns the slots of this set that are not in `other`.
     pub fn without(&self, other: &SlotSet) -> SlotSet {
         if self.meets(other) {
             self.combine(other, |one, other| one & !other)
@@ -126,7 +126,7 @@ impl SlotSet {
         SlotSet::from_bytes(&bytes)
     }
 
-    /// The slots, ascending.
+    /// Returns the slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u16> {
         let bytes = (0..).zip(self.as_bytes().iter().copied()).filter(|(_, byte)| *byte != 0);
         bytes.flat_map(|(at, byte): (u16, u8)| {
@@ -134,13 +134,14 @@ impl SlotSet {
         })
     }
 
-    /// The slots as ranges, first and last included, ascending.
+    /// Returns the slots as inclusive ranges in ascending order.
     pub fn ranges(&self) -> Vec<(u16, u16)> {
         let (eights, _) = self.as_bytes().as_chunks();
         let (mut edges, mut before): (Vec<u16>, u64) = (Vec::new(), 0);
         for (at, &eight) in (0..SLOTS).step_by(64).zip(eights) {
             let word = u64::from_le_bytes(eight);
-            // The slots that differ from the one before them: ranges begin there, and end before there, in turns.
+            // Each bit that differs from the previous one marks, alternately, the start or the exclusive end of a
+            // range.
             let mut differ = word ^ (word << 1 | before);
             before = word >> 63;
             while differ != 0 {
@@ -167,7 +168,7 @@ impl FromIterator<u16> for SlotSet {
     }
 }
 
-/// As CLUSTER NODES writes them: `0-5460 7000`.
+/// Formats the set as CLUSTER NODES does: `0-5460 7000`.
 impl fmt::Display for SlotSet {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (first, last)) in self.ranges().into_iter().enumerate() {
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_are_joined_slot_by_slot() {
+    fn set_operations_apply_to_each_slot() {
         let one: SlotSet = [1, 2, 3].into_iter().collect();
         let other: SlotSet = [3, 4].into_iter().collect();
         for (joined, expected) in
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_changes_alone() {
+    fn changing_a_clone_does_not_affect_the_original() {
         let one: SlotSet = [1, 2].into_iter().collect();
         let mut other = one.clone();
         other.remove(1);

@@ -1,58 +1,63 @@
-//! Moves of slots whose ends are replaced while they are on their way.
+//! Continues key-by-key slot migrations after a failover of the source or the target.
 //!
-//! A primary tells its replicas which of its slots are: whoever takes its place goes on with them. When one of the two
-//! ends of a move is replaced, the other goes on with the successor.
+//! A primary sends its open migrations to its replicas, so that a promoted replica can continue them. When one end of a
+//! migration is replaced, the other end continues with the successor.
 
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
 use crate::slots::SlotSet;
-use crate::wire::{Extension, Header, Marks};
+use crate::wire::{Extension, Header, MessageFlags};
 use base::{Millis, NodeId};
 use std::collections::BTreeMap;
 
-/// Replicas are told of so many at most.
-const TOLD_MAX: usize = 1_024;
+/// The maximum number of migrations sent to replicas.
+const MOVES_SENT_MAX: usize = 1_024;
 
 impl Cluster {
-    /// What `to` is told of this node's moves, if it is a replica of this node that understands it.
+    /// Returns the extension that lists this node's migrations, if `to` is one of its replicas and supports it.
     pub(crate) fn moves_for(&self, to: Option<NodeId>) -> Option<Extension> {
         let replica = to.and_then(|id| self.peers.get(&id))?;
         let is_meant = replica.knows_moves && replica.follows(self.myself.id);
         (is_meant && !self.moves.is_empty()).then(|| {
             Extension::Moves(
-                self.moves.iter().take(TOLD_MAX).map(|(&slot, &it)| (slot, it)).collect(),
+                self.moves.iter().take(MOVES_SENT_MAX).map(|(&slot, &it)| (slot, it)).collect(),
             )
         })
     }
 
-    /// This node's primary greets: with its moves, if it has any.
-    pub(crate) fn hear_moves(&mut self, from: NodeId, header: &Header, told: &[Extension]) {
-        if !self.myself.follows(from) || !header.marks.has(Marks::MOVES) {
+    /// Copies the list of migrations from a heartbeat of this node's primary.
+    pub(crate) fn process_moves(
+        &mut self,
+        from: NodeId,
+        header: &Header,
+        extensions: &[Extension],
+    ) {
+        if !self.myself.follows(from) || !header.marks.has(MessageFlags::MOVES) {
             return;
         }
         let moves: Option<BTreeMap<u16, Move>> =
-            told.iter().find_map(|extension| match extension {
+            extensions.iter().find_map(|extension| match extension {
                 Extension::Moves(moves) => Some(moves.iter().copied().collect()),
                 _ => None,
             });
         let moves = moves.unwrap_or_default();
         if self.moves != moves {
             self.moves = moves;
-            self.changed(Unsaved::Knowledge);
-            self.duty_changed();
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
         }
     }
 
-    /// `heir` has taken the place of `former`: moves from and to that one go on with it.
-    pub(crate) fn redirect_moves(&mut self, former: NodeId, heir: NodeId) {
+    /// Redirects migrations from and to `former` to its successor, `new_primary`.
+    pub(crate) fn redirect_moves(&mut self, former: NodeId, new_primary: NodeId) {
         for one in self.moves.values_mut().filter(|one| one.other() == former) {
-            *one = one.with(heir);
+            *one = one.with(new_primary);
         }
     }
 
-    /// A primary has given up `slots`. Those that come from there to this node are this node's now, for nobody else has
-    /// their keys: the end of the move was told at the source first.
+    /// Claims those of the `slots` released by `source` that this node is importing from it. This happens when the
+    /// migration is finalized on the source first, and no other node has the keys.
     pub(crate) fn take_abandoned(&mut self, now: Millis, source: NodeId, slots: &SlotSet) {
         let comes = |slot: &u16| self.moves.get(slot) == Some(&Move::From(source));
         let mine: SlotSet = slots.iter().filter(comes).collect();
@@ -65,8 +70,11 @@ impl Cluster {
         self.myself.slots = self.myself.slots.or(&mine);
         self.unclaimed = self.unclaimed.without(&mine);
         self.moves.retain(|&slot, _| !mine.contains(slot));
-        self.log(Level::Notice, format!("Slots {mine} are given up by {source}: I take them"));
+        self.log(
+            Level::Notice,
+            format!("Claiming imported slots {mine}, which source node {source} has released"),
+        );
         self.raise_epoch(now);
-        self.duty_changed();
+        self.role_changed();
     }
 }

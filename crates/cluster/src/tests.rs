@@ -1,4 +1,4 @@
-//! Scenarios: real machines on a network by hand.
+//! Scenario tests that run real state machines on a simulated network.
 
 mod addresses;
 mod bus_input;
@@ -44,14 +44,14 @@ fn three_nodes_meet_and_share_the_slots() {
 }
 
 #[test]
-fn equal_epochs_part() {
+fn epoch_collisions_are_resolved() {
     let mut net = Net::new(3);
     for (host, range) in ["0 5000", "5001 10000", "10001 16383"].iter().enumerate() {
         net.ok(host, &format!("addslotsrange {range}"));
     }
     net.ok(1, "meet 127.0.0.1 7000");
     net.ok(2, "meet 127.0.0.1 7000");
-    // Scripts take a higher epoch for a failover once the cluster is up.
+    // Once the cluster is up, scripts interpret a higher epoch as a failover.
     net.wait(10_000, |net| agree(net, &[0, 1, 2]));
     let mut epochs: Vec<String> = (0..3).map(|host| net.info(host, "cluster_my_epoch")).collect();
     epochs.sort();
@@ -60,13 +60,13 @@ fn equal_epochs_part() {
 }
 
 #[test]
-fn a_primary_that_was_away_takes_no_epoch_before_it_serves() {
-    let is_vouched_for = |net: &mut Net| {
+fn rejoining_primary_does_not_bump_its_epoch_before_serving() {
+    let has_lease = |net: &mut Net| {
         let now = net.now;
-        net.machine(0).is_vouched_for(now)
+        net.machine(0).has_lease(now)
     };
     let holds_back = |net: &mut Net| {
-        net.wait(1_000, is_vouched_for);
+        net.wait(1_000, has_lease);
         let now = net.now;
         !net.machine(0).is_up() && net.machine(0).may_be_replaced(now)
     };
@@ -75,7 +75,7 @@ fn a_primary_that_was_away_takes_no_epoch_before_it_serves() {
     net.start(0);
     assert!(holds_back(&mut net));
 
-    // Also one whose cluster has never been up, for it lacks slots.
+    // The same applies if the cluster has never been up because slots are unassigned.
     let mut net = Net::new(4);
     for host in 0..3 {
         net.ok(host, &format!("addslots {host}"));
@@ -86,17 +86,17 @@ fn a_primary_that_was_away_takes_no_epoch_before_it_serves() {
     net.ok(3, &format!("replicate {primary}"));
     net.run(1_000);
     net.cut.extend([(0, 1), (0, 2)]);
-    net.wait(1_000, |net| !is_vouched_for(net));
+    net.wait(1_000, |net| !has_lease(net));
     net.run(100);
     net.cut.clear();
     assert!(holds_back(&mut net));
 }
 
 #[test]
-fn a_replica_takes_the_place_of_a_dead_primary() {
+fn replica_replaces_a_failed_primary() {
     let mut net = Net::cluster(3, 3);
     net.kill(0);
-    // L2 of the reference: two timeouts, the delay of the candidate, and a little.
+    // Limit L2 of the reference: two timeouts, the election delay and a margin.
     let took = net.wait(2 * 1_000 + 1_200, |net| net.machine(3).followed().is_none());
     assert!(took > 1_000);
     net.run(1_000);
@@ -104,7 +104,7 @@ fn a_replica_takes_the_place_of_a_dead_primary() {
     net.start(0);
     net.run(3_000);
     assert!(agree(&mut net, &[0, 1, 2, 3, 4, 5]));
-    let primary = net.machine(0).followed().expect("it follows its successor");
+    let primary = net.machine(0).followed().expect("the node replicates from its successor");
     assert_eq!(primary.port, 7003);
 }
 
@@ -118,14 +118,14 @@ fn a_late_header_does_not_undo_a_promotion() {
         net.run(1_000);
         let now = net.now;
         for host in [0, 1] {
-            net.machine(host).hear_role(now, promoted, &as_replica);
+            net.machine(host).process_role(now, promoted, &as_replica);
         }
         assert!(agree(&mut net, &[3, 0, 1]), "{command}");
     }
 }
 
 #[test]
-fn a_replica_that_missed_its_primarys_last_epoch_takes_its_place() {
+fn replica_that_missed_the_last_epoch_can_fail_over() {
     let mut net = Net::cluster(3, 3);
     net.cut.insert((0, 3));
     assert!(net.answer(0, "bumpepoch").starts_with("BUMPED"));
@@ -134,7 +134,7 @@ fn a_replica_that_missed_its_primarys_last_epoch_takes_its_place() {
     net.wait(4_000, |net| net.machine(3).followed().is_none());
 }
 
-/// Its first primary has just died, and lost what it had written.
+/// Returns a cluster whose first primary has just crashed and lost its data.
 fn with_an_emptied_primary() -> Net {
     let mut net = Net::cluster(3, 3);
     net.hosts[0].offset = 1_000;
@@ -146,7 +146,7 @@ fn with_an_emptied_primary() -> Net {
 }
 
 #[test]
-fn a_primary_that_comes_back_empty_is_replaced_at_once() {
+fn primary_that_restarts_empty_is_replaced_immediately() {
     let mut net = with_an_emptied_primary();
     net.start(0);
     net.wait(300, |net| net.machine(3).followed().is_none());
@@ -155,7 +155,7 @@ fn a_primary_that_comes_back_empty_is_replaced_at_once() {
 }
 
 #[test]
-fn a_primary_that_comes_back_empty_elsewhere_empties_no_replica() {
+fn empty_primary_at_a_new_address_does_not_erase_replicas() {
     let mut net = with_an_emptied_primary();
     net.start_at(0, "127.0.0.9");
     net.wait(500, |net| net.machine(3).followed().is_none());
@@ -164,7 +164,7 @@ fn a_primary_that_comes_back_empty_elsewhere_empties_no_replica() {
 }
 
 #[test]
-fn a_primary_that_comes_back_whole_elsewhere_is_followed_there() {
+fn replicas_reconnect_to_an_intact_primary_at_a_new_address() {
     let mut net = Net::cluster(3, 3);
     net.kill(0);
     net.run(300);
@@ -175,7 +175,7 @@ fn a_primary_that_comes_back_whole_elsewhere_is_followed_there() {
 }
 
 #[test]
-fn a_primary_that_comes_back_whole_keeps_its_office() {
+fn primary_that_restarts_intact_remains_primary() {
     let mut net = Net::cluster(3, 3);
     net.kill(0);
     net.run(300);
@@ -185,15 +185,15 @@ fn a_primary_that_comes_back_whole_keeps_its_office() {
 }
 
 #[test]
-fn what_a_primary_said_while_its_replica_stood_still_is_no_reason_to_take_over() {
+fn stale_heartbeat_after_a_pause_does_not_trigger_a_failover() {
     let mut net = Net::cluster(3, 3);
-    let said = net.greeting(0);
+    let stale_heartbeat = net.first_ping(0);
     net.hosts[0].offset = 1_000;
     net.run(100);
     assert_eq!(net.hosts[3].offset, 1_000);
     net.cut.insert((0, 3));
     net.run(200);
-    net.accept(3, said);
+    net.accept(3, stale_heartbeat);
     net.cut.clear();
     net.run(2_000);
     assert!(net.machine(0).followed().is_none());
@@ -201,16 +201,16 @@ fn what_a_primary_said_while_its_replica_stood_still_is_no_reason_to_take_over()
 }
 
 #[test]
-fn who_was_replaced_does_not_come_back_for_what_it_took_alone() {
+fn divergent_writes_do_not_restore_a_replaced_primary() {
     let mut net = Net::cluster(3, 3);
-    // Each of them has followed the other before.
+    // Each of the two has been a replica of the other before.
     net.ok(3, "failover");
     net.wait(1_000, |net| net.machine(0).followed().is_some());
     net.run(1_000);
     net.cut.extend([0, 1, 2, 4, 5].map(|other| (3, other)));
     net.hosts[3].offset += 1_000;
     net.wait(4_000, |net| net.machine(0).followed().is_none());
-    // Its data take a while to copy.
+    // The full sync takes some time.
     net.hosts[0].started = net.now + base::Millis(2_000);
     net.cut.clear();
     net.run(3_000);
@@ -219,9 +219,9 @@ fn who_was_replaced_does_not_come_back_for_what_it_took_alone() {
 }
 
 #[test]
-fn a_minority_elects_nobody() {
+fn minority_cannot_elect_a_primary() {
     let mut net = Net::cluster(3, 3);
-    // With the third primary is only its own replica.
+    // The third primary is partitioned together with only its own replica.
     for inside in [2, 5] {
         for outside in [0, 1, 3, 4] {
             net.cut.insert((inside, outside));
@@ -240,7 +240,7 @@ fn a_minority_elects_nobody() {
 }
 
 #[test]
-fn a_failover_by_order_waits_for_the_last_write() {
+fn manual_failover_waits_for_the_last_write() {
     let mut net = Net::cluster(3, 3);
     net.hosts[0].offset = 1_000;
     net.ok(3, "failover");
@@ -253,7 +253,7 @@ fn a_failover_by_order_waits_for_the_last_write() {
 }
 
 #[test]
-fn a_failover_by_order_of_one_that_the_primary_does_not_know_yet() {
+fn manual_failover_works_before_the_primary_knows_the_replica() {
     let mut net = Net::cluster(3, 3);
     let primary = net.id(1);
     net.ok(3, &format!("replicate {primary}"));
@@ -262,14 +262,14 @@ fn a_failover_by_order_of_one_that_the_primary_does_not_know_yet() {
 }
 
 #[test]
-fn votes_of_an_earlier_office_do_not_count_again() {
+fn votes_from_an_earlier_election_are_not_reused() {
     let mut net = Net::cluster(3, 3);
     for (host, former) in [(3, 0), (0, 3)] {
         net.ok(host, "failover");
         net.wait(1_000, |net| net.machine(host).followed().is_none());
         net.wait(1_000, |net| net.machine(former).followed().is_some());
     }
-    // The others have voted about this primary less than two timeouts ago.
+    // The other primaries voted about this primary less than two timeouts ago.
     net.ok(3, "failover");
     net.run(500);
     assert!(net.machine(3).followed().is_some());
@@ -292,14 +292,14 @@ fn an_orphaned_primary_gets_a_replica() {
 }
 
 #[test]
-fn what_cannot_be_saved_is_not_promised() {
+fn unsaved_vote_is_not_sent() {
     let mut net = Net::cluster(3, 3);
     net.hosts[1].disk_fails = true;
     net.hosts[2].disk_fails = true;
     net.kill(0);
     net.run(4_000);
     for voter in [1, 2] {
-        assert!(!net.hosts[voter].sent.contains(&6), "a vote that is not durable has left");
+        assert!(!net.hosts[voter].sent.contains(&6), "a vote was sent before it was durable");
     }
     assert!(net.machine(3).followed().is_some());
     net.hosts[1].disk_fails = false;
@@ -307,7 +307,7 @@ fn what_cannot_be_saved_is_not_promised() {
     net.wait(15_000, |net| net.machine(3).followed().is_none());
 }
 
-/// Nobody hears of the epoch that it takes.
+/// The primary's new epoch is never announced.
 #[test]
 fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
     for primary in 0..3 {
@@ -324,7 +324,7 @@ fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
     }
 }
 
-/// Either may have the smaller id.
+/// Either node may have the smaller ID.
 #[test]
 fn a_primary_whose_disk_is_full_takes_no_epoch_for_a_collision() {
     for (primary, other) in [(0, 1), (1, 0)] {
@@ -342,13 +342,13 @@ fn a_primary_whose_disk_is_full_takes_no_epoch_for_a_collision() {
 }
 
 #[test]
-fn a_replaced_primary_is_told_so_where_its_pings_come_from() {
+fn replaced_primary_gets_an_update_on_its_own_connection() {
     let mut net = Net::cluster(3, 3);
     let (old, header) = (net.id(0), net.machine(0).header());
     let (successor, slots) = (net.id(3), net.machine(0).own_slots());
     let now = net.now;
     let voter = net.machine(1);
-    voter.hear_update(now, successor, 99, &slots);
+    voter.process_update(now, successor, 99, &slots);
     let outbound = voter.peers[&old].outbound.expect("a connection");
     voter.close(outbound);
     let inbound = voter.peers[&old].inbound.expect("a connection");
@@ -361,21 +361,21 @@ fn a_replaced_primary_is_told_so_where_its_pings_come_from() {
 }
 
 #[test]
-fn a_successor_serves_once_its_office_is_on_disk() {
+fn successor_serves_once_its_promotion_is_saved() {
     let mut net = Net::cluster(3, 3);
     net.hosts[3].disk_fails = true;
     let (now, epoch) = (net.now, net.machine(3).current_epoch + 1);
-    net.machine(3).take_office(now, epoch);
+    net.machine(3).promote_self(now, epoch);
     net.machine(3).finish();
     net.perform(3);
-    assert!(net.machine(3).duty().routes.is_down);
+    assert!(net.machine(3).desired_role().routes.is_down);
     net.hosts[3].disk_fails = false;
     net.wait(5_000, |net| net.machine(3).is_up());
     assert!(net.machine(0).followed().is_some());
 }
 
 #[test]
-fn whoever_got_no_answer_for_a_full_disk_can_ask_anew() {
+fn inbound_links_are_reset_after_the_disk_recovers() {
     let mut net = Net::cluster(3, 0);
     let now = net.now;
     let link = net.machine(0).handle_accepted(now, "127.0.0.1", "127.0.0.1");
@@ -388,7 +388,7 @@ fn whoever_got_no_answer_for_a_full_disk_can_ask_anew() {
 }
 
 #[test]
-fn a_connection_that_came_about_while_nothing_could_be_said_is_used_later() {
+fn link_opened_while_sending_is_suspended_is_used_later() {
     let mut net = Net::cluster(3, 1);
     net.hosts[3].disk_fails = true;
     net.machine(1).current_epoch += 1;
@@ -403,29 +403,29 @@ fn a_connection_that_came_about_while_nothing_could_be_said_is_used_later() {
     net.wait(2_000, |net| !net.machine(3).is_silent);
     let healed = net.now;
     net.run(200);
-    assert!(net.machine(3).peers.values().all(|peer| peer.answered > Some(healed)));
+    assert!(net.machine(3).peers.values().all(|peer| peer.last_pong > Some(healed)));
 }
 
 #[test]
-fn a_node_whose_answer_was_lost_is_met_again() {
+fn meet_is_repeated_if_the_reply_is_lost() {
     let mut net = Net::new(2);
     net.ok(0, "meet 127.0.0.1 7001");
-    // The other one hears of it, but cannot call back for as long as it tries.
-    net.wait(1_000, |net| !net.machine(1).strangers.is_empty());
-    net.machine(1).strangers.clear();
+    // The other node receives the MEET, but cannot connect back before its handshake times out.
+    net.wait(1_000, |net| !net.machine(1).handshakes.is_empty());
+    net.machine(1).handshakes.clear();
     net.run(5_000);
     assert_eq!(net.info(0, "cluster_known_nodes"), "2");
     assert_eq!(net.info(1, "cluster_known_nodes"), "2");
 }
 
 #[test]
-fn a_node_that_gave_up_calling_back_is_met_again() {
+fn meet_is_repeated_if_the_reverse_handshake_times_out() {
     let mut net = Net::new(2);
     net.ok(0, "meet 127.0.0.1 7001");
     net.wait(1_000, |net| net.machine(0).peers.values().any(|peer| peer.inbound.is_some()));
-    let names: Vec<_> = net.machine(1).strangers.keys().copied().collect();
+    let names: Vec<_> = net.machine(1).handshakes.keys().copied().collect();
     for name in names {
-        net.machine(1).forget_stranger(name);
+        net.machine(1).remove_handshake(name);
     }
     assert!(net.machine(1).peers.is_empty());
     net.run(5_000);
@@ -438,9 +438,9 @@ fn a_node_that_abandoned_its_own_meet_is_met_in_return() {
     let mut net = Net::new(2);
     net.ok(1, "meet 127.0.0.1 7000");
     // The MEET arrives, and its sender times out before it reads the reply.
-    net.wait(100, |net| !net.machine(0).strangers.is_empty());
-    let name = *net.machine(1).strangers.keys().next().unwrap();
-    net.machine(1).forget_stranger(name);
+    net.wait(100, |net| !net.machine(0).handshakes.is_empty());
+    let name = *net.machine(1).handshakes.keys().next().unwrap();
+    net.machine(1).remove_handshake(name);
     net.wait(5_000, |net| (0..2).all(|host| net.machine(host).peers.len() == 1));
 }
 
@@ -472,7 +472,7 @@ fn a_moved_slot_has_one_owner_everywhere() {
 }
 
 #[test]
-fn who_only_watches_slots_move_writes_its_file_once_a_second() {
+fn uninvolved_node_saves_once_per_second_during_migrations() {
     let mut net = Net::cluster(3, 0);
     let (source, target) = (net.id(0), net.id(1));
     let before = net.hosts[2].saves;
@@ -482,7 +482,7 @@ fn who_only_watches_slots_move_writes_its_file_once_a_second() {
         net.ok(1, &format!("setslot {slot} node {target}"));
         net.run(20);
     }
-    // One more for the epoch of the first move.
+    // One extra save is for the epoch of the first migration.
     let saves = net.hosts[2].saves - before;
     assert!(saves <= 3, "{saves} writes in a second");
     net.run(1_500);
@@ -510,7 +510,7 @@ fn the_failover_of_a_source_leaves_the_target_up() {
 }
 
 #[test]
-fn what_is_published_reaches_every_node() {
+fn published_message_reaches_every_node() {
     let mut net = Net::cluster(3, 1);
     let publication = crate::wire::Publication {
         is_sharded: false,
@@ -525,23 +525,23 @@ fn what_is_published_reaches_every_node() {
     assert_eq!(net.hosts[3].published, [publication, sharded]);
 }
 
-/// The slots that a node marks as on their way, in the words of CLUSTER NODES.
+/// Returns a node's migrating and importing slots in the format of CLUSTER NODES.
 fn marks(net: &mut Net, host: usize) -> String {
     let lines = net.answer(host, "nodes");
-    let own = lines.lines().find(|line| line.contains("myself")).expect("its own line");
+    let own = lines.lines().find(|line| line.contains("myself")).expect("the node lists itself");
     own.split(' ').filter(|word| word.starts_with('[')).collect()
 }
 
-/// As Valkey 8 keeps them; with Redis 7.0.15 a move ends with the failover of either side.
+/// This matches Valkey 8. In Redis 7.0.15, a failover on either side ends the migration.
 #[test]
-fn moves_go_on_with_whoever_takes_over_at_either_end() {
+fn migration_continues_after_a_failover_at_either_end() {
     let mut net = Net::cluster(3, 3);
     let [source, target, next_source, next_target] = [0, 1, 3, 4].map(|host| net.id(host));
     net.ok(0, &format!("setslot 7 migrating {target}"));
     net.ok(1, &format!("setslot 7 importing {source}"));
     net.run(100);
     for (host, expected) in [(3, format!("[7->-{target}]")), (4, format!("[7-<-{source}]"))] {
-        assert_eq!(marks(&mut net, host), expected, "a replica knows it");
+        assert_eq!(marks(&mut net, host), expected, "the replica has the migration state");
     }
     net.ok(4, "failover");
     net.run(3_000);
@@ -561,7 +561,7 @@ fn moves_go_on_with_whoever_takes_over_at_either_end() {
 }
 
 #[test]
-fn a_slot_that_its_source_gives_up_first_is_the_targets() {
+fn target_claims_a_slot_that_the_source_releases_first() {
     let mut net = Net::cluster(3, 0);
     let (source, target) = (net.id(0), net.id(1));
     net.ok(1, &format!("setslot 7 importing {source}"));
@@ -574,21 +574,21 @@ fn a_slot_that_its_source_gives_up_first_is_the_targets() {
 }
 
 #[test]
-fn the_replica_that_holds_most_is_elected_though_voters_take_their_time() {
+fn replica_with_the_highest_offset_wins_despite_deferred_votes() {
     let mut net = Net::cluster(3, 6);
-    // Of the first primary: one has missed the last writes, and has the smaller id if that counts.
+    // One replica of the first primary has missed the last writes, and would win a tie by its smaller ID.
     let (behind, ahead) = if net.id(3) < net.id(6) { (3, 6) } else { (6, 3) };
     net.cut.insert((0, behind));
     net.hosts[0].offset += 1_000;
     net.run(400);
     net.kill(0);
-    // Its voters hear of the failure while they may still vouch for it.
+    // The voters learn of the failure while the primary may still hold their leases.
     net.wait(10_000, |net| [3, 6].iter().any(|&host| net.machine(host).followed().is_none()));
     assert!(net.machine(ahead).followed().is_none());
 }
 
 #[test]
-fn who_is_forgotten_by_one_node_is_forgotten_by_all() {
+fn forget_propagates_to_all_nodes() {
     let mut net = Net::cluster(3, 1);
     let id = net.id(3);
     net.ok(3, "reset hard");

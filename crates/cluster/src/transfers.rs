@@ -1,160 +1,161 @@
-//! Slots that change hands as a whole, between two nodes of Redoubt: keys first, then the slots, at one instant.
+//! Atomic slot migration between two Redoubt nodes: the keys are copied first, then ownership changes in a single step.
 //!
-//! The source copies the keys to the target, which keeps them where no client finds them, and passes on what is written
-//! meanwhile. When hardly anything is left it lets the clients of these slots wait, sends the rest, and *grants* the slots.
-//! From then on the target alone decides: either it claims them under an epoch above all others, or it refuses for good.
-//! Its replicas learn of the grant before it claims, so that whoever takes its place does so in its stead.
+//! The source copies the keys to the target, which stages them out of sight of clients, and forwards concurrent writes.
+//! When little remains to be sent, it blocks the clients of these slots, sends the rest, and *grants* the slots. From
+//! then on only the target decides: it either claims them with an epoch above all others, or refuses permanently. Its
+//! replicas receive the grant before it claims, so that a promoted replica can claim the slots instead.
 //!
 //! Invariants:
-//! - The source serves a granted slot to nobody before it has heard what has become of it.
-//! - It does not win it back by an epoch that it takes for another reason (`granted.rs`).
-//! - A target that has refused never claims: it may be asked again, on another connection, and answers the same.
-//! - What is left of a transfer that broke off is dropped by whoever has it ([`Cluster::take_arrivals`]), before other keys
-//!   of these slots may come.
+//! - The source does not serve a granted slot until it knows the outcome.
+//! - The source does not win the slot back with an epoch that it gets for another reason (`grants.rs`).
+//! - A target that has refused never claims. It returns the same reply to a retry on another connection.
+//! - Keys left by an aborted migration are dropped ([`Cluster::take_staged_work`]) before other keys of those slots are
+//!   accepted.
 //!
-//! | breaks off | what comes of it |
+//! | Failure | Result |
 //! |---|---|
-//! | before the grant, whoever dies | the source goes on, the target drops what it has got |
-//! | the source, behind it | the target claims if the grant has arrived; its epoch beats that of the source's successor; a source that is back in office asks it |
-//! | the target, behind it | its successor claims if it knows of the grant; else it refuses when it is asked, as the target does when it is back without the slots |
+//! | Either node, before the grant | The source keeps the slots, and the target drops the staged keys. |
+//! | The source, after the grant | The target claims if it received the grant, and its epoch beats that of the source's successor. A source that restarts as primary queries the target. |
+//! | The target, after the grant | Its successor claims if it received the grant, and otherwise refuses when queried. So does a target that restarts without the slots. |
 
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::Node;
 use crate::slots::SlotSet;
 use base::{HostPort, Millis, NodeId, RunId};
 use std::collections::VecDeque;
 
-/// Grants to its primary that a replica remembers.
+/// The maximum number of grants to its primary that a replica records.
 const GRANTS_MAX: usize = 64;
 
-/// How far a transfer has come.
+/// The phase of an atomic slot migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The source has yet to begin.
+    /// The source has not started yet.
     Waiting,
-    /// It looks for the target.
+    /// The source is connecting to the target.
     Connecting,
-    /// It copies keys.
+    /// The source is copying keys.
     Copying,
-    /// It passes on what is written.
+    /// The source is forwarding concurrent writes.
     Following,
-    /// Clients of the slots wait until the target has everything.
+    /// Clients of the slots are blocked until the target has caught up.
     Holding,
-    /// The target decides.
+    /// The source has granted the slots and is waiting for the target's decision.
     Granted,
-    /// At the target: keys arrive.
+    /// The target is receiving keys.
     Receiving,
-    /// The slots are the target's.
+    /// The target owns the slots.
     Done,
-    /// They are still the source's.
+    /// The migration failed, and the source still owns the slots.
     Failed,
-    /// The same, since somebody wanted it so.
+    /// A client cancelled the migration, and the source still owns the slots.
     Cancelled,
 }
 
 impl Phase {
-    /// Whether it is over.
+    /// Returns whether this is a final phase.
     pub fn is_last(self) -> bool {
         matches!(self, Phase::Done | Phase::Failed | Phase::Cancelled)
     }
 }
 
-/// Slots on their way.
+/// An atomic slot migration.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
     pub(crate) name: RunId,
-    /// This node is the target.
+    /// Whether this node is the target.
     pub(crate) is_import: bool,
     pub(crate) slots: SlotSet,
     pub(crate) source: NodeId,
     pub(crate) target: NodeId,
     pub(crate) phase: Phase,
-    /// Why it has failed.
+    /// The reason for a failure.
     pub(crate) message: String,
-    /// At the target: the client by whom the keys come, until its connection ends.
+    /// On the target: the ID of the client that sends the keys, until its connection closes.
     pub(crate) client: Option<u64>,
-    /// Wall time of its beginning, of the last phase, and of the last sign of the other node.
+    /// The wall-clock times of the start, the last phase change and the last contact with the other node.
     pub(crate) created: Millis,
     pub(crate) updated: Millis,
-    pub(crate) heard: Millis,
-    /// For how long clients had to wait.
+    pub(crate) last_received: Millis,
+    /// How long clients were blocked.
     pub(crate) held: Millis,
-    /// The target may have claimed the slots, under this epoch at least.
+    /// Set once the slots are granted. The target may have claimed them with this epoch or a higher one.
     pub(crate) granted_above: Option<u64>,
-    /// The slots are granted, and no driver asks what has become of them.
+    /// Whether the slots are granted and no driver is querying the outcome.
     pub(crate) is_unattended: bool,
 }
 
 impl Transfer {
-    /// Whether nobody needs it any more but who asks what has been.
+    /// Returns whether the migration is needed only for status queries.
     fn is_forgettable(&self) -> bool {
         self.phase.is_last() && self.client.is_none() && !self.is_unattended
     }
 }
 
-/// What a driver is to carry out: at the source the whole transfer, at the target only to ask the source for it.
+/// A task for the driver: on the source, to run the migration; on the target, only to request it from the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Errand {
-    /// The name of the transfer, by which both nodes know it.
+pub struct MigrationTask {
+    /// The name that identifies the migration on both nodes.
     pub name: RunId,
-    /// Who has the slots.
+    /// The current owner of the slots.
     pub source: NodeId,
-    /// Who is to have them.
+    /// The new owner of the slots.
     pub target: NodeId,
-    /// What changes hands.
+    /// The slots to migrate.
     pub slots: SlotSet,
-    /// They were granted before, above this epoch: all that is left is to ask the target what has become of them.
+    /// The epoch of the grant, if the slots were already granted. The driver then only queries the target for the
+    /// outcome.
     pub granted_above: Option<u64>,
 }
 
-/// What the server has to do with keys that have come with slots.
+/// The work that the server must do on keys staged by imports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Arrivals {
-    /// The slots are this node's: their keys are to be brought to where clients find them. Answer with
-    /// [`Cluster::handle_settled`].
+pub struct StagedKeyWork {
+    /// Slots that this node now owns. Make their keys visible to clients, then call [`Cluster::handle_settled`].
     pub settle: SlotSet,
-    /// The slots are not: their keys are to be dropped. Answer with [`Cluster::handle_dropped`], in this order.
+    /// Slots that this node does not own. Drop their keys, then call [`Cluster::handle_dropped`], in the order of the
+    /// requests.
     pub drop: SlotSet,
 }
 
-/// All transfers of a node.
+/// All atomic slot migrations of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    /// The newest first.
+    /// The migrations, newest first.
     pub(crate) known: VecDeque<Transfer>,
-    /// Slots of this node whose keys are not yet where clients find them.
+    /// This node's slots whose keys are not visible to clients yet.
     unsettled: SlotSet,
-    arrivals: Arrivals,
-    /// What the server has yet to drop, as it was told: the oldest first.
+    staged_work: StagedKeyWork,
+    /// The drop requests that the server has not completed, oldest first.
     dropping: VecDeque<SlotSet>,
-    /// What was granted to this node's primary, and above which epochs: the newest last.
+    /// The slots granted to this node's primary, with the epoch of each grant, newest last.
     grants: VecDeque<(SlotSet, u64)>,
-    /// What this node has taken over, until the source has said so.
-    pub(crate) unconfirmed: Vec<Taken>,
+    /// The imports that the source has not confirmed yet.
+    pub(crate) unconfirmed: Vec<UnconfirmedImport>,
 }
 
-/// Slots that this node has taken over by the transfer of that name, until the source has shown that it knows.
+/// Slots that this node has claimed in a migration, until the source confirms the change.
 #[derive(Clone, Debug)]
-pub(crate) struct Taken {
+pub(crate) struct UnconfirmedImport {
     pub(crate) name: RunId,
     pub(crate) source: NodeId,
     pub(crate) slots: SlotSet,
     pub(crate) at: Millis,
-    /// This node has been out of touch since: it may have been replaced, and the source may have served the slots.
+    /// Whether this node has lost its lease since. It may have been replaced, and the source may have served the slots.
     pub(crate) has_lapsed: bool,
 }
 
 impl Transfers {
-    /// Those that are not over, from here or to here.
+    /// Returns the imports or the exports that are in progress.
     pub(crate) fn under_way(&self, imports: bool) -> impl Iterator<Item = &Transfer> {
         self.known.iter().filter(move |one| one.is_import == imports && !one.phase.is_last())
     }
 
-    /// Those of the file begin when this process first learns the time.
+    /// Sets the timestamps of migrations loaded from the config file, once the wall-clock time is known.
     pub(crate) fn date_all(&mut self, unix: Millis) {
         for one in &mut self.known {
-            (one.created, one.updated, one.heard) = (unix, unix, unix);
+            (one.created, one.updated, one.last_received) = (unix, unix, unix);
         }
     }
 
@@ -167,17 +168,18 @@ impl Transfers {
     }
 
     fn drop_arrived(&mut self, slots: &SlotSet) {
-        self.arrivals.drop = self.arrivals.drop.or(slots);
+        self.staged_work.drop = self.staged_work.drop.or(slots);
     }
 
-    /// Whether keys of these slots that have come here are yet to be dropped: those that come now would go with them.
+    /// Returns whether staged keys of these slots are waiting to be dropped. Newly imported keys would be dropped with
+    /// them.
     pub(crate) fn is_dropping(&self, slots: &SlotSet) -> bool {
-        self.dropping.iter().chain([&self.arrivals.drop]).any(|some| some.meets(slots))
+        self.dropping.iter().chain([&self.staged_work.drop]).any(|some| some.meets(slots))
     }
 }
 
 impl Cluster {
-    /// Notes a transfer that has yet to begin.
+    /// Registers a migration that has not started yet.
     pub(crate) fn add_transfer(
         &mut self,
         name: RunId,
@@ -196,7 +198,7 @@ impl Cluster {
             client: None,
             created: now,
             updated: now,
-            heard: now,
+            last_received: now,
             held: Millis(0),
             granted_above: None,
             is_unattended: false,
@@ -204,51 +206,52 @@ impl Cluster {
         &mut self.transfers.known[0]
     }
 
-    /// The next transfer that waits for this node to begin, or to go on with it.
-    pub fn next_errand(&mut self) -> Option<Errand> {
+    /// Returns the next migration that this node must start or resume.
+    pub fn next_task(&mut self) -> Option<MigrationTask> {
         let may_ask = !self.may_be_replaced(self.last_tick);
         let Transfers { known, unsettled, .. } = &mut self.transfers;
         let one = known.iter_mut().rev().find(|one| {
-            // Slots that have just come go on when their keys are where they are looked for.
+            // Newly imported slots can be exported only after their keys are visible.
             let is_ready = || one.is_import || !one.slots.meets(unsettled);
             one.phase == Phase::Waiting && is_ready() || one.is_unattended && may_ask
         })?;
         let Transfer { name, source, target, granted_above, .. } = *one;
-        let errand = Errand { name, source, target, slots: one.slots.clone(), granted_above };
+        let task = MigrationTask { name, source, target, slots: one.slots.clone(), granted_above };
         if !std::mem::take(&mut one.is_unattended) {
             self.enter_phase(name, Phase::Connecting, "");
         }
-        Some(errand)
+        Some(task)
     }
 
-    /// Where the other node of a transfer is, or whoever has taken its place.
+    /// Returns the address of the other node of a migration, or of its successor.
     pub fn other_end(&self, name: RunId) -> Option<HostPort> {
         let one = self.transfers.get(name)?;
         let id = if one.is_import { one.source } else { one.target };
         let node = self.peers.get(&id)?;
-        let is_in_office = |node: &Node| node.is_primary() && !node.has_failed();
+        let is_live_primary = |node: &Node| node.is_primary() && !node.has_failed();
         let replaces =
-            |other: &&Node| is_in_office(other) && self.shard_of(other) == self.shard_of(node);
-        let successor = self.peers.values().find(replaces).filter(|_| !is_in_office(node));
+            |other: &&Node| is_live_primary(other) && self.shard_of(other) == self.shard_of(node);
+        let successor = self.peers.values().find(replaces).filter(|_| !is_live_primary(node));
         let node = successor.unwrap_or(node);
         (!node.address.ip.is_empty())
             .then(|| HostPort::new(node.address.ip.clone(), node.address.port))
     }
 
-    /// The source has come to `phase`, or is still there.
+    /// Records that the source has entered `phase` or is still in it.
     ///
     /// # Errors
-    /// It is to end, for this reason: somebody has cancelled it, or the nodes are not what they were.
-    pub fn carry_on(&mut self, name: RunId, phase: Phase) -> Result<(), String> {
+    /// Returns the reason why the migration must stop: it was cancelled, or the role, slots or health of a node
+    /// changed.
+    pub fn advance_migration(&mut self, name: RunId, phase: Phase) -> Result<(), String> {
         let over = || Err("Cancelled".to_owned());
         let Some(one) = self.transfers.get(name) else { return over() };
         if one.phase.is_last() {
             return if one.phase == Phase::Done { Ok(()) } else { over() };
         }
         if !self.myself.is_primary() {
-            return Err("This node is no primary any more".to_owned());
+            return Err("This node is no longer a primary".to_owned());
         }
-        // Of granted slots the target may have passed some on.
+        // The target may already have migrated some of the granted slots elsewhere.
         if one.phase != Phase::Granted && !one.slots.without(&self.myself.slots).is_empty() {
             return Err("Slots are no longer owned by source node".to_owned());
         }
@@ -259,36 +262,36 @@ impl Cluster {
         if one.phase != phase {
             self.enter_phase(name, phase, "");
         } else if let Some(one) = self.transfers.get_mut(name) {
-            one.heard = self.facts.unix;
+            one.last_received = self.facts.unix;
         }
         self.finish();
         Ok(())
     }
 
-    /// The source gives its slots away, whose clients wait and of which the target has everything. Gives the epoch above
-    /// which the target is to claim them; it is told once the file is saved.
+    /// Grants the slots, once their clients are blocked and the target has all data. Returns the epoch above which the
+    /// target must claim them. The driver sends it only after the config file is saved.
     ///
     /// # Errors
-    /// As [`Cluster::carry_on`].
+    /// Returns the same errors as [`Cluster::advance_migration`].
     pub fn grant(&mut self, name: RunId) -> Result<u64, String> {
-        self.carry_on(name, Phase::Granted)?;
+        self.advance_migration(name, Phase::Granted)?;
         self.current_epoch = self.current_epoch.saturating_add(1);
         if let Some(one) = self.transfers.get_mut(name) {
             one.granted_above = Some(self.current_epoch);
         }
-        self.changed(Unsaved::Promises);
+        self.changed(UnsavedChanges::Critical);
         self.finish();
         Ok(self.current_epoch)
     }
 
-    /// Whether slots that were granted are another's by now, as others say.
+    /// Returns whether the granted slots belong to another node according to the bus.
     pub fn is_taken_over(&self, name: RunId) -> bool {
         let is_gone = |one: &Transfer| !one.slots.meets(&self.myself.slots);
         self.transfers.get(name).is_some_and(|one| one.phase == Phase::Done || is_gone(one))
     }
 
-    /// The target has the slots.
-    pub fn handle_taken(&mut self, now: Millis, name: RunId) {
+    /// Completes a migration whose target has accepted the slots.
+    pub fn handle_migration_done(&mut self, now: Millis, name: RunId) {
         let open = self.transfers.get(name).filter(|one| one.phase != Phase::Done);
         let Some(one) = open.cloned() else { return };
         let lost = one.slots.and(&self.myself.slots);
@@ -302,8 +305,8 @@ impl Cluster {
                 }
             }
             self.unclaimed = self.unclaimed.without(&lost);
-            self.changed(Unsaved::Promises);
-            self.log(Level::Notice, format!("Slots {lost} are node {}'s now", one.target));
+            self.changed(UnsavedChanges::Critical);
+            self.log(Level::Notice, format!("Migrated slots {lost} to node {}", one.target));
             if self.myself.slots.is_empty() && self.settings.replicas_may_move {
                 self.log(
                     Level::Notice,
@@ -315,22 +318,22 @@ impl Cluster {
                 self.follow(now, one.target);
             } else {
                 if self.myself.slots.is_empty() {
-                    self.tell_bare(one.target);
+                    self.log_empty_primary(one.target);
                 }
                 self.lose_slots(&lost);
             }
-            self.tell_news(now);
+            self.broadcast_state(now);
         }
         self.finish();
     }
 
-    /// The transfer has come to nothing: clients of the slots go on here.
-    pub fn handle_given_up(&mut self, now: Millis, name: RunId, why: &str) {
+    /// Aborts a migration. This node resumes serving the slots.
+    pub fn handle_migration_failed(&mut self, now: Millis, name: RunId, why: &str) {
         let may_be_replaced = self.may_be_replaced(now);
         let Some(one) = self.transfers.get_mut(name) else { return };
         let was_granted = one.granted_above.is_some() && one.phase != Phase::Done;
         if was_granted && may_be_replaced {
-            // It asks again when it may take a new epoch.
+            // Query the target again when this node may increment its epoch.
             one.is_unattended = true;
             return;
         }
@@ -343,37 +346,37 @@ impl Cluster {
             );
         }
         if was_granted && self.myself.is_primary() {
-            // Should the target have claimed them and died before it could say so, its claim counts no more.
+            // Invalidate any claim that the target made but could not announce before it failed.
             self.raise_epoch(now);
         }
         self.finish();
     }
 
-    /// The connection by which keys came here has ended: unless their slots have come as well, they are dropped.
+    /// Handles the end of an import's connection. Drops the staged keys unless the import has completed.
     pub fn handle_import_ended(&mut self, name: RunId) {
         let known = &mut self.transfers.known;
         let Some(one) = known.iter_mut().find(|one| one.is_import && one.name == name) else {
             return;
         };
-        // Others may bring keys of these slots by now.
+        // Another migration may be importing keys of these slots by now.
         let is_news = one.client.take().is_some();
         if is_news && one.phase != Phase::Done {
             let slots = one.slots.clone();
             self.refuse_import(name, "Connection lost to source");
             self.transfers.drop_arrived(&slots);
-            self.duty_changed();
+            self.role_changed();
             self.finish();
         }
     }
 
-    /// Has all keys of these slots deleted that are here already: they must not mingle with those that come.
+    /// Schedules the deletion of existing keys in these slots, so that they do not mix with the imported keys.
     pub(crate) fn clear_for_import(&mut self, slots: &SlotSet) {
         self.lost = self.lost.or(slots);
         self.transfers.drop_arrived(slots);
-        self.duty_changed();
+        self.role_changed();
     }
 
-    /// An import ends in vain, unless it is over. What has come is dropped when no more can come.
+    /// Fails an import, unless it has finished. The staged keys are dropped once no more can arrive.
     pub fn refuse_import(&mut self, name: RunId, why: &str) {
         if self.transfers.get(name).is_some_and(|one| !one.phase.is_last()) {
             self.enter_phase(name, Phase::Failed, why);
@@ -381,26 +384,27 @@ impl Cluster {
         }
     }
 
-    /// Makes slots this node's that were granted to it.
+    /// Claims slots that were granted to this node.
     pub(crate) fn take_over(&mut self, now: Millis, name: RunId, above: u64) {
         let Some(one) = self.transfers.get(name) else { return };
         let (slots, source) = (one.slots.clone(), one.source);
         self.claim(&slots);
-        let taken = Taken { name, source, slots: slots.clone(), at: now, has_lapsed: false };
+        let taken =
+            UnconfirmedImport { name, source, slots: slots.clone(), at: now, has_lapsed: false };
         self.transfers.unconfirmed.push(taken);
         self.own_unsettled(&slots);
         self.enter_phase(name, Phase::Done, "");
-        // Whoever replaces this node later is elected under a higher one, for the source has told everybody of `above`.
+        // A later successor of this node gets a higher epoch, because the source has broadcast `above`.
         let highest = self.nodes().map(|node| node.epoch).fold(above.saturating_sub(1), u64::max);
         self.myself.epoch = highest.saturating_add(1);
         self.current_epoch = self.current_epoch.max(self.myself.epoch);
-        self.changed(Unsaved::Promises);
-        self.tell_news(now);
+        self.changed(UnsavedChanges::Critical);
+        self.broadcast_state(now);
         let epoch = self.myself.epoch;
         self.log(Level::Notice, format!("Took over slots {slots} under configEpoch {epoch}"));
     }
 
-    /// Makes slots this node's, whosever they were.
+    /// Assigns slots to this node, regardless of their current owner.
     fn claim(&mut self, slots: &SlotSet) {
         for node in self.nodes_mut() {
             node.slots = node.slots.without(slots);
@@ -415,11 +419,12 @@ impl Cluster {
 
     fn own_unsettled(&mut self, slots: &SlotSet) {
         self.transfers.unsettled = self.transfers.unsettled.or(slots);
-        self.transfers.arrivals.settle = self.transfers.arrivals.settle.or(slots);
-        self.duty_changed();
+        self.transfers.staged_work.settle = self.transfers.staged_work.settle.or(slots);
+        self.role_changed();
     }
 
-    /// Slots were granted to this node's primary, which is about to claim them above that epoch.
+    /// Records that slots were granted to this node's primary, which is about to claim them with an epoch higher than
+    /// `above`.
     pub fn note_grant(&mut self, slots: SlotSet, above: u64) {
         self.transfers.grants.push_back((slots, above));
         if self.transfers.grants.len() > GRANTS_MAX {
@@ -427,23 +432,23 @@ impl Cluster {
         }
     }
 
-    /// This node has become a primary, or has started as one. Clients find keys in the slots of `found`. Those in `staged` have
-    /// come with their slots: of some it owns the slots, or they were granted to whom it replaces; the others have come in
-    /// vain.
+    /// Reconciles slots and keys after this node was promoted or started as a primary. `found` are the slots with keys
+    /// that are visible to clients, and `staged` are those with imported keys. Staged keys are retained if this node
+    /// owns their slot or it was granted to the former primary, and are dropped otherwise.
     ///
-    /// Whom it replaces may have claimed slots, and brought their keys to where clients find them, and nobody has heard of it.
+    /// The former primary may also have claimed slots and made their keys visible without announcing the claim.
     pub fn handle_promoted(&mut self, now: Millis, found: &SlotSet, staged: &SlotSet) {
         let (granted, void) = self.granted_to_predecessor();
         let granted = granted.and(&found.or(staged)).without(&self.myself.slots);
         if !granted.is_empty() {
             self.log(
                 Level::Notice,
-                format!("Taking slots {granted}, which were granted to my primary"),
+                format!("Claiming slots {granted}, which were granted to the former primary"),
             );
             self.claim(&granted);
             self.raise_epoch(now);
         }
-        // Keys that come one by one are no remains.
+        // Keys that are being migrated key by key are not stale.
         let kept = self.moves.keys().copied().collect::<SlotSet>().or(&self.myself.slots);
         self.lose_slots(&void.and(found).without(&kept));
         let own = staged.and(&self.myself.slots);
@@ -452,7 +457,8 @@ impl Cluster {
         self.finish();
     }
 
-    /// What was granted to this node's last primary, and what of that has gone to somebody else since.
+    /// Returns the slots granted to this node's former primary: those that are still valid, and those that have since
+    /// moved to another node.
     fn granted_to_predecessor(&mut self) -> (SlotSet, SlotSet) {
         let grants = std::mem::take(&mut self.transfers.grants);
         let (mut granted, mut gone) = (SlotSet::default(), SlotSet::default());
@@ -466,47 +472,47 @@ impl Cluster {
         (granted, gone)
     }
 
-    /// Whether slots that were granted to the primary which this node has replaced may still become its own.
+    /// Returns whether this node may still claim any of these slots because they were granted to its former primary.
     pub(crate) fn may_take_granted(&self, slots: &SlotSet) -> bool {
         self.transfers.grants.iter().any(|(granted, _)| granted.meets(slots))
     }
 
-    /// What the server has to do with keys that came with slots, since this was asked last. Clients find them once the file
-    /// says that the slots are this node's: should it die before, nobody has written there.
-    pub fn take_arrivals(&mut self) -> Arrivals {
-        let mut arrivals = std::mem::take(&mut self.transfers.arrivals);
-        // Some may have gone again meanwhile.
-        let gone = arrivals.settle.without(&self.myself.slots);
-        arrivals.drop = arrivals.drop.or(&gone);
-        arrivals.settle = arrivals.settle.without(&gone);
+    /// Returns the work on staged keys that has accumulated since the last call. Keys become visible only after the
+    /// slot ownership is saved, so no writes are lost if this node fails before that.
+    pub fn take_staged_work(&mut self) -> StagedKeyWork {
+        let mut staged_work = std::mem::take(&mut self.transfers.staged_work);
+        // Some slots may have moved away again.
+        let gone = staged_work.settle.without(&self.myself.slots);
+        staged_work.drop = staged_work.drop.or(&gone);
+        staged_work.settle = staged_work.settle.without(&gone);
         self.transfers.unsettled = self.transfers.unsettled.without(&gone);
-        if self.has_open_promises() {
-            self.transfers.arrivals.settle = std::mem::take(&mut arrivals.settle);
+        if self.has_unsaved_critical_state() {
+            self.transfers.staged_work.settle = std::mem::take(&mut staged_work.settle);
         }
-        if !arrivals.drop.is_empty() {
-            self.transfers.dropping.push_back(arrivals.drop.clone());
+        if !staged_work.drop.is_empty() {
+            self.transfers.dropping.push_back(staged_work.drop.clone());
         }
-        arrivals
+        staged_work
     }
 
-    /// Whether keys wait until the file says that their slots are this node's.
+    /// Returns whether staged keys are waiting for the slot ownership to be saved.
     pub(crate) fn waits_to_settle(&self) -> bool {
-        !self.transfers.arrivals.settle.is_empty()
+        !self.transfers.staged_work.settle.is_empty()
     }
 
-    /// The keys that were to be dropped first are gone.
+    /// Records that the oldest drop request has completed.
     pub fn handle_dropped(&mut self) {
         self.transfers.dropping.pop_front();
     }
 
-    /// The keys of these slots are where clients find them.
+    /// Records that the keys of these slots are now visible to clients.
     pub fn handle_settled(&mut self, slots: &SlotSet) {
         self.transfers.unsettled = self.transfers.unsettled.without(slots);
-        self.duty_changed();
+        self.role_changed();
         self.finish();
     }
 
-    /// Own slots whose clients wait, since they leave or have just come.
+    /// Returns this node's slots whose clients are blocked during the final step of an export or import.
     pub fn held_slots(&self) -> SlotSet {
         let is_held = |one: &&Transfer| matches!(one.phase, Phase::Holding | Phase::Granted);
         let leaving = self.transfers.under_way(false).filter(is_held);
@@ -514,7 +520,7 @@ impl Cluster {
         held.and(&self.myself.slots)
     }
 
-    /// Notes how far a transfer has come.
+    /// Records the new phase of a migration.
     pub(crate) fn enter_phase(&mut self, name: RunId, phase: Phase, message: &str) {
         let now = self.facts.unix;
         let Some(one) = self.transfers.get_mut(name) else {
@@ -525,8 +531,8 @@ impl Cluster {
         }
         one.phase = phase;
         message.clone_into(&mut one.message);
-        (one.updated, one.heard) = (now, now);
-        self.duty_changed();
+        (one.updated, one.last_received) = (now, now);
+        self.role_changed();
         let most = self.settings.transfers_known_max;
         while self.transfers.known.len() > most {
             let Some(at) = self.transfers.known.iter().rposition(Transfer::is_forgettable) else {

@@ -1,28 +1,30 @@
-//! The vote of a primary: for one replica in each epoch, and for one of the same primary in two node timeouts.
+//! Voting. A primary votes once per epoch, and for the replicas of a given primary at most once in two node timeouts.
 //!
-//! It is durable before it leaves. A refusal is silent; the log says why. A primary that was heard of a moment ago may
-//! not know yet that it is to be replaced: the vote waits until it does (`standing.rs`).
+//! A vote is saved before it is sent. A refusal is logged but not sent. A failed primary that was recently in contact
+//! may still hold a lease, so the vote is deferred until that expires (`health.rs`).
 
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::Node;
-use crate::wire::{Body, Header, Marks};
+use crate::wire::{Body, Header, MessageFlags};
 use base::{Millis, NodeId};
 
 impl Cluster {
-    /// A replica wants to take its primary's place.
-    pub(crate) fn answer_candidate(&mut self, now: Millis, id: NodeId, header: &Header) {
+    /// Handles a replica's vote request.
+    pub(crate) fn handle_vote_request(&mut self, now: Millis, id: NodeId, header: &Header) {
         if !self.myself.is_voter() {
             return;
         }
         if let Err(why) = self.may_vote(now, id, header) {
             self.log(Level::Warning, format!("Failover auth denied to {id}: {why}"));
-            // It may not have heard of a slot's move, or of the last epoch of its primary. It will ask again.
+            // The candidate may have missed a slot migration or its primary's last epoch. It will retry.
             self.correct(id, header);
             return;
         }
         let primary = self.peers.get(&id).and_then(Node::primary);
-        if !header.marks.has(Marks::FORCED) && primary.is_some_and(|id| self.vouches_for(now, id)) {
+        if !header.marks.has(MessageFlags::FORCED)
+            && primary.is_some_and(|id| self.has_granted_lease(now, id))
+        {
             self.candidate = Some((id, Box::new(header.clone())));
             return;
         }
@@ -30,22 +32,22 @@ impl Cluster {
             primary.voted = Some(now);
         }
         self.voted_epoch = self.current_epoch;
-        self.changed(Unsaved::Promises);
+        self.changed(UnsavedChanges::Critical);
         let epoch = self.current_epoch;
         self.log(Level::Notice, format!("Failover auth granted to {id} for epoch {epoch}"));
-        self.tell(id, self.header(), Body::Vote);
+        self.send_to(id, self.header(), Body::Vote);
     }
 
-    /// Whether `id` may still believe that this node hears it, and serve writes.
-    fn vouches_for(&self, now: Millis, id: NodeId) -> bool {
-        let heard = self.peers.get(&id).and_then(|peer| peer.heard);
-        heard.is_some_and(|at| now.since(at) <= self.settings.node_timeout)
+    /// Returns whether `id` may still hold a lease from this node and accept writes.
+    fn has_granted_lease(&self, now: Millis, id: NodeId) -> bool {
+        let last_received = self.peers.get(&id).and_then(|peer| peer.last_received);
+        last_received.is_some_and(|at| now.since(at) <= self.settings.node_timeout)
     }
 
-    /// Answers a candidate whose primary was heard of too lately when it asked.
-    pub(crate) fn answer_late(&mut self, now: Millis) {
+    /// Retries a vote request that was deferred because the candidate's primary could still hold a lease.
+    pub(crate) fn retry_deferred_vote(&mut self, now: Millis) {
         if let Some((id, header)) = self.candidate.take() {
-            self.answer_candidate(now, id, &header);
+            self.handle_vote_request(now, id, &header);
         }
     }
 
@@ -63,7 +65,7 @@ impl Cluster {
         let Some(primary) = candidate.primary().and_then(|id| self.node(id)) else {
             return Err("I don't know its master".to_owned());
         };
-        if !primary.has_failed() && !header.marks.has(Marks::FORCED) {
+        if !primary.has_failed() && !header.marks.has(MessageFlags::FORCED) {
             return Err("its master is up".to_owned());
         }
         if let Some(voted) = primary.voted

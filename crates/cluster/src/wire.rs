@@ -1,17 +1,17 @@
-//! The messages of the cluster bus, byte for byte those of stock.
+//! The messages of the cluster bus, byte-compatible with Redis.
 //!
-//! Integers are big-endian, ids are forty bytes, other text is padded with zeros. A *full* message has a
-//! header of 2256 bytes, which tells everything its sender says of itself, and a body. A *light* one, which
-//! nodes since 8.0 understand, has a header of 16 bytes and carries what somebody has published.
+//! Integers are big-endian, IDs are 40 bytes, and other strings are padded with zeros. A *full* message has a 2256-byte
+//! header that describes the sender, followed by a body. A *light* message, supported since Valkey 8.0, has a 16-byte
+//! header and carries a Pub/Sub message.
 //!
 //!     full    0 "RCmb"   4 length   8 version, 1   10 port   12 type   14 gossip entries   16 current epoch
-//!             24 epoch of its slots   32 offset   40 id   80 slots   2128 id of its primary   2168 address
+//!             24 config epoch   32 offset   40 ID   80 slots   2128 primary ID   2168 address
 //!             2214 extensions   2216 zeros   2246 other port   2248 bus port   2250 flags   2252 state
-//!             2253 marks, three bytes   2256 body
+//!             2253 message flags, 3 bytes   2256 body
 //!     light   0 "RCmb"   4 length   8 version, 1   10 zero   12 type | 0x8000   14 zero   16 body
 //!
-//! Foreign bytes never panic. What is not understood is passed over, and says why; only bytes that cannot be
-//! divided into messages end a connection.
+//! Untrusted input never causes a panic. A message that cannot be parsed is skipped, and the reason is reported. Only a
+//! framing error closes the connection.
 
 mod extension;
 mod flags;
@@ -21,139 +21,139 @@ mod tests;
 mod write;
 
 pub use extension::{Dialect, Extension};
-pub use flags::{Flags, Marks};
-pub use read::{Broken, Frame, frame};
+pub use flags::{Flags, MessageFlags};
+pub use read::{Frame, FramingError, frame};
 
 use crate::slots::SlotSet;
 use base::NodeId;
 
-/// The bytes of a full message's header.
+/// The size of a full message's header.
 pub const HEADER_BYTES: usize = 2256;
-/// The bytes of a light message's header.
+/// The size of a light message's header.
 pub const LIGHT_HEADER_BYTES: usize = 16;
-/// The longest message: the longest value that a client can publish, and its channel.
+/// The maximum message size, which fits the largest Pub/Sub message and its channel.
 pub const MESSAGE_BYTES_MAX: usize = (1 << 30) + HEADER_BYTES;
 
 const SIGNATURE: &[u8; 4] = b"RCmb";
 const VERSION: u16 = 1;
-/// In the type of a light message.
+/// The bit in the type field that marks a light message.
 const LIGHT: u16 = 0x8000;
 const ADDRESS_BYTES: usize = 46;
-/// The longest name, as DNS has it.
+/// The maximum length of a name, as in DNS.
 const NAME_BYTES_MAX: usize = 255;
 const GOSSIP_BYTES: usize = 104;
 
-/// What a node says of itself in each full message.
+/// The sender's state, which is included in every full message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Who sends it.
+    /// The sender's ID.
     pub sender: NodeId,
-    /// The primary that it follows; `None` at a primary.
+    /// The sender's primary; `None` if the sender is a primary.
     pub primary: Option<NodeId>,
-    /// The highest epoch that it has seen.
+    /// The highest epoch that the sender has seen.
     pub current_epoch: u64,
-    /// The epoch of its slots; at a replica that of its primary's.
+    /// The config epoch of the sender, or of its primary if it is a replica.
     pub epoch: u64,
-    /// What it has written to its log, or followed of its primary's.
+    /// The sender's replication offset.
     pub offset: u64,
-    /// Its slots; at a replica those of its primary.
+    /// The slots of the sender, or of its primary if it is a replica.
     pub slots: SlotSet,
-    /// Where it is to be found.
+    /// The sender's address.
     pub address: Address,
-    /// What it is.
+    /// The sender's node flags.
     pub flags: Flags,
-    /// Whether it finds the cluster down.
+    /// Whether the sender considers the cluster down.
     pub finds_down: bool,
-    /// What goes for this message.
-    pub marks: Marks,
+    /// The flags of this message.
+    pub marks: MessageFlags,
 }
 
-/// Where a node is to be found.
+/// The address of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Address {
-    /// Its IP address, or a name; empty if it says none, or none is known.
+    /// The IP address or host name; empty if it is not announced or not known.
     pub ip: String,
-    /// The port for clients, that for encrypted connections if the bus is encrypted.
+    /// The client port. This is the TLS port if the bus is encrypted.
     pub port: u16,
-    /// The port for the other kind of clients, or 0.
+    /// The client port for the other connection type, or 0.
     pub other_port: u16,
-    /// The port of the bus.
+    /// The bus port.
     pub bus_port: u16,
 }
 
-/// What one node says of another.
+/// A gossip entry: the sender's view of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gossip {
-    /// Of whom.
+    /// The node's ID.
     pub id: NodeId,
-    /// Unix time, in seconds, of the ping that it has yet to answer, or 0.
+    /// The Unix time, in seconds, of the pending ping to the node, or 0.
     pub ping_s: u32,
-    /// Unix time, in seconds, of its last answer.
+    /// The Unix time, in seconds, of the node's last PONG.
     pub pong_s: u32,
-    /// Where it is.
+    /// The node's address.
     pub address: Address,
-    /// What it is.
+    /// The node's flags.
     pub flags: Flags,
 }
 
-/// Why nodes greet each other. All three say the same.
+/// The type of a heartbeat. All three types have the same body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Greeting {
-    /// It is to be answered.
+pub enum Heartbeat {
+    /// A heartbeat that requires a reply.
     Ping,
-    /// An answer, or news for everybody.
+    /// A reply, or the broadcast of a change.
     Pong,
-    /// A ping of somebody who is to be taken in.
+    /// A ping that makes the receiver add the sender to the cluster.
     Meet,
 }
 
-/// What somebody has published.
+/// A Pub/Sub message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
-    /// Whether it is for the nodes of one shard alone.
+    /// Whether the message is only for the nodes of one shard.
     pub is_sharded: bool,
-    /// Where.
+    /// The channel.
     pub channel: Vec<u8>,
-    /// What.
+    /// The payload.
     pub message: Vec<u8>,
 }
 
-/// What follows the header.
+/// The body of a full message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     /// PING, PONG or MEET.
-    Greeting {
-        /// Which of them.
-        kind: Greeting,
+    Heartbeat {
+        /// The type of the heartbeat.
+        kind: Heartbeat,
         /// Some of the nodes that the sender knows.
         gossip: Vec<Gossip>,
-        /// More about the sender.
+        /// Additional information about the sender.
         extensions: Vec<Extension>,
     },
-    /// That node has failed.
+    /// The given node has failed.
     Fail(NodeId),
-    /// Somebody has published.
+    /// A Pub/Sub message.
     Publish(Publication),
-    /// The sender, a replica, wants to take its primary's place.
+    /// A replica's request for a failover vote.
     VoteRequest,
-    /// It may.
+    /// A vote for the receiver's failover.
     Vote,
-    /// Who has some slots that the receiver claims.
+    /// The current owner of slots that the receiver claims.
     Update {
-        /// Whose they are.
+        /// The owner's ID.
         node: NodeId,
-        /// The epoch of that node's slots.
+        /// The owner's config epoch.
         epoch: u64,
-        /// All of that node's slots.
+        /// All of the owner's slots.
         slots: SlotSet,
     },
-    /// The sender, a replica, is to take over by order: let writes stand still.
-    HandOver,
-    /// Something among modules, which this node has none of.
+    /// MFSTART: a replica requests that its primary pause writes for a manual failover.
+    ManualFailoverStart,
+    /// A message between modules, which Redoubt does not support.
     Module,
 }
 
-/// The kinds of messages that CLUSTER INFO counts.
+/// The names of the message types, as CLUSTER INFO reports them.
 pub const KINDS: [&str; 11] = [
     "ping",
     "pong",
@@ -169,18 +169,18 @@ pub const KINDS: [&str; 11] = [
 ];
 
 impl Body {
-    /// The number of its type, which is its place in [`KINDS`].
+    /// Returns the message type, which is an index into [`KINDS`].
     pub fn kind(&self) -> u16 {
         match self {
-            Body::Greeting { kind: Greeting::Ping, .. } => 0,
-            Body::Greeting { kind: Greeting::Pong, .. } => 1,
-            Body::Greeting { kind: Greeting::Meet, .. } => 2,
+            Body::Heartbeat { kind: Heartbeat::Ping, .. } => 0,
+            Body::Heartbeat { kind: Heartbeat::Pong, .. } => 1,
+            Body::Heartbeat { kind: Heartbeat::Meet, .. } => 2,
             Body::Fail(_) => 3,
             Body::Publish(publication) => publication.kind(),
             Body::VoteRequest => 5,
             Body::Vote => 6,
             Body::Update { .. } => 7,
-            Body::HandOver => 8,
+            Body::ManualFailoverStart => 8,
             Body::Module => 9,
         }
     }
@@ -192,17 +192,17 @@ impl Publication {
     }
 }
 
-/// A message.
+/// A cluster bus message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// With a header.
+    /// A message with a full header.
     Full(Box<Header>, Body),
-    /// Without one.
+    /// A Pub/Sub message with a light header.
     Light(Publication),
 }
 
 impl Message {
-    /// The place of its kind in [`KINDS`].
+    /// Returns the message type, which is an index into [`KINDS`].
     pub fn kind(&self) -> u16 {
         match self {
             Message::Full(_, body) => body.kind(),

@@ -1,14 +1,14 @@
-//! Measures what the gates ask of a command for a user who may do everything and for one who may not:
+//! Measures the admission checks of a command for an unrestricted user and for restricted users:
 //! `cargo bench -p commands`.
 //!
-//! Nanoseconds of CPU are those of the best of twenty passes.
+//! Reports the CPU time in nanoseconds of the best of 20 passes.
 
 use base::clock;
 use conf::Settings;
 use engine::accounts::UserLine;
 use engine::args::OwnedRequest;
 use engine::client::Origin;
-use engine::gates::{Case, Verdict, ask};
+use engine::gates::{Admission, Verdict, ask};
 use engine::{Node, Session};
 use std::hint::black_box;
 use std::io::{Write, stdout};
@@ -20,7 +20,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const PASSES: u32 = 20;
 const CALLS: u64 = 1_000_000;
 
-/// The user who may do everything, and two who may not.
+/// One unrestricted user and two restricted users.
 const USERS: [&str; 3] = [
     "all on nopass ~* &* +@all",
     "app on nopass ~app:* ~session:* ~cache:* +@read +@write +@connection -@admin -@dangerous",
@@ -31,7 +31,7 @@ fn main() {
     let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
     let lines: Vec<UserLine> = USERS.iter().map(|line| words(line)).collect();
-    node.accounts.load(&*node.disk, lines).expect("sound lines");
+    node.accounts.load(&*node.disk, lines).expect("valid ACL lines");
     for line in ["get app:1234", "set app:1234 value", "mget app:1 app:2 app:3 app:4"] {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
         let request = owned.request();
@@ -41,7 +41,7 @@ fn main() {
             let credentials = (user.as_bytes(), &b""[..]);
             assert!(node.accounts.log_in(&client, credentials, (b"auth", false)));
             let session = Session::new(client);
-            let case = Case { node: &node, session: &session, command, request };
+            let case = Admission { node: &node, session: &session, command, request };
             let pass = |_| {
                 let start = clock::thread_cpu_us();
                 for _ in 0..CALLS {

@@ -1,7 +1,7 @@
-//! CLUSTER, READONLY, READWRITE and ASKING. Clients ask by them whether this is a cluster: if it is not, stock's answer is
-//! an error that they look for.
+//! CLUSTER, READONLY, READWRITE and ASKING. Clients use these commands to detect cluster mode, so outside a cluster
+//! they return the same error as Redis.
 //!
-//! What concerns the cluster itself is answered by its machine (`cluster`), which the program drives.
+//! Subcommands about the cluster itself are handled by the `cluster` state machine, which the server binary drives.
 
 #[cfg(test)]
 mod compatibility_tests;
@@ -24,16 +24,16 @@ pub const COMMANDS: &[&Command] =
     &[&session::ASKING, &CLUSTER, &session::READONLY, &session::READWRITE];
 
 const ADMIN: &[Flag] = &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading, Flag::WholeKeyspace];
-/// As [`ADMIN`], of what may make the node a replica, or a primary.
+/// Like [`ADMIN`], for subcommands that can make the node a replica or a primary.
 const ROLE: &[Flag] =
     &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading, Flag::WholeKeyspace, Flag::ChangesRole];
-/// Of RESET, which scripts may not do.
+/// The flags of RESET, which is not allowed in scripts.
 const RESETS: &[Flag] =
     &[Flag::Admin, Flag::Stale, Flag::NoScript, Flag::WholeKeyspace, Flag::ChangesRole];
-const ASKS: &[Flag] = &[Flag::Stale];
+const QUERY_FLAGS: &[Flag] = &[Flag::Stale];
 const VARIES: &[&str] = &["nondeterministic_output"];
 const LINES: &[ReplyShape] = &[ReplyShape::Bulk("Lines of text.")];
-const ID: &[ReplyShape] = &[ReplyShape::Bulk("The id.")];
+const ID: &[ReplyShape] = &[ReplyShape::Bulk("The ID.")];
 
 const ROW: CommandSpec = CommandSpec {
     since: "3.0.0",
@@ -42,29 +42,29 @@ const ROW: CommandSpec = CommandSpec {
     ..CommandSpec::EMPTY
 };
 
-/// Refuses a command if this is no node of a cluster.
-fn refused_outside(cx: &Context<'_>) -> CommandResult {
+/// Returns an error if cluster mode is disabled.
+fn require_cluster_mode(cx: &Context<'_>) -> CommandResult {
     if cx.node.slots.is_on() {
         return Ok(());
     }
     Err(CommandError::text("ERR This instance has cluster support disabled"))
 }
 
-const fn asked(spec: CommandSpec) -> Command {
-    Command { spec, run: ask, subcommands: &[] }
+const fn delegated(spec: CommandSpec) -> Command {
+    Command { spec, run: delegate, subcommands: &[] }
 }
 
-const fn answers(reply: &'static [ReplyShape], spec: CommandSpec) -> Command {
-    asked(CommandSpec { reply, ..spec })
+const fn delegated_with_reply(reply: &'static [ReplyShape], spec: CommandSpec) -> Command {
+    delegated(CommandSpec { reply, ..spec })
 }
 
-/// Has the machine answer.
-pub(crate) fn ask(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reply = answer(cx, args)?;
-    if let Some(alone) = cx.alone.filter(|_| !matches!(reply, Value::Error(_))) {
+/// Delegates the command to the cluster state machine and writes its reply.
+pub(crate) fn delegate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let reply = cluster_reply(cx, args)?;
+    if let Some(alone) = cx.exclusive.filter(|_| !matches!(reply, Value::Error(_))) {
         let services = cx.node.services().ok_or(CommandError::Internal)?;
         if cx.may_block() {
-            // A disk may take long, and others need not wait for it.
+            // Saving can be slow, and other clients do not need to wait for it.
             services.answer_when_saved(cx.answer_later(args.request()), reply);
             return Ok(());
         }
@@ -74,26 +74,28 @@ pub(crate) fn ask(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// What the machine answers.
-fn answer(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, CommandError> {
-    refused_outside(cx)?;
+/// Returns the cluster state machine's reply to the command.
+fn cluster_reply(cx: &mut Context<'_>, args: &Args<'_>) -> Result<Value, CommandError> {
+    require_cluster_mode(cx)?;
     let node = cx.node;
-    if cx.alone.is_some() {
+    if cx.exclusive.is_some() {
         cx.keys.release();
-        // The role may change: what was done before belongs into the old history.
+        // The role may change, so earlier effects must be logged in the old replication history.
         cx.effects.carry_out(node);
     }
     let (request, services) = (args.request(), node.services().ok_or(CommandError::Internal)?);
     let words: Vec<&[u8]> = (1..request.len()).map(|at| request.word(at)).collect();
-    let answer = services.cluster(&words, &asker(cx), cx.alone).ok_or(CommandError::Internal)?;
-    if answer.drops_data {
+    let cluster_reply = services
+        .cluster(&words, &requesting_client(cx), cx.exclusive)
+        .ok_or(CommandError::Internal)?;
+    if cluster_reply.drops_data {
         drop_data(cx);
     }
-    Ok(answer.reply)
+    Ok(cluster_reply.reply)
 }
 
-/// The client, as far as the answer depends on it.
-fn asker(cx: &Context<'_>) -> Client {
+/// Returns the properties of the client that the reply depends on.
+fn requesting_client(cx: &Context<'_>) -> Client {
     let info = &cx.session.info;
     let host = info.local_address.rsplit_once(':').map_or("", |(host, _)| host);
     let reached = host.trim_matches(['[', ']']).to_owned();
@@ -101,11 +103,11 @@ fn asker(cx: &Context<'_>) -> Client {
 }
 
 fn show_help(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
+    require_cluster_mode(cx)?;
     help::show(cx, args)
 }
 
-/// A row with a name, a summary, flags and arguments.
+/// Builds a row from a name, summary, flags and arguments.
 const fn row(
     name: &'static str,
     summary: &'static str,
@@ -115,45 +117,63 @@ const fn row(
     CommandSpec { name, summary, flags, args, ..ROW }
 }
 
-/// As [`row`], of a subcommand that changes the cluster.
+/// Like [`row`], for a subcommand that modifies the cluster.
 const fn change(name: &'static str, summary: &'static str, args: &'static [Arg]) -> Command {
-    asked(row(name, summary, ADMIN, args))
+    delegated(row(name, summary, ADMIN, args))
 }
 
-/// As [`row`], of a subcommand whose answer differs from node to node.
-const fn look(name: &'static str, summary: &'static str, args: &'static [Arg]) -> CommandSpec {
-    CommandSpec { tips: VARIES, ..row(name, summary, ASKS, args) }
+/// Like [`row`], for a subcommand whose reply differs between nodes.
+const fn query_row(name: &'static str, summary: &'static str, args: &'static [Arg]) -> CommandSpec {
+    CommandSpec { tips: VARIES, ..row(name, summary, QUERY_FLAGS, args) }
 }
 
 /// CLUSTER.
 pub const CLUSTER: Command = Command {
     spec: CommandSpec {
         name: "cluster",
-        summary: "Commands about the cluster.",
+        summary: "Groups the cluster management subcommands.",
         complexity: "Depends on the subcommand.",
         ..ROW
     },
     run: help::no_subcommand,
     subcommands: &[
-        &change("addslots", "Gives the node slots.", SLOTS),
-        &since7(change("addslotsrange", "Gives the node ranges of slots.", RANGES)),
-        &asked(CommandSpec {
+        &change("addslots", "Assigns slots to this node.", SLOTS),
+        &since7(change("addslotsrange", "Assigns slot ranges to this node.", RANGES)),
+        &delegated(CommandSpec {
             tips: VARIES,
             reply: &[ReplyShape::Status("BUMPED or STILL, and the epoch.")],
-            ..row("bumpepoch", "Raises the epoch of the configuration.", ADMIN, &[])
+            ..row(
+                "bumpepoch",
+                "Increments this node's configuration epoch if necessary.",
+                ADMIN,
+                &[],
+            )
         }),
         &transfers::CANCELSLOTMIGRATIONS,
-        &asked(CommandSpec {
+        &delegated(CommandSpec {
             flags: &[Flag::Admin, Flag::Stale],
-            reply: &[ReplyShape::Integer("How many.")],
-            ..look("count-failure-reports", "Answers how many say that a node has failed.", NODE)
+            reply: &[ReplyShape::Integer("The number of failure reports.")],
+            ..query_row(
+                "count-failure-reports",
+                "Counts the nodes that report a given node as failing.",
+                NODE,
+            )
         }),
         &keys::COUNTKEYSINSLOT,
-        &change("delslots", "Takes slots from the node.", SLOTS),
-        &since7(change("delslotsrange", "Takes ranges of slots from the node.", RANGES)),
-        &asked(row("failover", "Makes a replica the primary.", ROLE, FAILOVER)),
-        &change("flushslots", "Takes all slots from the node.", &[]),
-        &change("forget", "Forgets a node.", NODE),
+        &change("delslots", "Unassigns slots in this node's configuration.", SLOTS),
+        &since7(change(
+            "delslotsrange",
+            "Unassigns slot ranges in this node's configuration.",
+            RANGES,
+        )),
+        &delegated(row(
+            "failover",
+            "Starts a manual failover that promotes this replica.",
+            ROLE,
+            FAILOVER,
+        )),
+        &change("flushslots", "Unassigns all of this node's slots.", &[]),
+        &change("forget", "Removes a node from this node's view of the cluster.", NODE),
         &keys::GETKEYSINSLOT,
         &transfers::GETSLOTMIGRATIONS,
         &transfers::GRANTSLOTS,
@@ -162,64 +182,72 @@ pub const CLUSTER: Command = Command {
             run: show_help,
             subcommands: &[],
         },
-        &answers(LINES, look("info", "Answers the state of the cluster.", &[])),
+        &delegated_with_reply(LINES, query_row("info", "Returns the state of the cluster.", &[])),
         &keys::KEYSLOT,
-        &since7(answers(
+        &since7(delegated_with_reply(
             &[ReplyShape::Array("A map for each link.")],
-            look("links", "Answers the links to other nodes.", &[]),
+            query_row("links", "Lists the cluster bus links to other nodes.", &[]),
         )),
-        &change("meet", "Makes another node known.", MEET),
+        &change("meet", "Connects to another node to add it to the cluster.", MEET),
         &transfers::MIGRATESLOTS,
         &transfers::MIGRATION,
-        &answers(ID, row("myid", "Answers the node's id.", ASKS, &[])),
-        &asked(CommandSpec {
+        &delegated_with_reply(ID, row("myid", "Returns this node's ID.", QUERY_FLAGS, &[])),
+        &delegated(CommandSpec {
             since: "7.2.0",
             reply: ID,
-            ..row("myshardid", "Answers the id of the node's shard.", ASKS, &[])
+            ..row("myshardid", "Returns the ID of this node's shard.", QUERY_FLAGS, &[])
         }),
-        &answers(LINES, look("nodes", "Answers the configuration of the cluster.", &[])),
+        &delegated_with_reply(
+            LINES,
+            query_row("nodes", "Lists the known nodes with their roles and slots.", &[]),
+        ),
         &transfers::RECEIVESLOTS,
-        &asked(CommandSpec { since: "5.0.0", ..replicas("replicas") }),
-        &asked(row("replicate", "Makes the node a replica.", ROLE, NODE)),
-        &asked(CommandSpec {
+        &delegated(CommandSpec { since: "5.0.0", ..replicas("replicas") }),
+        &delegated(row("replicate", "Makes this node a replica of the given primary.", ROLE, NODE)),
+        &delegated(CommandSpec {
             flags: RESETS,
-            ..row("reset", "Makes the node leave the cluster.", ADMIN, RESET)
+            ..row("reset", "Resets this node, which leaves the cluster.", ADMIN, RESET)
         }),
-        &change("saveconfig", "Saves the state of the cluster.", &[]),
+        &change("saveconfig", "Writes the cluster configuration file.", &[]),
         &transfers::SENDSLOTS,
         &change(
             "set-config-epoch",
-            "Sets the epoch of a new node.",
+            "Sets the initial configuration epoch of a new node.",
             &[Arg::integer("config-epoch")],
         ),
-        &change("setslot", "Says whose a slot is.", SETSLOT),
-        &since7(answers(
+        &change("setslot", "Sets the owner or the migration state of a slot.", SETSLOT),
+        &since7(delegated_with_reply(
             &[ReplyShape::Array("A map for each shard.")],
-            look("shards", "Answers which nodes have which slots.", &[]),
+            query_row("shards", "Returns the assignment of slots to nodes.", &[]),
         )),
-        &asked(CommandSpec {
+        &delegated(CommandSpec {
             deprecated: Some(("5.0.0", "`CLUSTER REPLICAS`")),
             ..replicas("slaves")
         }),
         &slot_stats::SLOT_STATS,
-        &asked(CommandSpec {
+        &delegated(CommandSpec {
             deprecated: Some(("7.0.0", "`CLUSTER SHARDS`")),
-            history: &[("4.0.0", "Node ids."), ("7.0.0", "Names of hosts.")],
-            reply: &[ReplyShape::Array("First and last slot of each range, and its nodes.")],
-            ..look("slots", "Answers which nodes have which slots.", &[])
+            history: &[
+                ("4.0.0", "The reply includes node IDs."),
+                ("7.0.0", "The reply includes hostnames."),
+            ],
+            reply: &[ReplyShape::Array(
+                "The first and last slot of each range, and the nodes that serve it.",
+            )],
+            ..query_row("slots", "Returns the assignment of slots to nodes.", &[])
         }),
         &transfers::TAKESLOTS,
     ],
 };
 
-#[expect(clippy::needless_pass_by_value, reason = "what it gives is made of its parts")]
+#[expect(clippy::needless_pass_by_value, reason = "the result is built from the argument's fields")]
 const fn since7(command: Command) -> Command {
     Command { spec: CommandSpec { since: "7.0.0", ..command.spec }, ..command }
 }
 
 const fn replicas(name: &'static str) -> CommandSpec {
-    let spec = look(name, "Answers the replicas of a primary.", NODE);
-    let reply = &[ReplyShape::Array("A line as in CLUSTER NODES for each.")];
+    let spec = query_row(name, "Lists the replicas of a primary.", NODE);
+    let reply = &[ReplyShape::Array("One line per replica, in the format of CLUSTER NODES.")];
     CommandSpec { flags: &[Flag::Admin, Flag::Stale], reply, ..spec }
 }
 
@@ -252,9 +280,9 @@ const SETSLOT: &[Arg] = &[
 mod tests {
     use crate::harness::Server;
 
-    /// As stock 7.0.15 without `cluster-enabled`.
+    /// Matches Redis 7.0.15 without `cluster-enabled`.
     #[test]
-    fn this_is_no_cluster() {
+    fn cluster_commands_fail_outside_cluster_mode() {
         let mut server = Server::new();
         for line in [
             "cluster slots",

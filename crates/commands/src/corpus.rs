@@ -1,4 +1,4 @@
-//! Snapshots and payloads of every version from 1 to Valkey 9: each value is what it was.
+//! Tests that snapshots and DUMP payloads of every version, from 1 to that of Valkey 9, load with the correct values.
 
 #[path = "../../rdb/tests/corpus/mod.rs"]
 pub(crate) mod samples;
@@ -10,7 +10,7 @@ use persist::snapshot::{LoadOptions, read_dataset};
 use resp::Value;
 use samples::{EXPIRES_AT_MS, Sample, file, samples, text};
 
-/// The words of a reply, one behind the other.
+/// Flattens a reply into its space-separated elements.
 fn words(reply: &[u8]) -> String {
     fn flatten(value: &Value, out: &mut Vec<String>) {
         match value {
@@ -29,7 +29,7 @@ fn words(reply: &[u8]) -> String {
         }
     }
     let mut out = Vec::new();
-    let (value, _) = resp::value::decode(reply).expect("a reply").expect("a whole one");
+    let (value, _) = resp::value::decode(reply).expect("a reply").expect("a complete reply");
     flatten(&value, &mut out);
     out.join(" ")
 }
@@ -42,12 +42,12 @@ fn check(server: &mut Server, sample: &Sample, how: &str) {
     }
 }
 
-/// A server with all keys of the snapshot.
+/// Returns a server with the snapshot loaded.
 fn loaded(bytes: &[u8]) -> Server {
-    let (set, ..) = read_dataset(bytes, LoadOptions::default(), |_| {}).expect("a sound snapshot");
+    let (set, ..) = read_dataset(bytes, LoadOptions::default(), |_| {}).expect("a valid snapshot");
     assert_eq!(set.left_out, 0);
     let server = Server::new();
-    let alone = server.node().keyspace.gate.exclusive();
+    let alone = server.node().keyspace.global_lock.exclusive();
     drop(set.install(server.node(), &alone));
     drop(alone);
     server
@@ -57,7 +57,7 @@ fn loaded(bytes: &[u8]) -> Server {
 fn values_of_every_version_are_read() {
     for sample in samples() {
         for version in (sample.version..=17).chain(80..=81) {
-            // From 22 on Redis and Valkey have their own numbers.
+            // From type 22 on, Redis and Valkey number the types differently.
             if sample.kind >= 22 && (version >= 80) != (sample.version >= 80) {
                 continue;
             }
@@ -67,7 +67,7 @@ fn values_of_every_version_are_read() {
             let payload = sample.payload();
             assert_eq!(server.run(&[b"restore", b"k", b"0", &payload]).0, b"+OK\r\n");
             check(&mut server, &sample, "restored");
-            // What is written again is read again.
+            // The value must survive another round trip.
             let dumped = server.run(&[b"dump", b"k"]).0;
             let (dumped, _) = resp::value::decode(&dumped).unwrap().unwrap();
             let dumped = dumped.as_bytes().unwrap();
@@ -79,7 +79,7 @@ fn values_of_every_version_are_read() {
 }
 
 #[test]
-fn what_stands_around_keys_is_read() {
+fn metadata_records_are_read() {
     let key = |name: &[u8]| [&[0][..], &text(name), &text(b"v")].concat();
     let module = b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03";
     let rows: &[(u16, &str, Vec<u8>)] = &[

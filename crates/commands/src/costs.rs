@@ -1,25 +1,25 @@
-//! Requests that name many things, or one thing many times: what they cost grows with the number of names, not
-//! with its square, and a reply that would have a large value again and again is given up while it is written.
+//! Tests of requests with many names, or with one name many times. The cost must be linear in the number of names, not
+//! quadratic, and a reply that repeats a large value must be aborted while it is being written.
 
 use crate::harness::Server;
 use engine::context::Outcome;
 
-/// How many names a request has. Searching a list for each of them takes billions of steps.
+/// The number of names per request. A linear search for each name would take billions of steps.
 const NAMES: usize = 50_000;
-/// More than any row takes on a busy machine, and less than a search for each name.
+/// A time limit above what any case takes on a busy host, and below the cost of a search per name.
 const ENOUGH_MS: u64 = 3_000;
 
-/// What a request names.
+/// The names in a request.
 #[derive(Clone, Copy)]
 enum Names {
-    /// One name again and again.
+    /// The same name, repeated.
     Same(&'static str),
-    /// Names that begin like this.
+    /// Distinct names with this prefix.
     Each(&'static str),
 }
 
 impl Names {
-    fn behind(self, words: &str, tail: &str) -> Vec<Vec<u8>> {
+    fn request(self, words: &str, tail: &str) -> Vec<Vec<u8>> {
         let mut words: Vec<Vec<u8>> = words.split(' ').map(Into::into).collect();
         words.extend((0..NAMES).map(|index| match self {
             Names::Same(name) => name.into(),
@@ -63,8 +63,8 @@ fn the_cost_of_many_names_is_in_proportion() {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             server.run(&words)
         };
-        run(&Each("m").behind("sadd set", ""));
-        let request = names.behind(words, tail);
+        run(&Each("m").request("sadd set", ""));
+        let request = names.request(words, tail);
         let began = base::clock::thread_cpu_us();
         let (reply, _) = run(&request);
         let took = (base::clock::thread_cpu_us() - began) / 1000;
@@ -74,7 +74,7 @@ fn the_cost_of_many_names_is_in_proportion() {
 }
 
 #[test]
-fn a_large_value_is_not_answered_again_and_again() {
+fn a_reply_that_repeats_a_large_value_is_aborted() {
     const LARGE: usize = 1 << 20;
     let value = "x".repeat(LARGE);
     for (words, name, tail) in [

@@ -1,6 +1,6 @@
 //! Counts and lengths as integer replies.
 
-/// `number` as a reply carries it; no count that fits in memory is cut.
+/// Converts `number` for an integer reply. Any count that fits in memory is converted exactly.
 pub(crate) fn count(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }

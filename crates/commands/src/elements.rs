@@ -1,5 +1,5 @@
-//! What the types with elements have in common: how elements are answered, and the words and the loop
-//! of SCAN, SSCAN, HSCAN and ZSCAN.
+//! Code shared by the collection types: writing elements in replies, and the options and iteration loop of SCAN, SSCAN,
+//! HSCAN and ZSCAN.
 
 use crate::generic::scan::cursor_of;
 use base::glob;
@@ -7,19 +7,19 @@ use engine::{Args, CommandError, Context};
 use resp::reply::Writer;
 use structures::listpack::Item;
 
-/// Elements that a call looks at if it does not say how many.
+/// The number of elements that a call examines if COUNT is not given.
 const COUNT_DEFAULT: u64 = 10;
-/// Steps of a call for each element it was asked for, before it gives up finding more.
+/// The maximum number of steps per requested element before a call returns.
 const STEPS_PER_ELEMENT: u64 = 10;
 
-/// An element as it is answered: a name, and perhaps something that belongs to it.
+/// An element in a reply: a name with an optional value or score.
 pub(crate) trait Element: Copy {
     /// The member or field.
     fn name(&self) -> Item<'_>;
-    /// Answers the value or the score. Members of sets have none.
+    /// Writes the value or score. Set members have neither.
     fn write_value(&self, reply: &mut Writer<'_>);
 
-    /// Answers it, `with_value` or without: flat in RESP2, as a pair in RESP3.
+    /// Writes the element. With `with_value`, name and value are flat in RESP2 and a pair in RESP3.
     fn write(&self, reply: &mut Writer<'_>, with_value: bool) {
         if with_value && reply.is_resp3() {
             reply.array(2);
@@ -59,13 +59,13 @@ impl Element for (Item<'_>, f64) {
     }
 }
 
-/// Begins the answer of `len` elements.
+/// Writes the array header for `len` elements.
 pub(crate) fn begin(reply: &mut Writer<'_>, len: usize, with_values: bool) {
     let flat = with_values && !reply.is_resp3();
     reply.array(if flat { len.saturating_mul(2) } else { len });
 }
 
-/// Answers elements, with what belongs to them if asked for.
+/// Writes an array of elements, with their values or scores if requested.
 pub(crate) fn write_all<E: Element>(
     reply: &mut Writer<'_>,
     elements: impl ExactSizeIterator<Item = E>,
@@ -77,21 +77,21 @@ pub(crate) fn write_all<E: Element>(
     }
 }
 
-/// What SCAN and its kin are told.
+/// The parsed options of SCAN and related commands.
 #[derive(Debug)]
 pub(crate) struct Scan<'a> {
     pattern: Option<&'a [u8]>,
-    /// About how many are looked at.
+    /// The approximate number of elements to examine.
     pub(crate) count: u64,
     /// Names without values or scores (HSCAN, ZSCAN).
     pub(crate) only_names: bool,
 }
 
 impl<'a> Scan<'a> {
-    /// The words behind the cursor; `only_names` is the one that asks for names without values.
+    /// Parses the arguments after the cursor. `only_names` is the option that requests names without values.
     ///
     /// # Errors
-    /// `Syntax`, `NotInteger` for COUNT, or one for NOVALUES where it is not known.
+    /// Returns `Syntax`, `NotInteger` for an invalid COUNT, or an error if NOVALUES is not supported.
     pub(crate) fn parse(
         args: &mut Args<'a>,
         only_names: Option<&str>,
@@ -105,10 +105,10 @@ impl<'a> Scan<'a> {
         Ok(Scan { only_names: found, ..scan })
     }
 
-    /// As [`Scan::parse`]; `other` says whether it has taken an option of its own.
+    /// Like [`Scan::parse`]. `other` parses command-specific options and returns whether it consumed one.
     ///
     /// # Errors
-    /// `Syntax`, `NotInteger` for COUNT, or what `other` says.
+    /// Returns `Syntax`, `NotInteger` for an invalid COUNT, or the error from `other`.
     pub(crate) fn parse_with(
         args: &mut Args<'a>,
         mut other: impl FnMut(&mut Args<'a>) -> Result<bool, CommandError>,
@@ -122,7 +122,7 @@ impl<'a> Scan<'a> {
                 scan.count = count.ok_or(CommandError::Syntax)?;
             } else if !other(args)? {
                 if args.take_token("NOVALUES") {
-                    // Redis 7.4 says whose word it is.
+                    // Redis 7.4 names the command that supports this option.
                     let text = "ERR NOVALUES option can only be used in HSCAN";
                     return Err(CommandError::text(text));
                 }
@@ -132,32 +132,32 @@ impl<'a> Scan<'a> {
         Ok(scan)
     }
 
-    /// Steps after which a call gives up finding more.
+    /// Returns the maximum number of steps in one call.
     pub(crate) fn steps_max(&self) -> u64 {
         self.count.saturating_mul(STEPS_PER_ELEMENT)
     }
 
-    /// Whether an element of this name is answered.
+    /// Returns whether `name` matches the pattern.
     pub(crate) fn wants(&self, name: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, name, false))
     }
 
-    /// Goes on from `cursor` with `step`, which writes elements, gives how many it looked at and wrote,
-    /// and the next cursor; then replies.
+    /// Scans from `cursor` and writes the reply. `step` writes elements and returns the number examined, the number
+    /// written and the next cursor.
     pub(crate) fn run(
         &self,
         reply: &mut Writer<'_>,
         mut cursor: u64,
         mut step: impl FnMut(u64, &mut Writer<'_>) -> (u64, usize, u64),
     ) {
-        let (mut found, mut written, mut looked) = (Vec::new(), 0, 0);
+        let (mut found, mut written, mut examined) = (Vec::new(), 0, 0);
         let mut out = Writer::new(&mut found, reply.protocol());
         let mut steps = self.steps_max();
         loop {
             let (seen, added, next) = step(cursor, &mut out);
-            (looked, written, cursor) = (looked + seen, written + added, next);
+            (examined, written, cursor) = (examined + seen, written + added, next);
             steps -= 1;
-            if cursor == 0 || looked >= self.count || steps == 0 {
+            if cursor == 0 || examined >= self.count || steps == 0 {
                 break;
             }
         }
@@ -168,15 +168,15 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// The cursor of SSCAN and its kin.
+/// Parses the cursor of SSCAN and related commands.
 ///
 /// # Errors
-/// An invalid cursor.
+/// Returns an error if the cursor is invalid.
 pub(crate) fn cursor(args: &mut Args<'_>) -> Result<u64, CommandError> {
     cursor_of(args.bytes()?)
 }
 
-/// The reply of SSCAN and its kin for a key that is not there.
+/// Writes the reply of SSCAN and related commands for a missing key.
 pub(crate) fn nothing_scanned(cx: &mut Context<'_>) {
     cx.reply.array(2);
     cx.reply.bulk("0");

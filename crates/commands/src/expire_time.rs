@@ -1,7 +1,7 @@
-//! Expiries as commands state them: seconds or milliseconds, from now or from 1970.
+//! Expiration time arguments: seconds or milliseconds, relative to now or to the Unix epoch.
 //!
-//! Only the absolute millisecond is stored and logged, so that a replica or a later load means the
-//! same instant. Arithmetic that leaves an `i64` is refused, as in stock.
+//! Only the absolute time in milliseconds is stored and replicated, so that replicas and later loads use the same
+//! instant. As in Redis, values that overflow an `i64` are rejected.
 
 use base::Millis;
 use engine::CommandError;
@@ -9,12 +9,12 @@ use engine::CommandError;
 /// Milliseconds in a second.
 const SECOND_MS: i64 = 1000;
 
-/// How a command states an expiry.
+/// The unit and origin of an expiration time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Form {
     /// Seconds rather than milliseconds.
     seconds: bool,
-    /// From now on rather than since 1970.
+    /// Relative to now rather than to the Unix epoch.
     relative: bool,
 }
 
@@ -28,10 +28,10 @@ pub(crate) const EXAT: Form = Form { seconds: true, relative: false };
 pub(crate) const PXAT: Form = Form { seconds: false, relative: false };
 
 impl Form {
-    /// The Unix millisecond that `number` states, possibly before 1970.
+    /// Converts `number` to a Unix time in milliseconds, which may be negative.
     ///
     /// # Errors
-    /// `InvalidExpire` for `command` if the millisecond does not fit an `i64`.
+    /// Returns `InvalidExpire` for `command` if the result overflows an `i64`.
     pub(crate) fn instant(
         self,
         number: i64,
@@ -46,10 +46,10 @@ impl Form {
             .ok_or_else(|| CommandError::InvalidExpire(command.into()))
     }
 
-    /// As [`Form::instant`], for commands that take only a positive number.
+    /// Like [`Form::instant`], for commands that accept only a positive number.
     ///
     /// # Errors
-    /// `InvalidExpire` for `command` also if `number` is zero or below.
+    /// Also returns `InvalidExpire` for `command` if `number` is zero or negative.
     pub(crate) fn positive(
         self,
         number: i64,
@@ -63,7 +63,7 @@ impl Form {
     }
 }
 
-/// An instant as entries keep it; before 1970 becomes 1970, which is past as well.
+/// Converts a time to the form stored in entries. Times before 1970 are clamped to 1970, which is also in the past.
 pub(crate) fn millis(instant: i64) -> Millis {
     Millis(u64::try_from(instant).unwrap_or(0))
 }

@@ -4,15 +4,15 @@ use crate::shapes;
 use base::{HostPort, Millis, Offset};
 use conf::Settings;
 use engine::args::OwnedRequest;
-use engine::blocking::Waiting;
+use engine::blocking::Waiter;
 use engine::client::Origin;
 use engine::context::Outcome;
+use engine::debug_session::Console;
 use engine::expiry::Expirer;
-use engine::follow::Console;
 use engine::image;
 use engine::keys::{Text, kind_of};
 use engine::mailbox::{Answer, Mailbox, Message};
-use engine::pipeline::{Applied, Worker, prepare};
+use engine::pipeline::{ApplyResult, Worker, prepare};
 use engine::replication::ReplicaRow;
 use engine::session::Blocked;
 use engine::stats::LoopStats;
@@ -26,10 +26,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use values::ValueDigest;
 
-/// Bytes of the log that are kept for tests to read.
+/// The number of bytes of the replication log retained for tests to read.
 const LOG_BYTES: u64 = 1 << 20;
 
-/// What a node holds: the string and the expiry of each key, by database.
+/// A node's data: the value and expiry of each key, by database.
 pub(crate) type Contents = BTreeMap<(u32, Vec<u8>), (Vec<u8>, Option<Millis>)>;
 
 /// A node with one session.
@@ -37,19 +37,19 @@ pub(crate) struct Server {
     node: &'static Arc<Node>,
     worker: Worker<'static>,
     log: Reader,
-    /// Told when something is in the loop's mailbox.
+    /// Signaled when a message arrives in the event loop's mailbox.
     woken: Receiver<()>,
-    /// What was there besides answers to commands that another thread has run.
+    /// Received messages other than the replies to commands that ran on another thread.
     pub(crate) mail: Vec<Message>,
-    /// The connection that `run` speaks for.
+    /// The connection on which `run` executes commands.
     pub(crate) session: Session,
 }
 
 impl Server {
-    /// An empty primary.
+    /// Creates an empty primary.
     pub(crate) fn new() -> Server {
         let settings = Arc::new(Settings::default());
-        // Expected logs are those of stock's defaults.
+        // The expected logs assume the Redis defaults.
         for setting in [
             &settings.lazyfree_lazy_expire,
             &settings.lazyfree_lazy_server_del,
@@ -67,16 +67,16 @@ impl Server {
         node.set_mailboxes(vec![Arc::new(Mailbox::new(Box::new(wake)))]);
         let worker = Worker::new(node).expect("the only worker");
         node.log.retain(LOG_BYTES);
-        let log = node.log.reader(node.log.end()).expect("the log's own end");
+        let log = node.log.reader(node.log.end()).expect("the end of the log");
         Server { node, worker, log, woken, mail: Vec::new(), session: Server::session_of(node) }
     }
 
-    /// Runs what `waiting` waits with, as its loop does when its time has come.
-    pub(crate) fn serve_again(&mut self, waiting: &Arc<Waiting>) {
+    /// Retries the blocked command of `waiting`, as its event loop does when the retry is due.
+    pub(crate) fn serve_again(&mut self, waiting: &Arc<Waiter>) {
         self.worker.serve_again(waiting);
     }
 
-    /// Looks through all shards for what has expired, as a loop does again and again.
+    /// Runs active expiry over all shards, as an event loop does periodically.
     pub(crate) fn expire(&mut self) {
         let mut expirer = Expirer::new(0, 1);
         loop {
@@ -93,33 +93,33 @@ impl Server {
         Session::new(node.connect(Origin::default()))
     }
 
-    /// The node.
+    /// Returns the node.
     pub(crate) fn node(&self) -> &'static Arc<Node> {
         self.node
     }
 
-    /// What the thread has counted.
+    /// Returns the thread's statistics.
     pub(crate) fn stats(&self) -> &LoopStats {
         self.worker.stats()
     }
 
-    /// Another connection to the same node.
+    /// Opens another connection to the same node.
     pub(crate) fn other_session(&self) -> Session {
         Server::session_of(self.node)
     }
 
-    /// Deletes the keys of slots, as a node does that has lost them.
+    /// Deletes the keys of slots, as a node does after losing them.
     pub(crate) fn drop_slots(&mut self, slots: &[Slot]) -> usize {
         self.worker.drop_slots(slots.iter().copied())
     }
 
     /// Makes the node a replica.
     pub(crate) fn follow(&self, host: &str, port: u16) {
-        let alone = self.node.keyspace.gate.exclusive();
+        let alone = self.node.keyspace.global_lock.exclusive();
         self.node.change_role(&alone, Some(HostPort::new(host, port)));
     }
 
-    /// The link to the node's primary.
+    /// Creates a session for the link to the node's primary.
     pub(crate) fn session_of_primary(&self) -> Session {
         let origin = Origin { primary: true, ..Origin::default() };
         Session::new(self.node.clients.add(origin))
@@ -132,7 +132,7 @@ impl Server {
         self.apply_stream(link, &[words]);
     }
 
-    /// Applies requests of the primary's stream, none left incomplete.
+    /// Applies requests from the replication stream. Every transaction must be complete.
     #[track_caller]
     pub(crate) fn apply_stream(&mut self, link: &mut Session, stream: &[Vec<Vec<u8>>]) {
         let mut raw = Vec::new();
@@ -143,23 +143,24 @@ impl Server {
             let applied = self.worker.apply(link, owned.request(), &raw, &|| true);
             self.worker.leave();
             match applied {
-                Applied::Done => raw.clear(),
-                Applied::Queued => {}
-                Applied::Overtaken | Applied::Failed(_) => panic!("{applied:?}: {words:?}"),
+                ApplyResult::Done => raw.clear(),
+                ApplyResult::Queued => {}
+                ApplyResult::Overtaken | ApplyResult::Failed(_) => panic!("{applied:?}: {words:?}"),
             }
         }
-        assert!(raw.is_empty(), "a transaction without its end");
+        assert!(raw.is_empty(), "an incomplete transaction");
     }
 
-    /// Runs a request of these words, whose reply must be one that the command's row names.
+    /// Runs a request and checks that the reply has a shape that the command's row declares.
     #[track_caller]
     pub(crate) fn run(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
         let (mut out, mut outcome) = self.begin(words);
         let owned = OwnedRequest::from_words(words.iter().copied());
         let command = self.node.table.resolve(owned.request());
-        let goes_aside =
+        let uses_script_thread =
             |flags: &FlagSet| flags.has(Flag::RunsScript) || flags.has(Flag::RunsQueued);
-        if matches!(outcome, Outcome::Blocked) && command.is_some_and(|one| goes_aside(&one.flags))
+        if matches!(outcome, Outcome::Blocked)
+            && command.is_some_and(|one| uses_script_thread(&one.flags))
         {
             (out, outcome) = self.end();
         }
@@ -169,43 +170,45 @@ impl Server {
         (out, outcome)
     }
 
-    /// Waits for the end of the session's command, which another thread runs.
+    /// Waits for the session's command to finish on another thread.
     pub(crate) fn end(&mut self) -> (Vec<u8>, Outcome) {
         let Some(Blocked::Keys(own)) = self.session.blocked.clone() else {
-            panic!("nothing is run aside");
+            panic!("no command is running on the script thread");
         };
         loop {
-            let mut answered = None;
+            let mut result = None;
             for message in self.node.mailboxes()[0].take() {
                 match message {
                     Message::Answer(waiting, Answer::Ran(session, outcome, reply), _)
                         if Arc::ptr_eq(&waiting, &own) =>
                     {
                         self.session = *session;
-                        answered = Some((reply, outcome));
+                        result = Some((reply, outcome));
                     }
                     other => self.mail.push(other),
                 }
             }
-            if let Some(answer) = answered {
+            if let Some(answer) = result {
                 return answer;
             }
-            self.woken.recv().expect("the node lives on");
+            self.woken.recv().expect("the node is still alive");
         }
     }
 
-    /// Runs the script with which the session has left its loop, on copies or on its keys, for a client at `console`.
-    pub(crate) fn follow_script(&mut self, console: Box<dyn Console>) {
-        let is_alone = self.session.follow.as_ref().is_some_and(|follow| follow.is_alone);
-        if is_alone {
-            return self.worker.follow_script(&mut self.session, console, None);
+    /// Debugs the script for which the session was detached from its event loop, on copies or on the real keys, with
+    /// the client at `console`.
+    pub(crate) fn debug_script(&mut self, console: Box<dyn Console>) {
+        let is_synchronous =
+            self.session.debug.as_ref().is_some_and(|follow| follow.is_synchronous);
+        if is_synchronous {
+            return self.worker.debug_script(&mut self.session, console, None);
         }
         let own = self.node.for_copies();
         let mut worker = Worker::new(&own).expect("the only worker");
-        worker.follow_script(&mut self.session, console, Some(Arc::clone(self.node)));
+        worker.debug_script(&mut self.session, console, Some(Arc::clone(self.node)));
     }
 
-    /// As [`Server::run`], but does not wait for what another thread runs.
+    /// Like [`Server::run`], but does not wait for a command that runs on another thread.
     #[track_caller]
     pub(crate) fn begin(&mut self, words: &[&[u8]]) -> (Vec<u8>, Outcome) {
         let owned = OwnedRequest::from_words(words.iter().copied());
@@ -218,7 +221,7 @@ impl Server {
         (out, outcome)
     }
 
-    /// Runs a line (inline syntax, so words may be quoted) and gives the reply as text.
+    /// Runs a line (inline syntax, so arguments may be quoted) and returns the reply as text.
     #[track_caller]
     pub(crate) fn line(&mut self, line: &str) -> String {
         let words = resp::inline::split(line.as_bytes()).expect("a well-quoted line");
@@ -232,7 +235,7 @@ impl Server {
         assert_eq!(self.line(line), expected, "{line}");
     }
 
-    /// Every key that is held, expired or not, by database: its string, or the digest of another value, and its
+    /// Returns every stored key, expired or not, by database, with its string (or the digest of another type) and its
     /// expiry.
     pub(crate) fn contents(&self) -> Contents {
         let mut held = BTreeMap::new();
@@ -251,10 +254,10 @@ impl Server {
         held
     }
 
-    /// The commands logged since the last call.
-    pub(crate) fn logged_words(&mut self) -> Vec<Vec<Vec<u8>>> {
+    /// Returns the commands logged since the last call.
+    pub(crate) fn logged_args(&mut self) -> Vec<Vec<Vec<u8>>> {
         let mut bytes = Vec::new();
-        while self.log.read(usize::MAX, &mut bytes).expect("a held log") > 0 {}
+        while self.log.read(usize::MAX, &mut bytes).expect("a retained log") > 0 {}
         let (mut rest, mut commands) = (&bytes[..], Vec::new());
         while let Some((command, len)) = resp::value::decode(rest).expect("requests") {
             let words = command.as_array().expect("a request").iter();
@@ -264,13 +267,13 @@ impl Server {
         commands
     }
 
-    /// The commands logged since the last call, their words joined by blanks.
+    /// Returns the commands logged since the last call, with their arguments joined by spaces.
     pub(crate) fn logged(&mut self) -> Vec<String> {
         let joined = |words: Vec<Vec<u8>>| String::from_utf8_lossy(&words.join(&b' ')).into_owned();
-        self.logged_words().into_iter().map(joined).collect()
+        self.logged_args().into_iter().map(joined).collect()
     }
 
-    /// Runs a line and compares what it has logged, a SELECT 0 in front left out.
+    /// Runs a line and compares the commands that it logged, ignoring a leading SELECT 0.
     #[track_caller]
     pub(crate) fn check_log(&mut self, line: &str, expected: &[&str]) {
         self.logged();
@@ -281,7 +284,7 @@ impl Server {
     }
 }
 
-/// A replica as INFO and ROLE tell of it, in step with its primary.
+/// Returns the INFO and ROLE entry of a replica that has no lag.
 pub(crate) fn replica_row(port: u16, state: &'static str, offset: Offset) -> ReplicaRow {
     ReplicaRow {
         host: "127.0.0.1".into(),

@@ -1,4 +1,4 @@
-//! HELP of containers, written from the rows of their subcommands, and the syntax of a row's arguments.
+//! Generates the HELP reply of container commands from their subcommand rows, and formats argument syntax.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, ArgKind, CommandSpec, Flag, ReplyShape};
@@ -14,18 +14,18 @@ pub(crate) const ROW: CommandSpec = CommandSpec {
     ..CommandSpec::EMPTY
 };
 
-/// HELP as a subcommand with this row.
+/// Builds a HELP subcommand from a row.
 pub(crate) const fn help(spec: CommandSpec) -> Command {
     Command { spec, run: show, subcommands: &[] }
 }
 
-/// What a container answers when no subcommand is named. Its arity asks for one, so this never runs.
+/// The handler of a container command without a subcommand. The arity requires a subcommand, so this never runs.
 pub(crate) fn no_subcommand(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     Err(CommandError::Arity(cx.command.full_name.clone()))
 }
 
-/// The error of a subcommand that was given too many words.
-pub(crate) fn wrong_words(args: &Args<'_>) -> CommandError {
+/// Returns the error for a subcommand with too many arguments.
+pub(crate) fn subcommand_arity_error(args: &Args<'_>) -> CommandError {
     let request = args.request();
     CommandError::Text(format!(
         "ERR unknown subcommand or wrong number of arguments for '{}'. Try {} HELP.",
@@ -52,7 +52,7 @@ pub(crate) fn show(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Writes a help text: `lines` between stock's first and last ones.
+/// Writes a help reply: `lines` between the same header and footer as in Redis.
 pub(crate) fn write(cx: &mut Context<'_>, name: &str, lines: &[String]) {
     let name = name.to_ascii_uppercase();
     let reply = &mut cx.reply;
@@ -65,7 +65,7 @@ pub(crate) fn write(cx: &mut Context<'_>, name: &str, lines: &[String]) {
     reply.simple("    Prints this help.");
 }
 
-/// How arguments are written: `<key> [<seconds> | PX <ms>] [<more> ...]`.
+/// Formats the syntax of arguments: `<key> [<seconds> | PX <ms>] [<more> ...]`.
 pub(crate) fn syntax(args: &[Arg]) -> String {
     args.iter().map(one).collect::<Vec<_>>().join(" ")
 }

@@ -1,27 +1,27 @@
-//! Damaged payloads that RESTORE takes all the same: whatever they hold, commands on it end well.
+//! Tests that commands do not panic on values from corrupted payloads that RESTORE accepts.
 
-use crate::corpus::samples::{mutate, samples, sealed, times};
+use crate::corpus::samples::{mutate, samples, times, with_footer};
 use crate::harness::Server;
-use crate::malformed::{Draw, KEYS, rows};
+use crate::malformed::{ArgGenerator, KEYS, rows};
 use base::random::Random;
 use engine::Command;
 use spec::Flag;
 use std::sync::atomic::Ordering;
 
-/// Rounds, each with other payloads.
+/// The number of rounds, each with different payloads.
 const ROUNDS: u64 = 12;
 
-/// Drawn commands in a round: a thousand for each key. Now and then the keys are restored again, since
-/// many commands put something else in their place.
+/// The number of random commands per round: 1,000 per key. The keys are restored periodically, because many commands
+/// overwrite them.
 const COMMANDS: usize = 1000 * KEYS.len();
 
-/// Drawn commands until the keys are restored again.
+/// The number of random commands between restores.
 const RESTORED_EVERY: usize = 20 * KEYS.len();
 
-/// Payloads offered to a key until one is taken.
+/// The maximum number of payloads to try per key until one is accepted.
 const OFFERS_MAX: usize = 1000;
 
-/// Payloads of every form: those of the corpus, and of large collections.
+/// Returns payloads of every encoding: those of the corpus and those of large collections.
 fn bodies() -> Vec<(Vec<u8>, u16)> {
     let mut bodies: Vec<_> = samples()
         .into_iter()
@@ -55,18 +55,18 @@ fn bodies() -> Vec<(Vec<u8>, u16)> {
     bodies
 }
 
-/// Offers damaged payloads to `key` until one is taken, and gives it.
+/// Tries to restore corrupted payloads at `key` and returns the first that is accepted.
 fn restore(
     server: &mut Server,
     key: &str,
     bodies: &[(Vec<u8>, u16)],
-    draw: &mut Draw,
+    generator: &mut ArgGenerator,
 ) -> Option<Vec<u8>> {
-    let (body, version) = &bodies[draw.below(bodies.len())];
+    let (body, version) = &bodies[generator.below(bodies.len())];
     for _ in 0..OFFERS_MAX {
         let mut body = body.clone();
-        mutate(&mut body, 0, &mut draw.0);
-        let payload = sealed(body, *version);
+        mutate(&mut body, 0, &mut generator.0);
+        let payload = with_footer(body, *version);
         let reply = server.run(&[b"restore", key.as_bytes(), b"0", &payload, b"replace"]).0;
         assert!(
             server.node().failure.panics.load(Ordering::Relaxed) == 0,
@@ -90,14 +90,14 @@ fn what_is_restored_survives_commands() {
         })
         .collect();
     let (bodies, mut server) = (bodies(), Server::new());
-    let mut draw = Draw(Random::from_seed(times(ROUNDS)));
-    let mut taken = 0;
+    let mut generator = ArgGenerator(Random::from_seed(times(ROUNDS)));
+    let mut accepted = 0;
     for _ in 0..times(ROUNDS) {
         server.session = server.other_session();
         server.line("flushall");
         let payloads: Vec<_> =
-            KEYS.iter().map(|key| restore(&mut server, key, &bodies, &mut draw)).collect();
-        taken += payloads.iter().flatten().count();
+            KEYS.iter().map(|key| restore(&mut server, key, &bodies, &mut generator)).collect();
+        accepted += payloads.iter().flatten().count();
         for step in 0..COMMANDS {
             if step % RESTORED_EVERY == 0 {
                 for (key, payload) in KEYS.iter().zip(&payloads) {
@@ -105,11 +105,11 @@ fn what_is_restored_survives_commands() {
                     server.run(&[b"restore", key.as_bytes(), b"0", payload, b"replace"]);
                 }
             }
-            let (name, command) = &rows[draw.below(rows.len())];
+            let (name, command) = &rows[generator.below(rows.len())];
             let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
-            draw.all(command.spec.args, &mut words);
-            if draw.0.one_in(4) {
-                draw.mutate(&mut words);
+            generator.all(command.spec.args, &mut words);
+            if generator.0.one_in(4) {
+                generator.mutate(&mut words);
             }
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
             server.session = server.other_session();
@@ -119,8 +119,8 @@ fn what_is_restored_survives_commands() {
                 "a panic in {words:?}, the keys having been restored from {payloads:02x?}"
             );
         }
-        server.logged_words();
+        server.logged_args();
     }
     let offered = times(ROUNDS) * KEYS.len() as u64;
-    assert!(taken as u64 > offered * 9 / 10, "{taken} of {offered} keys were made");
+    assert!(accepted as u64 > offered * 9 / 10, "{accepted} of {offered} keys were made");
 }

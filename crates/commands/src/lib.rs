@@ -1,13 +1,12 @@
-//! All commands: a folder per group, a file per command or small kin.
+//! All commands, with one directory per group and one file per command or small set of related commands.
 //!
-//! A command is a row and a function ([`engine::Command`]). To add one, copy the nearest file, change
-//! row and function, and name it in the group's list; everything else (arity, documentation, routing,
-//! categories) is read from the row.
+//! A command is a table row and a handler ([`engine::Command`]). To add one, copy the most similar file, change
+//! the row and the handler, and add it to the group's list. Everything else (arity, documentation, routing,
+//! categories) is derived from the row.
 
 #![allow(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
 pub mod bitmap;
-mod chance;
 pub mod cluster;
 pub mod connection;
 #[cfg(test)]
@@ -40,6 +39,7 @@ pub mod pubsub;
 pub mod replication;
 #[cfg(test)]
 mod rows;
+mod sampling;
 pub mod scripting;
 pub mod server;
 pub mod set;
@@ -59,7 +59,7 @@ use engine::Command;
 
 pub use docs::markdown;
 
-/// Every command, group by group.
+/// Returns all commands, ordered by group.
 pub fn all() -> Vec<&'static Command> {
     [
         bitmap::COMMANDS,

@@ -1,4 +1,4 @@
-//! Function libraries are kept with the data, by whatever keeps that.
+//! Tests that function libraries are persisted and replicated with the dataset.
 
 use crate::harness::Server;
 use conf::ProtectedAction;
@@ -8,7 +8,7 @@ use std::fs;
 const ONE: &[u8] = b"#!lua name=one\nredis.register_function('f', function() return 1 end)";
 const OTHER: &[u8] = b"#!lua name=other\nredis.register_function('g', function() return 2 end)";
 
-/// A server with two libraries in the snapshot in its directory.
+/// Returns a server whose directory has a snapshot with two libraries.
 fn loaded() -> (Server, tempfile::TempDir) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::new();
@@ -53,7 +53,7 @@ fn what_is_loaded_replaces_them() {
     assert!(held(&server).is_empty());
 }
 
-/// As in stock, where it ends a start.
+/// Matches Redis, where this aborts startup.
 #[test]
 fn a_snapshot_with_a_library_twice_or_without_a_name_is_refused() {
     let (mut server, dir) = loaded();
@@ -90,7 +90,7 @@ fn both_kinds_of_append_only_file_hold_them() {
 }
 
 #[test]
-fn a_primary_changes_them_and_the_stream_goes_on() {
+fn library_changes_are_replicated() {
     let (mut server, _dir) = loaded();
     server.follow("127.0.0.1", 1);
     let mut link = server.session_of_primary();
@@ -105,6 +105,6 @@ fn a_primary_changes_them_and_the_stream_goes_on() {
     server.logged();
     server.apply_stream(&mut link, &stream);
     assert_eq!(held(&server), [b"#!lua name=other\n"]);
-    assert_eq!(server.logged_words(), stream);
+    assert_eq!(server.logged_args(), stream);
     server.check("get k", "$1\r\nv\r\n");
 }

@@ -1,6 +1,6 @@
-//! Every command with arguments drawn from its own row, most of them a little wrong: none panics, each
-//! request has one well-formed reply (`shapes.rs`), an error leaves every key and the log as they were,
-//! and what is not flagged as writing writes nothing.
+//! Runs every command with random, mostly slightly invalid arguments generated from its row. Checks that no command
+//! panics, that each request gets one well-formed reply (`shapes.rs`), that an error leaves all keys and the
+//! replication log unchanged, and that commands not flagged as writes do not write.
 
 use crate::harness::{Contents, Server};
 use base::random::Random;
@@ -13,10 +13,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-/// Requests of each command in each protocol.
+/// The number of requests per command and protocol.
 const REQUESTS: usize = 30;
 
-/// What the keys hold before each command's turn.
+/// The commands that populate the keys before each command is tested.
 pub(crate) const FILLING: [&str; 12] = [
     "set string hello",
     "set int 10",
@@ -31,7 +31,7 @@ pub(crate) const FILLING: [&str; 12] = [
     "xadd stream 1-1 a 1",
     "xgroup create stream g 0",
 ];
-/// The keys that are drawn.
+/// The keys that requests use.
 pub(crate) const KEYS: [&str; 12] = [
     "string", "int", "timed", "bits", "log", "list", "ints", "set", "hash", "zset", "stream",
     "none",
@@ -65,8 +65,8 @@ const WORDS: [&str; 26] = [
     "no such word",
 ];
 
-/// Commands that end the process or the connection, act on the world outside the keyspace, or test
-/// the server for seconds.
+/// Commands that terminate the process or the connection, have effects outside the keyspace, or run self-tests for
+/// seconds.
 const LEFT_OUT: &[&str] = &[
     "bgsave",
     "client kill",
@@ -88,10 +88,10 @@ const LEFT_OUT: &[&str] = &[
     "sync",
 ];
 
-/// Draws words for a row's arguments.
-pub(crate) struct Draw(pub(crate) Random);
+/// Generates random arguments from a command's row.
+pub(crate) struct ArgGenerator(pub(crate) Random);
 
-impl Draw {
+impl ArgGenerator {
     fn pick<'a>(&mut self, from: &[&'a str]) -> &'a str {
         from[self.below(from.len())]
     }
@@ -131,7 +131,7 @@ impl Draw {
         words.push(word.to_owned());
     }
 
-    /// Drops, doubles or exchanges a word now and then.
+    /// Randomly drops, duplicates, replaces or swaps arguments.
     pub(crate) fn mutate(&mut self, words: &mut Vec<String>) {
         while words.len() > 1 && self.0.one_in(3) {
             let at = 1 + self.below(words.len() - 1);
@@ -145,7 +145,7 @@ impl Draw {
     }
 }
 
-/// Every command and subcommand with its full name.
+/// Returns every command and subcommand with its full name.
 pub(crate) fn rows() -> Vec<(String, &'static Command)> {
     let mut rows = Vec::new();
     for command in crate::all() {
@@ -164,8 +164,8 @@ pub(crate) fn rows() -> Vec<(String, &'static Command)> {
     rows
 }
 
-/// Runs one request. `held` is what the keys hold, before and afterwards.
-fn play(server: &mut Server, words: &[String], command: &Command, held: &mut Contents) {
+/// Runs one request. `held` has the contents of the keyspace and is updated afterwards.
+fn run_request(server: &mut Server, words: &[String], command: &Command, held: &mut Contents) {
     let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
     let protocol = server.session.protocol;
     server.session = server.other_session();
@@ -175,61 +175,61 @@ fn play(server: &mut Server, words: &[String], command: &Command, held: &mut Con
     let flags = command.spec.flag_set();
     let text = String::from_utf8_lossy(&reply);
     let is_error = text.starts_with('-');
-    // PFCOUNT reads, and keeps what it has worked out.
+    // PFCOUNT is read-only, but caches its result in the value.
     let changes = command.spec.keys.iter().any(|key| key.flags.contains(&KeyFlag::ReadWrite));
     let may_change = !is_error && (flags.has(Flag::Write) || changes);
     if !may_change {
-        assert!(now == *held, "{words:?} answers {text} and changes a key");
+        assert!(now == *held, "{words:?} returns {text} and changes a key");
     }
-    let logged = server.logged_words();
+    let logged = server.logged_args();
     if is_error || !may_change && !flags.has(Flag::PubSub) {
-        assert!(logged.is_empty(), "{words:?} answers {text} and is logged");
+        assert!(logged.is_empty(), "{words:?} returns {text} and is logged");
     }
     let is_silent = words[..2.min(words.len())].join(" ") == "client reply";
     if matches!(outcome, Outcome::Done) && !is_silent {
-        assert!(!reply.is_empty(), "{words:?} has no answer");
+        assert!(!reply.is_empty(), "{words:?} has no reply");
     }
     *held = now;
 }
 
 #[test]
 fn an_error_changes_nothing_and_every_request_has_one_reply() {
-    let (mut server, mut draw) = (Server::new(), Draw(Random::from_seed(11)));
+    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(11)));
     for (name, command) in rows() {
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             server.session = server.other_session();
             server.line("flushall");
             for line in FILLING {
                 let reply = server.line(line);
-                assert!(!reply.starts_with('-'), "{line} answers {reply}");
+                assert!(!reply.starts_with('-'), "{line} returns {reply}");
             }
-            server.logged_words();
+            server.logged_args();
             server.session.protocol = protocol;
             let mut held = server.contents();
             for _ in 0..REQUESTS {
                 let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
-                draw.all(command.spec.args, &mut words);
-                draw.mutate(&mut words);
-                play(&mut server, &words, command, &mut held);
+                generator.all(command.spec.args, &mut words);
+                generator.mutate(&mut words);
+                run_request(&mut server, &words, command, &mut held);
             }
         }
     }
     assert!(server.node().failure.panics.load(std::sync::atomic::Ordering::Relaxed) == 0);
 }
 
-/// A command that has not ended by then waits for a shard.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// A command that takes longer than this is assumed to be waiting for a shard lock.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_command_without_keys_enters_shards_only_if_its_row_says_so() {
-    let (mut server, mut draw) = (Server::new(), Draw(Random::from_seed(12)));
+fn a_command_without_keys_locks_shards_only_if_flagged() {
+    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(12)));
     let (held, is_held) = mpsc::channel();
     let (ended, has_ended) = mpsc::channel();
     let node = server.node();
     let holder = thread::spawn(move || {
         let shards: Vec<_> = (0..SHARD_COUNT).map(|index| node.keyspace.lock(index)).collect();
         held.send(()).unwrap();
-        while has_ended.recv_timeout(PATIENCE).is_ok() {}
+        while has_ended.recv_timeout(TIMEOUT).is_ok() {}
         drop(shards);
     });
     is_held.recv().unwrap();
@@ -241,7 +241,7 @@ fn a_command_without_keys_enters_shards_only_if_its_row_says_so() {
         }
         for _ in 0..REQUESTS {
             let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
-            draw.all(command.spec.args, &mut words);
+            generator.all(command.spec.args, &mut words);
             server.session = server.other_session();
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
             server.run(&bytes);

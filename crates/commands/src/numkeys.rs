@@ -1,24 +1,24 @@
-//! `numkeys key [key ...]`, and what LMPOP, ZMPOP and SINTERCARD say behind it.
+//! Parsing of `numkeys key [key ...]` and of the options that follow it in LMPOP, ZMPOP and SINTERCARD.
 
 use engine::{Args, CommandError};
 use smallvec::SmallVec;
 
-/// Keys behind their number.
+/// The keys that follow `numkeys`.
 pub(crate) type Keys<'a> = SmallVec<[&'a [u8]; 4]>;
 
-/// The next word as a number above zero.
+/// Parses the next argument as a positive integer.
 ///
 /// # Errors
-/// `error` for anything else.
+/// Returns `error` for any other value.
 pub(crate) fn positive(args: &mut Args<'_>, error: &str) -> Result<usize, CommandError> {
     let number = values::string::parse_i64(args.bytes()?).and_then(|n| usize::try_from(n).ok());
     number.filter(|&number| number > 0).ok_or_else(|| CommandError::text(error))
 }
 
-/// `numkeys` and as many keys; `too_few` is what is said when there are fewer words.
+/// Parses `numkeys` and that many keys.
 ///
 /// # Errors
-/// Stock's texts.
+/// Returns `too_few` if there are fewer arguments, or the Redis error for an invalid `numkeys`.
 pub(crate) fn counted_keys<'a>(
     args: &mut Args<'a>,
     too_few: CommandError,
@@ -27,23 +27,23 @@ pub(crate) fn counted_keys<'a>(
     if count > args.left() { Err(too_few) } else { (0..count).map(|_| args.key()).collect() }
 }
 
-/// `[LIMIT limit]`, which ends a command; 0, as its absence, is no limit.
+/// Parses a trailing `[LIMIT limit]`. A limit of 0, or none, means unlimited.
 ///
 /// # Errors
-/// Stock's texts.
+/// Returns the same errors as Redis.
 pub(crate) fn limit(args: &mut Args<'_>) -> Result<usize, CommandError> {
     let mut limit = 0;
     while args.left() > 0 {
         if !args.take_token("LIMIT") || args.left() == 0 {
             return Err(CommandError::Syntax);
         }
-        let stated = args.integer().ok().and_then(|limit| usize::try_from(limit).ok());
-        limit = stated.ok_or_else(|| CommandError::text("ERR LIMIT can't be negative"))?;
+        let parsed = args.integer().ok().and_then(|limit| usize::try_from(limit).ok());
+        limit = parsed.ok_or_else(|| CommandError::text("ERR LIMIT can't be negative"))?;
     }
     Ok(if limit == 0 { usize::MAX } else { limit })
 }
 
-/// The arguments of LMPOP and ZMPOP: from which keys, at which end, how many.
+/// The arguments of LMPOP and ZMPOP: the keys, the end to pop from and the count.
 #[derive(Debug)]
 pub(crate) struct PopMany<'a, E> {
     pub(crate) keys: Keys<'a>,
@@ -52,10 +52,10 @@ pub(crate) struct PopMany<'a, E> {
 }
 
 impl<'a, E> PopMany<'a, E> {
-    /// The words from `numkeys` on; `end` reads the one that names an end.
+    /// Parses the arguments from `numkeys` on. `end` parses the argument that selects the end.
     ///
     /// # Errors
-    /// Stock's texts.
+    /// Returns the same errors as Redis.
     pub(crate) fn parse(
         args: &mut Args<'a>,
         end: impl FnOnce(&'a [u8]) -> Result<E, CommandError>,

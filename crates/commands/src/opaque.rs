@@ -1,4 +1,4 @@
-//! Data of modules that are not there, kept as it came (`rdb-keep-unknown-modules`).
+//! Tests that the data of unknown modules is preserved unchanged (`rdb-keep-unknown-modules`).
 
 use crate::harness::Server;
 use conf::ProtectedAction;
@@ -7,23 +7,23 @@ use resp::value::{Value, decode};
 use std::fs;
 use std::path::PathBuf;
 
-/// In front of the keys: a module's type, when, and parts of each kind.
+/// Auxiliary data before the keys: the module type, the `when` marker, and one field of each kind.
 const BEFORE: &[u8] =
     b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x01\x05\x03abc\x03ffff\x04dddddddd\x01\x07\x00";
-/// Behind them.
+/// Auxiliary data after the keys.
 const AFTER: &[u8] = b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x05\x05after\x00";
-/// A value behind its type and key; the string in it is packed, and stays so.
+/// A module value, as it follows its type and key. Its string is compressed and must stay compressed.
 const VALUE: &[u8] =
     b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\xc3\x06\x0b\x01aa\xe0\x00\x00\x02\x09\x00";
 
-/// A server with a snapshot of modules' data in its directory.
-struct Kept {
+/// A server whose directory has a snapshot with module data.
+struct ModuleFixture {
     server: Server,
     dir: tempfile::TempDir,
 }
 
-impl Kept {
-    fn new(keeps: bool) -> Kept {
+impl ModuleFixture {
+    fn new(keeps: bool) -> ModuleFixture {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let path = dir.path().to_string_lossy().into_owned();
@@ -43,7 +43,7 @@ impl Kept {
         .concat();
         fs::write(dir.path().join("dump.rdb"), file).expect("written");
         server.check("debug reload nosave", "+OK\r\n");
-        Kept { server, dir }
+        ModuleFixture { server, dir }
     }
 
     fn file(&self) -> PathBuf {
@@ -59,7 +59,7 @@ impl Kept {
     }
 }
 
-/// A field of INFO persistence; empty if it is absent.
+/// Returns a field of INFO persistence, or an empty string if it is absent.
 fn field(server: &mut Server, name: &str) -> String {
     let info = server.line("info persistence");
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -72,7 +72,7 @@ fn position(bytes: &[u8], part: &[u8]) -> Option<usize> {
 
 #[test]
 fn module_data_is_dropped_only_on_request_and_counted() {
-    let mut left = Kept::new(false);
+    let mut left = ModuleFixture::new(false);
     left.server.check("dbsize", ":1\r\n");
     left.server.check("save", "+OK\r\n");
     let saved = fs::read(left.file()).expect("a file");
@@ -80,33 +80,36 @@ fn module_data_is_dropped_only_on_request_and_counted() {
         assert_eq!(position(&saved, part), None);
     }
     assert_eq!(field(&mut left.server, "rdb_last_load_keys_dropped"), "1");
-    let mut kept = Kept::new(true);
-    let payload = kept.payload("doc");
+    let mut fixture = ModuleFixture::new(true);
+    let payload = fixture.payload("doc");
     let request: &[&[u8]] = &[b"restore", b"doc", b"0", &payload];
     assert_eq!(left.server.run(request).0, b"-ERR Bad data format\r\n");
 }
 
 #[test]
-fn what_is_kept_is_written_back_as_it_came() {
-    let mut kept = Kept::new(true);
+fn module_data_is_written_back_unchanged() {
+    let mut fixture = ModuleFixture::new(true);
     for _ in 0..2 {
-        kept.server.check("save", "+OK\r\n");
-        let saved = fs::read(kept.file()).expect("a file");
+        fixture.server.check("save", "+OK\r\n");
+        let saved = fs::read(fixture.file()).expect("a file");
         let [before, key, after] =
             [BEFORE, &[b"\x07\x03doc", VALUE].concat(), AFTER].map(|part| position(&saved, part));
         let keys = position(&saved, b"\xfe\x00").expect("a database");
-        assert!(before.expect("in front") < keys, "{saved:?}");
-        let behind = keys < key.expect("the key") && key < after;
-        assert!(behind && saved.len() == after.expect("behind") + AFTER.len() + 9, "{saved:?}");
-        kept.server.check("debug reload", "+OK\r\n");
-        kept.server.check("dbsize", ":2\r\n");
+        assert!(before.expect("data before the keys") < keys, "{saved:?}");
+        let is_ordered = keys < key.expect("the key") && key < after;
+        assert!(
+            is_ordered && saved.len() == after.expect("data after the keys") + AFTER.len() + 9,
+            "{saved:?}"
+        );
+        fixture.server.check("debug reload", "+OK\r\n");
+        fixture.server.check("dbsize", ":2\r\n");
     }
 }
 
 #[test]
-fn such_a_key_is_a_key_and_nothing_is_done_with_its_value() {
-    let mut kept = Kept::new(true);
-    let server = &mut kept.server;
+fn an_opaque_key_supports_only_generic_commands() {
+    let mut fixture = ModuleFixture::new(true);
+    let server = &mut fixture.server;
     for (line, expected) in [
         ("type doc", "+ReJSON-RL\r\n"),
         ("object encoding doc", "$3\r\nraw\r\n"),
@@ -162,17 +165,17 @@ fn such_a_key_is_a_key_and_nothing_is_done_with_its_value() {
 }
 
 #[test]
-fn a_payload_comes_back_and_digests_see_it() {
-    let mut kept = Kept::new(true);
-    let payload = kept.payload("doc");
+fn a_payload_round_trips_and_is_included_in_digests() {
+    let mut fixture = ModuleFixture::new(true);
+    let payload = fixture.payload("doc");
     assert_eq!(payload[0], 7);
     assert_eq!(&payload[1..=VALUE.len()], VALUE);
     let request: &[&[u8]] = &[b"restore", b"other", b"0", &payload];
-    assert_eq!(kept.server.run(request).0, b"+OK\r\n");
-    assert_eq!(kept.payload("other"), payload);
+    assert_eq!(fixture.server.run(request).0, b"+OK\r\n");
+    assert_eq!(fixture.payload("other"), payload);
     // An expiry is part of the digest.
-    kept.server.check("persist doc", ":1\r\n");
-    let digests = kept.server.line("debug digest-value doc other k");
+    fixture.server.check("persist doc", ":1\r\n");
+    let digests = fixture.server.line("debug digest-value doc other k");
     let digests: Vec<&str> = digests.lines().filter(|line| line.len() > 39).collect();
     assert!(
         digests.len() == 3 && digests[0] == digests[1] && digests[0] != digests[2],
@@ -183,9 +186,9 @@ fn a_payload_comes_back_and_digests_see_it() {
 #[test]
 fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
     for has_auxiliary_data in [true, false] {
-        let mut kept = Kept::new(true);
-        let before = kept.server.line("debug digest");
-        let node = kept.server.node();
+        let mut fixture = ModuleFixture::new(true);
+        let before = fixture.server.line("debug digest");
+        let node = fixture.server.node();
         if !has_auxiliary_data {
             *node.module_data.lock() = std::sync::Arc::default();
         }
@@ -196,11 +199,11 @@ fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
         let directory = append_only::directory(&node.settings, &node.disk);
         let found = load::find(&directory, None).expect("readable").expect("there");
         assert!(found.has_data);
-        kept.server.check("debug loadaof", "+OK\r\n");
-        assert_eq!(kept.server.line("debug digest"), before);
-        kept.server.check("type doc", "+ReJSON-RL\r\n");
+        fixture.server.check("debug loadaof", "+OK\r\n");
+        assert_eq!(fixture.server.line("debug digest"), before);
+        fixture.server.check("type doc", "+ReJSON-RL\r\n");
         let records = if has_auxiliary_data { "2" } else { "0" };
-        assert_eq!(field(&mut kept.server, "opaque_module_aux_records"), records);
+        assert_eq!(field(&mut fixture.server, "opaque_module_aux_records"), records);
         append_only::stop(node).expect("durable");
     }
 }
@@ -209,8 +212,8 @@ fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
 fn info_counts_opaque_keys_through_every_kind_of_change() {
     /// DUMP of `ARSET a 0 x` in Redis 8.8.
     const ARRAY: &[u8] = b"\x1c\x01\x00\x00\x03\x01x\x0e\x00\xadV\x8e\x03\x97b\x8e\x9c";
-    let mut kept = Kept::new(true);
-    let server = &mut kept.server;
+    let mut fixture = ModuleFixture::new(true);
+    let server = &mut fixture.server;
     assert_eq!(field(server, "rdb_last_load_keys_dropped"), "0");
     assert_eq!(server.run(&[b"restore", b"a", b"0", ARRAY]).0, b"+OK\r\n");
     for (line, keys, types) in [
@@ -240,10 +243,10 @@ fn info_counts_opaque_keys_through_every_kind_of_change() {
 
 #[test]
 fn auxiliary_data_can_be_discarded_without_a_restart() {
-    let mut kept = Kept::new(true);
-    kept.server.check("config set rdb-keep-unknown-modules no", "+OK\r\n");
-    assert_eq!(field(&mut kept.server, "opaque_module_aux_records"), "0");
-    kept.server.check("save", "+OK\r\n");
-    let saved = fs::read(kept.file()).expect("a file");
+    let mut fixture = ModuleFixture::new(true);
+    fixture.server.check("config set rdb-keep-unknown-modules no", "+OK\r\n");
+    assert_eq!(field(&mut fixture.server, "opaque_module_aux_records"), "0");
+    fixture.server.check("save", "+OK\r\n");
+    let saved = fs::read(fixture.file()).expect("a file");
     assert_eq!([BEFORE, AFTER].map(|part| position(&saved, part)), [None, None]);
 }

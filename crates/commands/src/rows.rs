@@ -1,16 +1,15 @@
-//! Tests over all rows at once: that each is sound in itself, and that what clients read of it
-//! (COMMAND INFO and DOCS) is what stock 7.0.15 answers.
+//! Tests of all command rows: each must be self-consistent, and COMMAND INFO and COMMAND DOCS must match Redis 7.0.15.
 //!
-//! `rows/stock.txt` states, for a part of the commands, what stock answered to COMMAND INFO and DOCS:
-//! arity, flags, categories, tips, keys, versions in which it changed, and arguments.
+//! `rows/stock.txt` records the replies of Redis to COMMAND INFO and COMMAND DOCS for a subset of the commands: arity,
+//! flags, categories, tips, keys, history versions and arguments.
 
 use engine::Command;
-use engine::command::{CommandTable, Registered};
+use engine::command::{CommandEntry, CommandTable};
 use spec::{Arg, ArgKind, BeginSearch, FindKeys, Flag, Group, KeyFlag};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-const STOCK: &str = include_str!("rows/stock.txt");
+const REDIS_ROWS: &str = include_str!("rows/stock.txt");
 
 fn table() -> CommandTable {
     CommandTable::new(&crate::all(), &[])
@@ -33,7 +32,7 @@ fn names_are_lower_case_and_unique() {
 }
 
 #[test]
-fn keys_stand_within_the_arity() {
+fn keys_are_within_the_arity() {
     for command in table().all() {
         let words = usize::try_from(command.arity.unsigned_abs()).unwrap();
         for keys in command.command.spec.keys.iter().filter(|keys| !keys.is_no_key()) {
@@ -45,7 +44,8 @@ fn keys_stand_within_the_arity() {
             }
             assert!(index < words, "{}", command.full_name);
             if let FindKeys::Range { .. } = keys.find {
-                let mut found = keys.positions(words, |_| b"word").expect("the fewest words fit");
+                let mut found =
+                    keys.positions(words, |_| b"word").expect("the minimum argument count fits");
                 assert!(found.all(|at| at < words), "{}", command.full_name);
             }
         }
@@ -53,7 +53,7 @@ fn keys_stand_within_the_arity() {
 }
 
 #[test]
-fn flags_say_what_is_done_to_the_keys() {
+fn flags_match_the_key_specs() {
     for command in table().all() {
         let (name, spec) = (&command.full_name, &command.command.spec);
         let (write, read) = (command.flags.has(Flag::Write), command.flags.has(Flag::ReadOnly));
@@ -62,9 +62,9 @@ fn flags_say_what_is_done_to_the_keys() {
             let reads = [KeyFlag::ReadOnly, KeyFlag::NotKey];
             !keys.flags.iter().any(|flag| reads.contains(flag))
         });
-        // PFCOUNT remembers what it has counted in the value, whose meaning stays; scripts write by other commands.
+        // PFCOUNT caches its result without logically changing the value; scripts write through other commands.
         let writes = write || name == "pfcount" || command.flags.has(Flag::RunsScript) && !read;
-        // XREADGROUP reads the entries; what it writes is who was given them.
+        // XREADGROUP only reads the entries; it writes the record of which consumer received them.
         let writes = writes && name != "xreadgroup";
         assert_eq!(changes, writes && !spec.keys.is_empty(), "{name}");
         let has_keys = spec.keys.iter().any(|keys| !keys.is_no_key());
@@ -91,8 +91,8 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
     words.collect::<BTreeSet<_>>().into_iter().fold(String::new(), |all, word| all + " " + word)
 }
 
-/// A row in the form of `stock.txt`.
-fn described(command: &Registered) -> String {
+/// Formats a row as in `redis_rows.txt`.
+fn described(command: &CommandEntry) -> String {
     let spec = &command.command.spec;
     let flags = words(spec.flags.iter().filter_map(|flag| flag.name()));
     let mut out = format!("{} {}{flags}\n", command.full_name, command.arity);
@@ -124,19 +124,19 @@ fn described(command: &Registered) -> String {
 }
 
 #[test]
-fn rows_agree_with_stock() {
-    let mut stock: BTreeMap<&str, String> = BTreeMap::new();
+fn rows_agree_with_redis() {
+    let mut redis_rows: BTreeMap<&str, String> = BTreeMap::new();
     let mut name = "";
-    for line in STOCK.lines() {
+    for line in REDIS_ROWS.lines() {
         if !line.starts_with(' ') {
             name = line.split(' ').next().unwrap_or_default();
         }
-        let _ = writeln!(stock.entry(name).or_default(), "{line}");
+        let _ = writeln!(redis_rows.entry(name).or_default(), "{line}");
     }
     for command in table().all() {
-        if let Some(expected) = stock.remove(&*command.full_name) {
+        if let Some(expected) = redis_rows.remove(&*command.full_name) {
             assert_eq!(described(command), expected);
         }
     }
-    assert!(stock.is_empty(), "not built: {:?}", stock.keys());
+    assert!(redis_rows.is_empty(), "not built: {:?}", redis_rows.keys());
 }

@@ -1,24 +1,24 @@
-//! Every reply that a test of this crate gets must be of a shape that the row of its command names.
+//! Checks that every reply in this crate's tests has a shape that the command's row declares.
 
-use engine::Registered;
+use engine::CommandEntry;
 use resp::reply::Protocol;
 use resp::value::{Value, decode};
 use spec::{Flag, ReplyShape};
 
-/// Compares a reply in `protocol` with the row of the command that has answered it.
+/// Checks a reply in `protocol` against the row of the command that produced it.
 #[track_caller]
-pub(crate) fn check(command: &Registered, protocol: Protocol, reply: &[u8]) {
+pub(crate) fn check(command: &CommandEntry, protocol: Protocol, reply: &[u8]) {
     let is_of_row = !reply.starts_with(b"-") && reply != b"+QUEUED\r\n";
-    // There is none if CLIENT REPLY has taken it back.
-    if reply.is_empty() || !is_of_row || command.flags.has(Flag::AnswersByPush) {
+    // The reply is empty if CLIENT REPLY suppressed it.
+    if reply.is_empty() || !is_of_row || command.flags.has(Flag::RepliesByPush) {
         return;
     }
     let shown = String::from_utf8_lossy(reply);
-    let (value, len) = decode(reply).ok().flatten().expect("a whole reply");
+    let (value, len) = decode(reply).ok().flatten().expect("a complete reply");
     assert_eq!(len, reply.len(), "{} has several replies: {shown}", command.full_name);
     let shapes = command.command.spec.reply;
     let fits = shapes.iter().any(|shape| has_shape(&value, *shape, protocol));
-    assert!(fits, "{} answers {shown}, which its row does not name", command.full_name);
+    assert!(fits, "{} returned {shown}, which its row does not declare", command.full_name);
 }
 
 fn has_shape(value: &Value, shape: ReplyShape, protocol: Protocol) -> bool {

@@ -1,8 +1,8 @@
-//! Several threads at once: no command is lost, nobody waits for ever, and the log's order is a serial
-//! order of the keyspace, so that a replica that applies it alone comes to hold the same.
+//! Runs commands on several threads at once. Checks that no command is lost, that no thread deadlocks, and that the
+//! replication log is a serial order of the changes, so that a replica that applies it ends up with the same data.
 
 use crate::harness::Server;
-use crate::string::model::Draw;
+use crate::string::model::CommandGenerator;
 use base::random::Random;
 use engine::args::OwnedRequest;
 use engine::client::Origin;
@@ -14,32 +14,32 @@ use engine::{Node, Session};
 use std::sync::atomic::Ordering;
 use std::thread;
 
-/// Threads that run commands.
+/// The number of threads that run commands.
 const THREADS: usize = 3;
-/// Rounds of one thread.
+/// The number of rounds per thread.
 const ROUNDS: usize = 3_000;
-/// A database that only the counters are in.
+/// The database that holds only the counters.
 const COUNTERS: u32 = 9;
 
 /// One thread's connection.
 struct Client {
     worker: Worker<'static>,
     session: Session,
-    draw: Draw,
+    generator: CommandGenerator,
     counted: usize,
 }
 
 impl Client {
     fn new(node: &'static Node, seed: u64) -> Client {
         Client {
-            worker: Worker::new(node).expect("a seat for each thread"),
+            worker: Worker::new(node).expect("a reader slot for each thread"),
             session: Session::new(node.connect(Origin::default())),
-            draw: Draw(Random::from_seed(seed)),
+            generator: CommandGenerator(Random::from_seed(seed)),
             counted: 0,
         }
     }
 
-    /// Runs a request as a loop does: what is parked is tried again, and what another thread runs is waited for.
+    /// Runs a request as an event loop does: retries it if it is parked, and waits if it runs on another thread.
     fn run(&mut self, words: &[&str]) -> Vec<u8> {
         let owned = OwnedRequest::from_words(words.iter().map(|word| word.as_bytes()));
         let request = owned.request();
@@ -62,8 +62,8 @@ impl Client {
         out
     }
 
-    fn draw_and_run(&mut self) {
-        let words = self.draw.command();
+    fn run_random_command(&mut self) {
+        let words = self.generator.command();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         self.run(&words);
     }
@@ -76,8 +76,8 @@ impl Client {
     }
 
     fn round(&mut self, expirer: &mut Expirer) {
-        self.draw_and_run();
-        match self.draw.0.below(60) {
+        self.run_random_command();
+        match self.generator.0.below(60) {
             0 => drop(self.run(&["flushdb"])),
             1 => drop(self.run(&["swapdb", "0", "2"])),
             2 => drop(self.run(&["keys", "*"])),
@@ -89,19 +89,20 @@ impl Client {
             8..=12 => {
                 self.run(&["watch", "k1", "k2"]);
                 self.run(&["multi"]);
-                self.draw_and_run();
-                self.draw_and_run();
-                let last = self.draw.one(&["dbsize", "incr k1", "scan 0", "set k2 1", "keys *"]);
+                self.run_random_command();
+                self.run_random_command();
+                let last =
+                    self.generator.one(&["dbsize", "incr k1", "scan 0", "set k2 1", "keys *"]);
                 self.run(&last.split(' ').collect::<Vec<_>>());
                 self.run(&["exec"]);
             }
-            // The last two keys are not named, so that somebody else may have their shards.
+            // The last two keys are undeclared, so another thread may hold their shards.
             17..=22 => {
                 let script = "redis.call('append', KEYS[1], 'x') redis.call('incr', ARGV[1]) \
                               return redis.call('copy', KEYS[1], ARGV[2], 'replace')";
                 self.run(&["eval", script, "1", "k1", "k2", "k3"]);
             }
-            // This takes too long for a loop.
+            // This script takes too long to run on an event loop.
             23 => {
                 let script = "redis.call('incr', KEYS[1]) for i = 1, 300000 do end \
                               return redis.call('append', ARGV[1], redis.call('incr', KEYS[1]))";
@@ -142,6 +143,6 @@ fn the_log_is_a_serial_order() {
     let mut replica = Server::new();
     replica.follow("127.0.0.1", 1);
     let mut link = replica.session_of_primary();
-    replica.apply_stream(&mut link, &server.logged_words());
+    replica.apply_stream(&mut link, &server.logged_args());
     assert_eq!(replica.contents(), held);
 }

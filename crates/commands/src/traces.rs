@@ -1,6 +1,6 @@
-//! What commands leave behind besides replies and log: keyspace events, and counts of hits and misses.
+//! Tests the side effects of commands other than replication: keyspace events, and hit and miss counters.
 //!
-//! The expected values are those of stock 7.0.15 for the same sequence.
+//! The expected values are those of Redis 7.0.15 for the same sequence.
 
 use crate::harness::Server;
 use engine::mailbox::{Mailbox, Message};
@@ -93,9 +93,9 @@ const ROWS: &[Row] = &[
     ("flushdb", 0, 0, &[]),
 ];
 
-/// `pmessage pattern __keyevent@0__:set key` as `0 set key`.
+/// Formats `pmessage pattern __keyevent@0__:set key` as `0 set key`.
 fn event(push: &[u8]) -> String {
-    let (push, _) = resp::value::decode(push).expect("a push").expect("a whole one");
+    let (push, _) = resp::value::decode(push).expect("a push").expect("a complete push");
     let words: Vec<_> =
         push.as_array().expect("an array").iter().map(resp::Value::as_text).collect();
     let [_, _, Some(channel), Some(key)] = &words[..] else { panic!("{words:?}") };
@@ -106,16 +106,16 @@ fn event(push: &[u8]) -> String {
     format!("{db} {name} {key}")
 }
 
-/// Somebody who is told of every event, and the mailbox to which that comes.
+/// Returns a session subscribed to all keyspace events, and the mailbox that receives them.
 pub(crate) fn listener(server: &Server) -> (engine::Session, &'static Mailbox) {
     server.node().settings.notify_keyspace_events.set(b"AE"[..].into());
     server.node().refresh();
     let mut session = server.other_session();
     server.node().pubsub.subscribe(&mut session, Kind::Pattern, b"__key*");
-    (session, server.node().mailboxes().first().expect("the only loop's"))
+    (session, server.node().mailboxes().first().expect("the mailbox of the only event loop"))
 }
 
-/// The events that have come to a mailbox, in their order.
+/// Returns the events that a mailbox has received, in order.
 pub(crate) fn events(mailbox: &Mailbox) -> Vec<String> {
     let pushed = mailbox.take().into_iter().filter_map(|message| match message {
         Message::Push(push) => Some(event(&push.resp2)),

@@ -1,35 +1,42 @@
-//! Waiting for keys: how long, in seconds with fractions, 0 being for ever; and what is answered by a
-//! command that may not.
+//! Blocking on keys: parses the timeout (fractional seconds, 0 for none), and replies immediately if the command may
+//! not block.
 
 use base::Millis;
 use engine::args::Request;
-use engine::blocking::{Nothing, Wait};
+use engine::blocking::{TimeoutReply, Wait};
 use engine::{CommandError, Context};
 use values::Kind;
 
-/// Waits until one of `keys` holds a value of `kind`; where a command may not, in a transaction, it answers
+/// Blocks until one of `keys` holds a value of `kind`. If the command may not block, as in a transaction, replies with
 /// `at_once`.
 pub(crate) fn wait(
     cx: &mut Context<'_>,
     request: Request<'_>,
     (kind, keys): (Kind, &[&[u8]]),
     timeout: Option<Millis>,
-    at_once: Nothing,
+    at_once: TimeoutReply,
 ) {
     if cx.may_block() {
-        let (nothing, minds_absence, again_in) = (Nothing::NullArray, false, None);
+        let (on_timeout, wakes_on_delete, again_in) = (TimeoutReply::NullArray, false, None);
         let (kind, request_then) = (Some(kind), None);
-        let wait =
-            Wait { keys, kind, timeout, nothing, request: request_then, minds_absence, again_in };
+        let wait = Wait {
+            keys,
+            kind,
+            timeout,
+            on_timeout,
+            request: request_then,
+            wakes_on_delete,
+            again_in,
+        };
         return cx.block(request, wait);
     }
     match at_once {
-        Nothing::NullArray => cx.reply.null_array(),
-        Nothing::Null => cx.reply.null(),
+        TimeoutReply::NullArray => cx.reply.null_array(),
+        TimeoutReply::Null => cx.reply.null(),
     }
 }
 
-/// The time that `word` states; `None` is for ever.
+/// Parses a timeout in seconds. `None` means no timeout.
 pub(crate) fn wait_time(word: &[u8], now: Millis) -> Result<Option<Millis>, CommandError> {
     let seconds = values::string::parse_double(word)
         .ok_or_else(|| CommandError::text("ERR timeout is not a float or out of range"))?;
@@ -37,7 +44,7 @@ pub(crate) fn wait_time(word: &[u8], now: Millis) -> Result<Option<Millis>, Comm
     if millis < 0.0 {
         return Err(CommandError::text("ERR timeout is negative"));
     }
-    // What counts is the moment at which it is over, as a signed number.
+    // The resulting deadline must fit in an `i64`.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
     let millis = millis as u64;
     if millis > i64::MAX.unsigned_abs().saturating_sub(now.0) {

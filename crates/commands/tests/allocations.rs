@@ -1,6 +1,6 @@
-//! What commands ask of the allocator, which counts for each thread.
+//! Tests the allocations of commands, using the allocator's per-thread counters.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 mod client;
 
@@ -14,11 +14,11 @@ use tikv_jemalloc_ctl::thread::{allocatedp, deallocatedp};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const LEN: u64 = 1 << 20;
-/// Times that each of two sources is named.
+/// The number of times that each of the two sources is repeated.
 const TIMES: usize = 10;
 
 #[test]
-fn bitop_copies_no_source_again_and_again() {
+fn bitop_does_not_copy_repeated_sources() {
     let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
     let mut client = Client::new(&node);
     for key in ["a", "b"] {
@@ -33,14 +33,14 @@ fn bitop_copies_no_source_again_and_again() {
     }
 }
 
-/// Bytes that this thread has taken and not given back.
+/// Returns the bytes that this thread has allocated and not freed.
 fn held() -> u64 {
     allocatedp::read().unwrap().get() - deallocatedp::read().unwrap().get()
 }
 
-/// With stock 7.0.15 it is 148 bytes for each entry.
+/// Redis 7.0.15 uses 148 bytes per entry.
 #[test]
-fn pending_entries_take_as_much_as_in_stock_and_go_with_their_group() {
+fn pending_entries_match_redis_in_size_and_are_freed_with_their_group() {
     const ENTRIES: u64 = 20_000;
     let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
     let mut client = Client::new(&node);
@@ -63,7 +63,7 @@ fn pending_entries_take_as_much_as_in_stock_and_go_with_their_group() {
 }
 
 #[test]
-fn what_a_request_names_over_and_over_ends_at_the_limit_of_output() {
+fn repeated_keys_in_a_request_stop_at_the_output_limit() {
     let node = Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None);
     let limit = "normal 3000000 0 0";
     node.settings.set(&[("client-output-buffer-limit", limit.as_bytes())]).unwrap();

@@ -1,4 +1,4 @@
-//! Active defragmentation, with a real allocator: one test, since memory is the process's.
+//! Tests active defragmentation with a real allocator. This is a single test, because memory usage is per process.
 
 mod client;
 
@@ -13,16 +13,16 @@ use std::sync::Arc;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Elements of each kind before three of four are deleted.
+/// The number of elements of each type, before 75% are deleted.
 const ELEMENTS: usize = 30_000;
-/// Lists and streams that are filled by turns.
-const IN_TURNS: usize = 32;
-/// Percent at which it is to stop.
+/// The number of lists and streams, which are filled round-robin.
+const INTERLEAVED: usize = 32;
+/// The fragmentation percentage at which defragmentation should stop.
 const ENOUGH: u64 = 30;
-/// Milliseconds that it may take on a slow machine.
-const PATIENCE_MS: u64 = 120_000;
+/// The timeout in milliseconds, which allows for a slow host.
+const TIMEOUT_MS: u64 = 120_000;
 
-/// A number of INFO.
+/// Returns a numeric field of INFO.
 fn field(client: &mut Client<'_>, section: &str, name: &str) -> u64 {
     let info = client.run(&format!("info {section}"));
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -33,11 +33,11 @@ fn text(number: usize) -> String {
     format!("value-{number}-{}", "x".repeat(number % 90))
 }
 
-/// Fills every type, and deletes three of four elements, keys, lists and streams.
+/// Fills every type, then deletes 75% of the elements, keys, lists and streams.
 fn fill_and_thin(client: &mut Client<'_>) {
     for number in 0..ELEMENTS {
         let text = text(number);
-        let turn = number % IN_TURNS;
+        let turn = number % INTERLEAVED;
         for line in [
             format!("set string:{number} {text}"),
             format!("set volatile:{number} {text} px 100000000"),
@@ -55,7 +55,7 @@ fn fill_and_thin(client: &mut Client<'_>) {
     for number in (0..ELEMENTS).filter(|number| number % 4 != 0) {
         let (text, mut keys) = (text(number), String::from("del"));
         write!(keys, " string:{number} volatile:{number} small:{number}").expect("a string");
-        if number < IN_TURNS {
+        if number < INTERLEAVED {
             write!(keys, " list:{number} stream:{number}").expect("a string");
         }
         for line in [
@@ -79,7 +79,7 @@ fn sparse_percent() -> u64 {
 }
 
 #[test]
-fn what_is_left_of_much_is_moved_together() {
+fn sparse_memory_is_compacted() {
     let node =
         Arc::new(Node::new(Settings::default().into(), None, &commands::all(), &[], 2, None));
     node.settings.enable_debug_command.set(ProtectedAction::Yes);
@@ -90,7 +90,7 @@ fn what_is_left_of_much_is_moved_together() {
     let (percent, before) = (sparse_percent(), active());
     assert!(percent > 2 * ENOUGH, "{percent} %");
 
-    // While it is off nothing happens.
+    // Nothing happens while defragmentation is disabled.
     cron::tick(&node);
     assert_eq!(field(&mut client, "memory", "active_defrag_running"), 0);
     let set = format!(
@@ -100,7 +100,7 @@ fn what_is_left_of_much_is_moved_together() {
         ENOUGH + 1
     );
     assert_eq!(client.run(&set), "+OK\r\n");
-    let deadline = clock::monotonic() + Millis(PATIENCE_MS);
+    let deadline = clock::monotonic() + Millis(TIMEOUT_MS);
     cron::tick(&node);
     assert_eq!(field(&mut client, "memory", "active_defrag_running"), 75);
     let wait_for = |client: &mut Client, percent: u64| {
@@ -112,7 +112,7 @@ fn what_is_left_of_much_is_moved_together() {
     wait_for(&mut client, 2);
     client.run("config set active-defrag-cycle-max 75 active-defrag-cycle-min 75");
     wait_for(&mut client, 75);
-    // Commands go on.
+    // Commands continue to run.
     let mut rounds = 0;
     while field(&mut client, "memory", "active_defrag_running") > 0 {
         assert!(clock::monotonic() < deadline, "{} % after {rounds} rounds", sparse_percent());

@@ -1,11 +1,11 @@
-//! The append-only file on a disk that loses power, a process that is killed, and calls that fail.
+//! Tests the append-only file under power loss, process kills and failing disk calls.
 //!
-//! A node without sockets writes to a disk in memory, from several threads whose replies pass the same
-//! barrier as those of clients. Then the power goes, or the process; what the next start loads is
-//! compared with what was acknowledged. Time is let go by, not waited for.
+//! A node without sockets writes to an in-memory disk from several threads, whose replies pass the same reply barrier
+//! as those of clients. The test then cuts the power or kills the process, and compares what the next start loads with
+//! what was acknowledged. Time is simulated.
 //!
-//! Each thread counts up its own keys, so that what is held can be no less than what it was told is
-//! written, and no more than what it has begun.
+//! Each thread increments its own keys, so the loaded value must be at least the last acknowledged write and at most
+//! the last attempted one.
 
 mod client;
 
@@ -18,7 +18,7 @@ use conf::{AppendFsync, ProtectedAction, Settings};
 use engine::Node;
 use engine::gates::FILE;
 use engine::mailbox::Mailbox;
-use persist::append_only::{self, Tail, load};
+use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
 use psync::History;
 use std::collections::BTreeMap;
@@ -29,13 +29,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use structures::ValueRef;
 
-/// Threads that write.
+/// The number of writer threads.
 const WRITERS: u64 = 3;
-/// Power cuts and kills of each policy in a short run, and in a long one.
+/// The number of power cuts and kills per policy, in a short run and in a long one.
 const CYCLES: [u64; 2] = [100, 5_000];
-/// How often it is looked whether a disk that works again is used.
-const LOOKS_MAX: u32 = 100_000;
-/// How often a test looks for what another thread is to do before it gives up.
+/// The maximum number of checks for whether a recovered disk is used again.
+const CHECKS_MAX: u32 = 100_000;
+/// The maximum number of polls while waiting for another thread.
 const WAITS_MAX: u32 = 20_000_000;
 
 fn cycles() -> u64 {
@@ -76,7 +76,7 @@ const EVERY_TYPE: &[&str] = &[
     "set other value",
 ];
 
-/// Starts a node from what is on `disk`, as a server does.
+/// Starts a node from the files on `disk`, as a server does.
 fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<Node>, String> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let node = Arc::new(template.another(settings(policy), Arc::clone(&disk), 8));
@@ -86,7 +86,7 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
     let found = load::find(&directory, None).map_err(|error| error.to_string())?;
     let loaded = found.map(|found| load::load(&node, &directory, found, options));
     let loaded = loaded.transpose().map_err(|error| error.to_string())?;
-    let tail: Option<Tail> = loaded.map(|loaded| {
+    let tail: Option<AofTail> = loaded.map(|loaded| {
         loaded.dataset.adopt(&node);
         loaded.tail
     });
@@ -96,7 +96,7 @@ fn start(template: &Node, disk: &MemoryDisk, policy: AppendFsync) -> Result<Arc<
     Ok(node)
 }
 
-/// Waits until the reply to `client` may leave; false if `gone` says that it never will.
+/// Waits until the reply to `client` can be sent. Returns false if `gone` is set first.
 fn passes(client: &Client<'_>, gone: &AtomicBool) -> bool {
     while client.node.must_hold(client.session.last_write, clock::monotonic()) {
         if gone.load(Ordering::SeqCst) {
@@ -107,17 +107,22 @@ fn passes(client: &Client<'_>, gone: &AtomicBool) -> bool {
     !gone.load(Ordering::SeqCst)
 }
 
-/// What one thread has done with its keys: a counter, a list of the same length, and a pair.
+/// The writes of one thread to its keys: a counter, a list of the same length, and a pair.
 #[derive(Default)]
-struct Account {
-    begun: u64,
-    /// What was acknowledged, and when.
+struct WriterState {
+    attempted: u64,
+    /// The acknowledged writes and their times.
     acknowledged: Vec<(u64, Millis)>,
 }
 
-fn write(client: &mut Client<'_>, writer: u64, account: &mut Account, gone: &AtomicBool) -> bool {
-    account.begun += 1;
-    let number = account.begun;
+fn write(
+    client: &mut Client<'_>,
+    writer: u64,
+    account: &mut WriterState,
+    gone: &AtomicBool,
+) -> bool {
+    account.attempted += 1;
+    let number = account.attempted;
     let lines = match number % 3 {
         0 => vec![format!("set c{writer} {number}")],
         1 => vec![format!("rpush l{writer} {number}"), format!("set c{writer} {number}")],
@@ -142,7 +147,7 @@ fn write(client: &mut Client<'_>, writer: u64, account: &mut Account, gone: &Ato
     true
 }
 
-/// Strings, and lists by their lengths.
+/// Returns the values of the strings and the lengths of the lists.
 fn contents(node: &Node) -> BTreeMap<String, u64> {
     let mut client = Client::new(node);
     let mut held = BTreeMap::new();
@@ -155,20 +160,20 @@ fn contents(node: &Node) -> BTreeMap<String, u64> {
         let reply = client.run(&format!("lrange l{writer} 0 -1"));
         let list: Vec<u64> = reply.lines().filter_map(|line| line.parse().ok()).collect();
         let expected: Vec<u64> = (0..list.len() as u64).map(|at| at * 3 + 1).collect();
-        assert_eq!(list, expected, "a list lacks something in its middle");
+        assert_eq!(list, expected, "a list has a gap");
         held.insert(format!("l{writer}"), list.len() as u64);
     }
     held
 }
 
-/// Compares what is held with what was done; gives the milliseconds of acknowledged writes that are gone.
-fn compare(held: &BTreeMap<String, u64>, accounts: &[Account], context: &str) -> u64 {
+/// Compares the loaded data with the writes. Returns how many milliseconds of acknowledged writes were lost.
+fn compare(held: &BTreeMap<String, u64>, accounts: &[WriterState], context: &str) -> u64 {
     let last = accounts.iter().filter_map(|account| account.acknowledged.last());
     let last = last.map(|&(_, at)| at).max().unwrap_or_default();
     let mut lost_ms = 0;
     for (writer, account) in accounts.iter().enumerate() {
         let count = held[&format!("c{writer}")];
-        assert!(count <= account.begun, "{context}: something was never written");
+        assert!(count <= account.attempted, "{context}: something was never written");
         assert_eq!(held[&format!("p{writer}")], held[&format!("q{writer}")], "{context}");
         let pair = held[&format!("p{writer}")];
         assert!(pair <= count && count <= pair + 3, "{context}: {held:?}");
@@ -180,8 +185,13 @@ fn compare(held: &BTreeMap<String, u64>, accounts: &[Account], context: &str) ->
     lost_ms
 }
 
-/// Writes for a while, and ends the disk in the middle of it.
-fn cycle(node: &Arc<Node>, disk: &MemoryDisk, accounts: &mut [Account], seed: u64) -> MemoryDisk {
+/// Writes for a while and stops the disk midway.
+fn cycle(
+    node: &Arc<Node>,
+    disk: &MemoryDisk,
+    accounts: &mut [WriterState],
+    seed: u64,
+) -> MemoryDisk {
     let mut random = Random::from_seed(seed);
     let (gone, done) = (AtomicBool::new(false), AtomicU64::new(0));
     let wanted = random.below(300);
@@ -196,7 +206,7 @@ fn cycle(node: &Arc<Node>, disk: &MemoryDisk, accounts: &mut [Account], seed: u6
                     if write(&mut client, writer as u64, account, gone) {
                         done.fetch_add(1, Ordering::SeqCst);
                     } else {
-                        // Only a disk that is off refuses.
+                        // Writes are refused only if the disk is off.
                         thread::yield_now();
                     }
                 }
@@ -216,7 +226,7 @@ fn cycle(node: &Arc<Node>, disk: &MemoryDisk, accounts: &mut [Account], seed: u6
         gone.store(true, Ordering::SeqCst);
         after
     });
-    // The disk is off: that it cannot be flushed is no news.
+    // The disk is off, so the flush is expected to fail.
     let _ = append_only::stop(node);
     after
 }
@@ -225,14 +235,14 @@ fn template() -> Node {
     Node::new(Arc::new(Settings::default()), None, &commands::all(), &[], 1, None)
 }
 
-/// Runs cycles, several on one disk; gives the milliseconds lost in each.
+/// Runs the cycles, several per disk. Returns the milliseconds of writes lost in each.
 fn run(policy: AppendFsync) -> Vec<u64> {
     let template = template();
     let mut lost = Vec::new();
     let mut seed = 0;
     while seed < cycles() {
         let mut disk = MemoryDisk::default();
-        let mut accounts: Vec<Account> = (0..WRITERS).map(|_| Account::default()).collect();
+        let mut accounts: Vec<WriterState> = (0..WRITERS).map(|_| WriterState::default()).collect();
         for generation in 0..4 {
             let node = start(&template, &disk, policy)
                 .unwrap_or_else(|error| panic!("seed {seed}, start {generation}: {error}"));
@@ -240,13 +250,13 @@ fn run(policy: AppendFsync) -> Vec<u64> {
             let context = format!("{policy:?}, seed {seed}");
             lost.push(compare(&held, &accounts, &context));
             for (writer, account) in accounts.iter_mut().enumerate() {
-                // A list gets every third number: begin where the first of three begins.
+                // The list receives every third number, so resume at the start of a group of three.
                 let list = held[&format!("l{writer}")];
                 let count = held[&format!("c{writer}")];
-                *account = Account { begun: count, acknowledged: Vec::new() };
+                *account = WriterState { attempted: count, acknowledged: Vec::new() };
                 if count / 3 + u64::from(!count.is_multiple_of(3)) != list {
-                    // It stands between the two commands of a pair.
-                    account.begun = list * 3 - 2;
+                    // The writer stopped between the two commands of a pair.
+                    account.attempted = list * 3 - 2;
                 }
             }
             disk = cycle(&node, &disk, &mut accounts, seed);
@@ -256,9 +266,9 @@ fn run(policy: AppendFsync) -> Vec<u64> {
     lost
 }
 
-/// The cycles that cost more than so many milliseconds, and how many.
-fn worse_than(bar_ms: u64, lost: &[u64]) -> Vec<(usize, u64)> {
-    lost.iter().copied().enumerate().filter(|&(_, ms)| ms > bar_ms).collect()
+/// Returns the cycles that lost more than `threshold_ms` milliseconds, with their losses.
+fn worse_than(threshold_ms: u64, lost: &[u64]) -> Vec<(usize, u64)> {
+    lost.iter().copied().enumerate().filter(|&(_, ms)| ms > threshold_ms).collect()
 }
 
 #[test]
@@ -273,13 +283,14 @@ fn everysec_loses_a_second_of_acknowledged_writes_at_most() {
     for &ms in &lost {
         histogram[usize::try_from(ms.div_ceil(100)).unwrap_or(10).min(10)] += 1;
     }
-    // The first number counts those that lost nothing, each other one those of another 100 ms.
+    // The first bucket counts cycles without loss; each further bucket covers 100 ms.
     eprintln!("everysec, milliseconds of acknowledged writes lost, by 100: {histogram:?}");
     assert_eq!(worse_than(1000, &lost), []);
-    assert!(lost.iter().any(|&ms| ms > 0), "the power cuts cost nothing: they test nothing");
+    assert!(lost.iter().any(|&ms| ms > 0), "no power cut lost a write, so the test is ineffective");
 }
 
-/// Starts, writes, rewrites, writes and flushes, whatever fails. Gives how many writes were acknowledged.
+/// Starts, writes, rewrites, writes and flushes, ignoring failures. Returns the node and the number of acknowledged
+/// writes.
 fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u64) {
     let node = match start(template, disk, AppendFsync::Always) {
         Ok(node) => node,
@@ -289,7 +300,7 @@ fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u
     let mut acknowledged = 0;
     let mut put = |client: &mut Client<'_>, number: u64| {
         let refused = client.run(&format!("set k {number}")).starts_with('-');
-        // A flush that fails has written nothing more; one that succeeds lets the reply go.
+        // A failed flush writes nothing more; a successful one releases the reply.
         let flushed = append_only::flush(client.node).is_ok();
         if !refused && flushed && !client.node.must_hold(client.session.last_write, Millis(0)) {
             acknowledged = number;
@@ -305,18 +316,19 @@ fn scenario(template: &Node, disk: &MemoryDisk) -> (Result<Arc<Node>, String>, u
     (Ok(node), acknowledged)
 }
 
-/// The members of sets and sorted sets that expire, with their keys, and when.
-fn ends(node: &Node) -> BTreeMap<(Vec<u8>, Vec<u8>), Millis> {
-    let mut ends = BTreeMap::new();
+/// Returns the expiring members of sets and sorted sets, with their keys and expiration times.
+fn expiries(node: &Node) -> BTreeMap<(Vec<u8>, Vec<u8>), Millis> {
+    let mut expiries = BTreeMap::new();
     node.keyspace.each_shard(|_, shard| {
         for entry in shard.dbs().flat_map(|(_, db)| db.iter()) {
             if let ValueRef::Boxed(object) = entry.value() {
                 let members = object.expiring_members();
-                ends.extend(members.map(|(name, at)| ((entry.key().to_vec(), name.to_vec()), at)));
+                expiries
+                    .extend(members.map(|(name, at)| ((entry.key().to_vec(), name.to_vec()), at)));
             }
         }
     });
-    ends
+    expiries
 }
 
 #[test]
@@ -329,18 +341,18 @@ fn a_base_of_requests_holds_what_a_snapshot_would() {
     for line in EVERY_TYPE {
         assert!(!client.run(line).starts_with('-'), "{line}");
     }
-    // More than one request has room for.
+    // More elements than fit in one request.
     for (name, count) in [("rpush long", 300), ("sadd many", 300), ("zadd ranks", 150)] {
         let words: Vec<String> = (0..count).map(|number| format!("{number}")).collect();
         assert!(!client.run(&format!("{name} {}", words.join(" "))).starts_with('-'), "{name}");
     }
-    // Members of sets say when they end, which no digest tells.
-    let ends = ends(&node);
-    assert_eq!(ends.len(), 2);
+    // Member expiries are not part of the digest, so compare them separately.
+    let expiries = expiries(&node);
+    assert_eq!(expiries.len(), 2);
     let digest = client.run("debug digest");
     assert!(digest.len() > 40 && !digest.contains("000000000000000000000000000000"), "{digest}");
     client.run("bgrewriteaof");
-    // For the next one.
+    // This applies to the next rewrite.
     node.settings.aof_use_rdb_preamble.set(true);
     drop(client);
     while node.append_only.facts().is_rewriting() {
@@ -353,9 +365,9 @@ fn a_base_of_requests_holds_what_a_snapshot_would() {
     assert!(names.contains(&"appendonly.aof.2.base.aof".to_owned()), "{names:?}");
     let node = start(&template, &disk, AppendFsync::Everysec).expect("a start");
     assert_eq!((Client::new(&node).run("debug digest"), node.log.end()), (digest, end));
-    assert_eq!(self::ends(&node), ends);
+    assert_eq!(self::expiries(&node), expiries);
     append_only::stop(&node).expect("a flush");
-    // A bit that flips in it is found.
+    // A flipped bit in the base file is detected.
     let base = Path::new("/data/appendonlydir/appendonly.aof.2.base.aof");
     let mut bytes = disk.bytes(base).expect("a base");
     let at = bytes.windows(5).position(|word| word == b"value").expect("a value");
@@ -387,7 +399,7 @@ fn whichever_call_fails_nothing_acknowledged_is_lost() {
                 let (node, acknowledged) = scenario(&template, &disk);
                 let context = format!("{fault:?}");
                 if let Ok(node) = node {
-                    mends(&node, &disk, &context);
+                    recovers(&node, &disk, &context);
                     let _ = append_only::stop(&node);
                 }
                 let disk = disk.kill();
@@ -401,14 +413,14 @@ fn whichever_call_fails_nothing_acknowledged_is_lost() {
     }
 }
 
-/// Once the disk works again, so do writes.
+/// Checks that writes succeed again after the disk recovers.
 ///
 /// # Panics
-/// If they do not.
-fn mends(node: &Arc<Node>, disk: &MemoryDisk, context: &str) {
+/// Panics if writes keep failing.
+fn recovers(node: &Arc<Node>, disk: &MemoryDisk, context: &str) {
     disk.set_fault(None);
     let mut client = Client::new(node);
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..CHECKS_MAX {
         clock::pass(Millis(100));
         persist::tick(node);
         let refused = client.run("set k 9").starts_with('-');
@@ -424,7 +436,7 @@ fn mends(node: &Arc<Node>, disk: &MemoryDisk, context: &str) {
 }
 
 #[test]
-fn whichever_call_of_a_load_fails_it_is_told_and_nothing_is_changed() {
+fn any_failed_call_of_a_load_is_reported_and_changes_nothing() {
     let template = template();
     let disk = MemoryDisk::default();
     let (node, _) = scenario(&template, &disk);
@@ -435,28 +447,28 @@ fn whichever_call_of_a_load_fails_it_is_told_and_nothing_is_changed() {
     append_only::stop(&node).expect("a flush");
     let calls = loaded.calls();
     assert!(calls >= 6, "{calls}");
-    let (mut disk, mut told) = (written, 0);
+    let (mut disk, mut reported) = (written, 0);
     for call in 1..=calls {
         disk = disk.kill();
         disk.set_fault(Some(Fault::Once(call, io::ErrorKind::Other)));
         match start(&template, &disk, AppendFsync::Always) {
-            // It was none that the load needs.
+            // The load does not depend on the call that failed.
             Ok(node) => {
                 assert_eq!(number_held(&node), 8, "call {call}");
                 let _ = append_only::stop(&node);
             }
-            Err(_) => told += 1,
+            Err(_) => reported += 1,
         }
         disk = disk.kill();
         let node = start(&template, &disk, AppendFsync::Always).expect("a start");
         assert_eq!(number_held(&node), 8, "after call {call}");
         append_only::stop(&node).expect("a flush");
     }
-    assert!(told >= 6, "{told} of {calls} calls were missed");
+    assert!(reported >= 6, "{reported} of {calls} calls were missed");
 }
 
 #[test]
-fn a_restart_goes_on_at_the_offset_where_the_file_ends() {
+fn a_restart_resumes_at_the_offset_where_the_file_ends() {
     let template = template();
     let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Everysec).expect("a start");
@@ -476,10 +488,10 @@ fn a_restart_goes_on_at_the_offset_where_the_file_ends() {
     append_only::stop(&node).expect("a flush");
 }
 
-/// Looks until something has come about.
+/// Polls until a condition holds.
 ///
 /// # Panics
-/// If it does not.
+/// Panics if the condition never holds.
 fn until(what: &str, has_come: impl Fn() -> bool) {
     for _ in 0..WAITS_MAX {
         if has_come() {
@@ -490,18 +502,18 @@ fn until(what: &str, has_come: impl Fn() -> bool) {
     panic!("never: {what}");
 }
 
-/// Waits until a sync of a file with `text` in its name is held up.
+/// Waits until a sync of a file with `text` in its name is stalled.
 fn hold(disk: &MemoryDisk, text: &str) {
     disk.hold_syncs(Some(text));
     until(text, || disk.is_held());
 }
 
-/// What the new base of a rewrite is called until it is in place.
+/// The temporary name of the new base file during a rewrite.
 const NEW_BASE: &str = "temp-rewriteaof";
 const RUNNING: &str = "-ERR Background append only file rewriting already in progress\r\n";
 
-/// While a rewrite whose base is held up is under way no other begins; behind it all is as ever: what was
-/// acknowledged is there after a kill.
+/// Checks that no other rewrite starts while one is stalled on its base file, and that acknowledged writes survive a
+/// kill afterwards.
 fn no_other_begins(template: &Node, disk: &MemoryDisk, node: &Arc<Node>) {
     let mut client = Client::new(node);
     assert!(node.append_only.facts().is_rewriting());
@@ -553,7 +565,7 @@ fn a_rewrite_of_a_file_turned_on_while_another_ends_is_the_only_one() {
     until("an increment", || disk.bytes(increment).is_some());
     client.run("set k 2");
     until("it is written", || node.append_only.facts().written == node.log.end());
-    // The sync before the new base is put in place, of what the policy alone would not have synced.
+    // The sync before the new base is installed, which covers data that the policy alone would not have synced.
     hold(&disk, ".incr");
     assert_eq!(client.run("config set appendonly no"), "+OK\r\n");
     assert_eq!(client.run("config set appendonly yes"), "+OK\r\n");
@@ -562,8 +574,8 @@ fn a_rewrite_of_a_file_turned_on_while_another_ends_is_the_only_one() {
     no_other_begins(&template, &disk, &node);
 }
 
-/// A write is neither refused nor held, now and when a sync would long be overdue.
-fn goes_through(client: &mut Client<'_>) {
+/// Checks that a write is neither refused nor delayed, both now and when a sync would be long overdue.
+fn check_write_succeeds(client: &mut Client<'_>) {
     let node = client.node;
     let facts = format!("{:?}", node.append_only.facts());
     assert_eq!(client.run("set k 2"), "+OK\r\n", "{facts}");
@@ -586,10 +598,10 @@ fn a_file_that_is_turned_off_after_a_sync_has_failed_refuses_nothing() {
     until("a refusal", || node.shut_gates() & FILE != 0);
     assert!(client.run("set k 2").starts_with("-MISCONF"));
     assert_eq!(client.run("config set appendonly no"), "+OK\r\n");
-    // Behind what was asked before.
+    // The flush runs after all earlier requests.
     let _ = append_only::flush(&node);
-    goes_through(&mut client);
-    // It is not begun anew either.
+    check_write_succeeds(&mut client);
+    // The file is not recreated either.
     clock::pass(Millis(5000));
     persist::tick(&node);
     assert!(!node.append_only.facts().is_rewriting() && !node.append_only.facts().is_open);
@@ -615,20 +627,20 @@ fn a_file_that_is_turned_off_before_its_first_sync_fails_holds_nothing() {
         node.append_only.facts().written == node.log.end()
             && node.must_hold(client.session.last_write, late)
     };
-    until("a time from which on replies wait", is_announced);
+    until("a deadline after which replies wait", is_announced);
     assert_eq!(client.run("config set appendonly no"), "+OK\r\n");
     until("a sync", || disk.is_held());
     disk.set_fault(Some(Fault::From(1, io::ErrorKind::Other)));
     disk.hold_syncs(None);
     let _ = append_only::flush(&node);
-    goes_through(&mut client);
+    check_write_succeeds(&mut client);
     drop(client);
     let _ = append_only::stop(&node);
 }
 
-/// Gives `node` another history, as a full sync does; its data stays.
+/// Gives `node` a new replication history, as a full sync does, but keeps its data.
 fn replace_history(node: &Node) {
-    let alone = node.keyspace.gate.exclusive();
+    let alone = node.keyspace.global_lock.exclusive();
     let mut state = node.replication.state();
     state.history = History::new(RunId::generate(&mut Random::from_system()));
     node.log.reset(Offset(1_000));
@@ -638,7 +650,7 @@ fn replace_history(node: &Node) {
 }
 
 #[test]
-fn after_a_full_sync_nothing_is_promised_until_a_start_would_load_it() {
+fn after_a_full_sync_writes_are_acknowledged_only_once_loadable() {
     let template = template();
     for policy in [AppendFsync::Always, AppendFsync::Everysec, AppendFsync::No] {
         let disk = MemoryDisk::default();
@@ -649,7 +661,7 @@ fn after_a_full_sync_nothing_is_promised_until_a_start_would_load_it() {
         assert!(!node.must_hold(client.session.last_write, clock::monotonic()), "{policy:?}");
         disk.hold_syncs(Some(NEW_BASE));
         replace_history(&node);
-        // Whoever is promoted now promises what it is told by its own clients.
+        // A node that is promoted now must make its own clients' writes durable before it acknowledges them.
         assert_eq!(client.run("set k 2"), "+OK\r\n");
         let holds = || node.must_hold(client.session.last_write, clock::monotonic());
         assert!(holds(), "{policy:?}: before the loss is known");

@@ -1,4 +1,4 @@
-//! Eviction, policy by policy, with a real limit of memory: one test, since memory is the process's.
+//! Tests each eviction policy with a real memory limit. This is a single test, because memory usage is per process.
 
 mod client;
 
@@ -9,15 +9,15 @@ use conf::{MaxmemoryPolicy, Settings};
 use engine::Node;
 use engine::evict::not_counted;
 use engine::memory::used_memory;
-use persist::snapshot::Cut;
+use persist::snapshot::SnapshotPoint;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Room above what is in use when a round begins.
-const ROOM_BYTES: u64 = 4 << 20;
+/// The headroom above the memory in use at the start of a round.
+const HEADROOM_BYTES: u64 = 4 << 20;
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
 /// A client that sets limits.
@@ -32,9 +32,9 @@ impl<'n> Server<'n> {
         self.0.run(line)
     }
 
-    fn limit(&mut self, policy: MaxmemoryPolicy, room: u64) {
+    fn limit(&mut self, policy: MaxmemoryPolicy, headroom: u64) {
         self.0.node.settings.maxmemory_policy.set(policy);
-        let limit = i64::try_from(used_memory() + room).expect("a number");
+        let limit = i64::try_from(used_memory() + headroom).expect("a number");
         self.0.node.settings.maxmemory.set(limit);
         self.0.node.refresh();
     }
@@ -72,19 +72,19 @@ fn value(len: usize) -> String {
 fn memory_stays_under_its_limit() {
     let node = node();
     let mut server = Server::new(&node);
-    nothing_may_go(&mut server);
+    noeviction_refuses_writes(&mut server);
     every_policy_evicts(&mut server);
     volatile_policies_spare_the_others(&mut server);
     few_volatile_keys_are_found(&mut server);
-    the_soonest_go_first(&mut server);
-    the_least_used_go_first(&mut server);
+    soonest_expiring_keys_are_evicted_first(&mut server);
+    least_used_keys_are_evicted_first(&mut server);
     what_is_evicted_is_logged(&mut server);
-    what_a_snapshot_keeps_is_freed_all_the_same(&mut server);
+    values_retained_by_a_snapshot_count_as_freed(&mut server);
     a_replica_evicts_nothing(&mut server);
 }
 
-fn nothing_may_go(server: &mut Server<'_>) {
-    // What a command's statistics take is taken when it runs for the first time.
+fn noeviction_refuses_writes(server: &mut Server<'_>) {
+    // A command allocates its statistics the first time that it runs.
     for line in ["set k v", "get k", "del k", "multi", "discard"] {
         server.run(line);
     }
@@ -98,7 +98,7 @@ fn nothing_may_go(server: &mut Server<'_>) {
     let refused = format!("set k {}", value(2000));
     assert_eq!(server.run(&refused), OOM);
     assert_eq!(server.run("get k0").len(), 1009);
-    // What is queued in a transaction is refused as well, and with it all of it.
+    // A command queued in a transaction is refused too, which aborts the transaction.
     for line in [&refused, "get k0", "del k0", "multi", "ping"] {
         assert_eq!(server.run("multi"), "+OK\r\n");
         assert_eq!(server.run(line), OOM, "{line}");
@@ -124,7 +124,7 @@ fn every_policy_evicts(server: &mut Server<'_>) {
         MaxmemoryPolicy::VolatileRandom,
         MaxmemoryPolicy::VolatileTtl,
     ] {
-        server.limit(policy, ROOM_BYTES);
+        server.limit(policy, HEADROOM_BYTES);
         let limit = server.0.node.settings.maxmemory.get().unsigned_abs();
         for at in 0..20_000 {
             let line = format!("set k{at} {} ex 10000", value(500));
@@ -145,7 +145,7 @@ fn volatile_policies_spare_the_others(server: &mut Server<'_>) {
         MaxmemoryPolicy::VolatileRandom,
         MaxmemoryPolicy::VolatileTtl,
     ] {
-        server.limit(policy, ROOM_BYTES);
+        server.limit(policy, HEADROOM_BYTES);
         for at in 0..4_000 {
             let expiry = if at % 2 == 0 { " ex 10000" } else { "" };
             server.run(&format!("set k{at} {}{expiry}", value(1000)));
@@ -179,7 +179,7 @@ fn few_volatile_keys_are_found(server: &mut Server<'_>) {
     server.unlimited();
 }
 
-fn the_soonest_go_first(server: &mut Server<'_>) {
+fn soonest_expiring_keys_are_evicted_first(server: &mut Server<'_>) {
     for at in 0..4_000 {
         server.run(&format!("set k{at} {} ex {}", value(1000), 10_000 + at));
     }
@@ -193,8 +193,8 @@ fn the_soonest_go_first(server: &mut Server<'_>) {
     server.unlimited();
 }
 
-fn the_least_used_go_first(server: &mut Server<'_>) {
-    server.limit(MaxmemoryPolicy::AllkeysLfu, ROOM_BYTES);
+fn least_used_keys_are_evicted_first(server: &mut Server<'_>) {
+    server.limit(MaxmemoryPolicy::AllkeysLfu, HEADROOM_BYTES);
     let mut random = Random::from_seed(1);
     for at in 0..2_500 {
         server.run(&format!("set k{at} {}", value(1000)));
@@ -229,9 +229,9 @@ fn what_is_evicted_is_logged(server: &mut Server<'_>) {
     }
 }
 
-/// A snapshot that has come to nothing yet keeps what is evicted until it is saved. It is out of the data set,
-/// so that no more than is needed goes, and none of it counts any more.
-fn what_a_snapshot_keeps_is_freed_all_the_same(server: &mut Server<'_>) {
+/// A snapshot that has not reached an evicted key retains its value until it is saved. The value is no longer in the
+/// dataset and does not count toward the limit, so no more keys than necessary are evicted.
+fn values_retained_by_a_snapshot_count_as_freed(server: &mut Server<'_>) {
     const KEYS: usize = 40;
     let node = server.0.node;
     for (command, words, len) in [("sadd", 1_000, 100), ("rpush", 1_000, 100), ("set", 1, 300_000)]
@@ -243,8 +243,12 @@ fn what_a_snapshot_keeps_is_freed_all_the_same(server: &mut Server<'_>) {
             for at in 0..KEYS {
                 server.run(&format!("{command} k{at}{words}"));
             }
-            let cut = Cut::take(node, &node.keyspace.gate.exclusive(), rdb::Dialect::Redis)
-                .expect("the only one");
+            let cut = SnapshotPoint::take(
+                node,
+                &node.keyspace.global_lock.exclusive(),
+                rdb::Dialect::Redis,
+            )
+            .expect("the only one");
             server.limit(MaxmemoryPolicy::AllkeysRandom, 0);
             let over = not_counted(node) + words.len() as u64 * 10;
             let limit = node.settings.maxmemory.get().saturating_sub_unsigned(over);
@@ -253,7 +257,7 @@ fn what_a_snapshot_keeps_is_freed_all_the_same(server: &mut Server<'_>) {
             let evicted = server.evicted();
             assert!((5..20).contains(&evicted), "{command}, {lazy}: {evicted} keys");
             cut.discard(node);
-            assert_eq!(node.walk_queues.bytes(), 0, "{command}, {lazy}");
+            assert_eq!(node.snapshot_queues.bytes(), 0, "{command}, {lazy}");
             server.unlimited();
         }
     }
@@ -261,7 +265,7 @@ fn what_a_snapshot_keeps_is_freed_all_the_same(server: &mut Server<'_>) {
 
 fn a_replica_evicts_nothing(server: &mut Server<'_>) {
     server.run("set a v");
-    let alone = server.0.node.keyspace.gate.exclusive();
+    let alone = server.0.node.keyspace.global_lock.exclusive();
     server.0.node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
     drop(alone);
     server.limit(MaxmemoryPolicy::AllkeysRandom, 0);

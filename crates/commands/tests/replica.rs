@@ -1,8 +1,8 @@
-//! What two threads do to a primary at once, applied from its log by a replica, gives the same data.
+//! Tests that a replica that applies the replication log of two concurrent writers ends up with the primary's data.
 //!
-//! Commands are drawn at random, with expiries of a few milliseconds, so that keys expire by reads, by
-//! writes and by active expiry in between. A replica deletes nothing by itself: at the end of the log
-//! both nodes hold the same entries, expired ones included, and their logs the same bytes.
+//! Commands are random, with expiries of a few milliseconds, so that keys expire through reads, writes and active
+//! expiry. A replica never deletes keys itself, so at the end of the log both nodes have the same entries, including
+//! expired ones, and identical logs.
 
 use base::random::Random;
 use base::{HostPort, Millis};
@@ -12,7 +12,7 @@ use engine::client::Origin;
 use engine::context::Outcome;
 use engine::expiry::Expirer;
 use engine::keys::Text;
-use engine::pipeline::{Applied, Worker, prepare};
+use engine::pipeline::{ApplyResult, Worker, prepare};
 use engine::{Node, Session};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,13 +53,13 @@ fn log_of(node: &Node) -> Vec<u8> {
     bytes
 }
 
-struct Draw {
+struct CommandGenerator {
     random: Random,
-    /// Numbers of keys that are used in turn.
+    /// The counter for keys that are used in sequence.
     turn: u64,
 }
 
-impl Draw {
+impl CommandGenerator {
     fn below(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
     }
@@ -69,7 +69,7 @@ impl Draw {
     }
 
     fn key(&mut self) -> String {
-        // Some are written all the time, the others so seldom that any wrong order stays to be seen.
+        // Some keys are written constantly, others so rarely that any reordering remains visible.
         if self.below(3) == 0 {
             return format!("{{a}}{}", self.below(500));
         }
@@ -84,7 +84,7 @@ impl Draw {
         }
     }
 
-    /// A command, its words separated by blanks.
+    /// Generates a command, with its arguments separated by spaces.
     fn command(&mut self) -> String {
         let (key, other, value) = (self.key(), self.key(), self.value());
         let (few, n) = (1 + self.below(4), self.below(20));
@@ -121,20 +121,20 @@ impl Draw {
             }
             31 => "setnx counter 0".to_owned(),
             32 => "incr counter".to_owned(),
-            // Keys that are made anew just when they expire.
+            // Keys that are recreated just as they expire.
             33..36 => {
                 self.turn += 1;
                 format!("set {{e}}{} short px 1", self.turn)
             }
             36..39 => format!("set {{e}}{} kept", self.turn.saturating_sub(n)),
-            // What depends on the order of two writers.
+            // A value that depends on the order of the two writers.
             39 => format!("append trail {}.", self.below(1_000)),
             _ => format!("get {key}"),
         }
     }
 }
 
-/// Runs a line, as often as it is parked.
+/// Runs a line, retrying while it is parked.
 fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
     let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
     let prepared = prepare(&worker.node().table, owned.request());
@@ -151,29 +151,30 @@ fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
 }
 
 fn write(node: &Node, seed: u64) {
-    let mut worker = Worker::new(node).expect("a seat");
+    let mut worker = Worker::new(node).expect("a reader slot");
     let mut session = Session::new(node.connect(Origin::default()));
-    let (mut draw, mut left) = (Draw { random: Random::from_seed(seed), turn: 0 }, COMMANDS);
+    let (mut generator, mut left) =
+        (CommandGenerator { random: Random::from_seed(seed), turn: 0 }, COMMANDS);
     while left > 0 {
         left -= 1;
-        if draw.below(10) > 0 {
-            run(&mut worker, &mut session, &draw.command());
+        if generator.below(10) > 0 {
+            run(&mut worker, &mut session, &generator.command());
             continue;
         }
-        if draw.below(2) == 0 {
-            run(&mut worker, &mut session, &format!("watch {}", draw.key()));
+        if generator.below(2) == 0 {
+            run(&mut worker, &mut session, &format!("watch {}", generator.key()));
         }
         run(&mut worker, &mut session, "multi");
-        for _ in 0..draw.below(5) {
-            run(&mut worker, &mut session, &draw.command());
+        for _ in 0..generator.below(5) {
+            run(&mut worker, &mut session, &generator.command());
         }
-        run(&mut worker, &mut session, draw.one(&["exec", "exec", "exec", "discard"]));
+        run(&mut worker, &mut session, generator.one(&["exec", "exec", "exec", "discard"]));
     }
 }
 
-/// Active expiry, as the loops do it, while the writers are at work.
+/// Runs active expiry, as the event loops do, while the writers are running.
 fn expire(node: &Node, done: &std::sync::atomic::AtomicBool) {
-    let mut worker = Worker::new(node).expect("a seat");
+    let mut worker = Worker::new(node).expect("a reader slot");
     let mut expirer = Expirer::new(0, 1);
     while !done.load(std::sync::atomic::Ordering::Acquire) {
         worker.enter();
@@ -184,7 +185,7 @@ fn expire(node: &Node, done: &std::sync::atomic::AtomicBool) {
 }
 
 fn apply(node: &Node, log: &[u8]) {
-    let mut worker = Worker::new(node).expect("a seat");
+    let mut worker = Worker::new(node).expect("a reader slot");
     let origin = Origin { primary: true, ..Origin::default() };
     let mut session = Session::new(node.clients.add(origin));
     let (mut at, mut raw_from) = (0, 0);
@@ -201,16 +202,16 @@ fn apply(node: &Node, log: &[u8]) {
         let applied = worker.apply(&mut session, owned.request(), &log[raw_from..at], &|| true);
         worker.leave();
         match applied {
-            Applied::Done => raw_from = at,
-            Applied::Queued => {}
-            Applied::Overtaken | Applied::Failed(_) => panic!("{applied:?}: {request:?}"),
+            ApplyResult::Done => raw_from = at,
+            ApplyResult::Queued => {}
+            ApplyResult::Overtaken | ApplyResult::Failed(_) => panic!("{applied:?}: {request:?}"),
         }
     }
     assert_eq!((at, raw_from), (log.len(), log.len()));
 }
 
 #[test]
-fn a_replica_becomes_what_two_threads_made_of_the_primary() {
+fn a_replica_matches_a_primary_with_two_writers() {
     for seed in 0..6 {
         let (primary, replica) = (node(), node());
         let done = std::sync::atomic::AtomicBool::new(false);
@@ -227,7 +228,7 @@ fn a_replica_becomes_what_two_threads_made_of_the_primary() {
             }
             done.store(true, std::sync::atomic::Ordering::Release);
         });
-        let alone = replica.keyspace.gate.exclusive();
+        let alone = replica.keyspace.global_lock.exclusive();
         replica.change_role(&alone, Some(HostPort::new("primary", 1)));
         drop(alone);
         let log = log_of(&primary);

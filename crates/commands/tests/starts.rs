@@ -1,4 +1,4 @@
-//! Starts beside an append-only file: where it goes on, and under which name of the history.
+//! Tests of startup with an existing append-only file: the offset at which it resumes, and under which replication ID.
 
 mod client;
 #[path = "../../rdb/tests/corpus/servers.rs"]
@@ -14,14 +14,14 @@ use engine::Node;
 use engine::expiry::Expirer;
 use engine::mailbox::Mailbox;
 use engine::pipeline::Worker;
-use persist::append_only::{self, Tail, load};
+use persist::append_only::{self, AofTail, load};
 use persist::snapshot::LoadOptions;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Loads what is on `disk` into a node, whose file is not begun yet.
-fn loaded(disk: &MemoryDisk) -> (Arc<Node>, Option<Tail>) {
+/// Loads the files on `disk` into a node without starting its append-only writer.
+fn loaded(disk: &MemoryDisk) -> (Arc<Node>, Option<AofTail>) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let settings = Arc::new(Settings::default());
     settings.appendonly.set(true);
@@ -33,14 +33,14 @@ fn loaded(disk: &MemoryDisk) -> (Arc<Node>, Option<Tail>) {
     let found = load::find(&directory, None).expect("a file or none");
     let tail = found.map(|found| {
         let options = LoadOptions::of(&node, None);
-        let loaded = load::load(&node, &directory, found, options).expect("a whole file");
+        let loaded = load::load(&node, &directory, found, options).expect("a complete file");
         loaded.dataset.adopt(&node);
         loaded.tail
     });
     (node, tail)
 }
 
-/// A file that holds `set k 1`.
+/// Returns a disk whose append-only file contains `set k 1`.
 fn one_key() -> MemoryDisk {
     let disk = MemoryDisk::default();
     let (node, tail) = loaded(&disk);
@@ -50,22 +50,22 @@ fn one_key() -> MemoryDisk {
     disk
 }
 
-/// What commit 45a0b29 left: whatever comes later opens it whole, and goes on where it ended.
+/// Files written by commit 45a0b29. Every later version must load them completely and resume where they end.
 #[test]
-fn a_folder_of_an_earlier_version_is_opened() {
+fn a_directory_of_an_earlier_version_is_opened() {
     let disk = MemoryDisk::default();
-    let folder = Path::new("/data/appendonlydir");
+    let dir_path = Path::new("/data/appendonlydir");
     let manifest = b"file appendonly.aof.2.base.rdb seq 2 type b\nfile appendonly.aof.2.incr.aof seq 2 type i\n";
     for (name, bytes) in [
         ("appendonly.aof.2.base.rdb", servers::unhex(servers::BASE)),
         ("appendonly.aof.2.incr.aof", servers::unhex(servers::INCREMENT)),
         ("appendonly.aof.manifest", manifest.to_vec()),
     ] {
-        disk.put(&folder.join(name), &bytes);
+        disk.put(&dir_path.join(name), &bytes);
     }
     let (node, tail) = loaded(&disk);
     append_only::start(&node, tail).expect("a start");
-    check_goes_on(&node);
+    check_file_continues(&node);
     let mut client = Client::new(&node);
     assert_eq!(client.run("get behind"), "$8\r\nthe base\r\n");
     assert_eq!(client.run("hmget hash f n late"), "*3\r\n$1\r\nv\r\n$1\r\n1\r\n$1\r\nx\r\n");
@@ -74,14 +74,14 @@ fn a_folder_of_an_earlier_version_is_opened() {
     append_only::stop(&node).expect("a flush");
 }
 
-/// A history of its own, where the log ends.
+/// Starts a new replication history at the end of the log.
 fn begin_history(node: &Node) {
     let fresh = RunId::generate(&mut Random::from_system());
     node.replication.state().history.shift(node.log.end(), fresh);
 }
 
-/// Sees that the file takes what is in the log, and is not begun anew.
-fn check_goes_on(node: &Node) {
+/// Checks that the file receives the contents of the log and is not recreated.
+fn check_file_continues(node: &Node) {
     append_only::flush(node).expect("a flush");
     let facts = node.append_only.facts();
     assert!(facts.is_listed && facts.scheduled.is_none(), "{facts:?}");
@@ -89,14 +89,14 @@ fn check_goes_on(node: &Node) {
 }
 
 fn become_replica(node: &Node) {
-    let alone = node.keyspace.gate.exclusive();
+    let alone = node.keyspace.global_lock.exclusive();
     node.change_role(&alone, Some(HostPort::new("127.0.0.1", 1)));
 }
 
 const SET_K_2: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n2\r\n";
 
 #[test]
-fn a_log_that_has_gone_on_since_the_file_was_loaded_is_refused() {
+fn a_log_that_has_advanced_since_the_file_was_loaded_is_refused() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
     Client::new(&node).run("set k 2");
@@ -110,7 +110,7 @@ fn nothing_expires_while_data_is_loaded() {
     Client::new(&node).run("set k 1 px 1");
     base::clock::pass(Millis(10));
     let end = node.log.end();
-    let mut worker = Worker::new(&node).expect("a seat");
+    let mut worker = Worker::new(&node).expect("a reader slot");
     let mut step = |is_loading: bool| {
         node.loading.store(is_loading, Ordering::Release);
         node.refresh();
@@ -124,17 +124,17 @@ fn nothing_expires_while_data_is_loaded() {
 }
 
 #[test]
-fn a_replica_that_goes_on_in_its_history_keeps_its_file() {
+fn a_replica_that_resumes_its_history_keeps_its_file() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
     let before = node.replication.state().history;
     append_only::start(&node, tail).expect("a start");
-    // As a server does at its start, and takes back as soon as its primary goes on.
+    // A server does this at startup, and reverts it when its primary accepts a partial resync.
     begin_history(&node);
     become_replica(&node);
     node.replication.state().history = before;
     node.log.append_raw(SET_K_2);
-    check_goes_on(&node);
+    check_file_continues(&node);
     let end = node.log.end();
     append_only::stop(&node).expect("a flush");
     let directory = append_only::directory(&node.settings, &node.disk);
@@ -144,15 +144,15 @@ fn a_replica_that_goes_on_in_its_history_keeps_its_file() {
 }
 
 #[test]
-fn the_name_that_a_history_has_at_last_is_that_of_what_follows() {
+fn later_writes_belong_to_the_latest_replication_id() {
     let disk = one_key();
     let (node, tail) = loaded(&disk);
     append_only::start(&node, tail).expect("a start");
     begin_history(&node);
-    // It is made a replica, and a primary again, before anything is written.
+    // The node becomes a replica and then a primary again before any write.
     begin_history(&node);
     Client::new(&node).run("set k 2");
-    check_goes_on(&node);
+    check_file_continues(&node);
     let place = (node.replication.state().history.replid, node.log.end());
     append_only::stop(&node).expect("a flush");
     let directory = append_only::directory(&node.settings, &node.disk);
@@ -161,18 +161,18 @@ fn the_name_that_a_history_has_at_last_is_that_of_what_follows() {
 }
 
 #[test]
-fn a_file_that_begins_at_a_start_goes_on_in_the_database_of_the_stream() {
+fn a_file_created_at_startup_continues_in_the_database_of_the_stream() {
     for is_snapshot in [true, false] {
         let disk = MemoryDisk::default();
         let (node, _) = loaded(&disk);
         node.settings.aof_use_rdb_preamble.set(is_snapshot);
-        // A snapshot of a replica was loaded.
+        // Simulate loading a replica's snapshot.
         node.log.reset(Offset(100));
         node.replication.set_stream_db(5);
         append_only::start(&node, None).expect("a start");
         become_replica(&node);
         node.log.append_raw(SET_K_2);
-        check_goes_on(&node);
+        check_file_continues(&node);
         append_only::stop(&node).expect("a flush");
         let mut keys = Vec::new();
         let (again, _) = loaded(&disk);
@@ -183,14 +183,14 @@ fn a_file_that_begins_at_a_start_goes_on_in_the_database_of_the_stream() {
     }
 }
 
-/// Lets more than a second go by; gives the Unix second before it.
+/// Advances the clock by more than 1 s. Returns the Unix time in seconds from before.
 fn pass_a_second() -> u64 {
     let now_s = base::clock::unix().0 / 1000;
     base::clock::pass(Millis(1001));
     now_s
 }
 
-/// What a restore of `disk` to the end of that second gives of key `k`; an error's text if it gives nothing.
+/// Restores `disk` to the end of second `until` and returns the value of `k`, or the error message.
 fn restored(disk: &MemoryDisk, until: u64) -> Result<String, String> {
     let (node, _) = loaded(&MemoryDisk::default());
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -210,7 +210,7 @@ fn rewrite(node: &Node) {
 }
 
 #[test]
-fn what_a_rewrite_has_forgotten_is_not_restored() {
+fn times_before_a_rewrite_cannot_be_restored() {
     for is_snapshot in [true, false] {
         let disk = MemoryDisk::default();
         let (node, tail) = loaded(&disk);
@@ -247,7 +247,7 @@ fn what_a_rewrite_has_forgotten_is_not_restored() {
 }
 
 #[test]
-fn an_increment_of_the_second_of_its_cut_notes_it() {
+fn an_incremental_file_records_the_second_of_its_snapshot_point() {
     let disk = MemoryDisk::default();
     let (node, tail) = loaded(&disk);
     node.settings.aof_timestamp_enabled.set(true);
@@ -270,7 +270,7 @@ fn an_increment_of_the_second_of_its_cut_notes_it() {
 }
 
 #[test]
-fn nothing_is_written_once_a_stop_is_answered() {
+fn nothing_is_written_after_a_stop_returns() {
     for _ in 0..100 {
         let disk = one_key();
         let file = disk.bytes(Path::new("/data/appendonlydir/appendonly.aof.1.incr.aof"));
@@ -295,7 +295,7 @@ fn a_file_without_times_is_restored_to_its_end_only() {
 }
 
 #[test]
-fn the_requests_behind_a_snapshot_in_one_file_are_restored_to_their_end_only() {
+fn requests_after_a_snapshot_in_one_file_are_restored_to_their_end_only() {
     let disk = one_key();
     let base = disk.bytes(Path::new("/data/appendonlydir/appendonly.aof.1.base.rdb"));
     let mut single = base.expect("a base");
@@ -304,6 +304,6 @@ fn the_requests_behind_a_snapshot_in_one_file_are_restored_to_their_end_only() {
     let now_s = pass_a_second();
     disk.put(Path::new("/data/appendonly.aof"), &single);
     let error = restored(&disk, now_s).expect_err("a later state");
-    assert!(error.contains("cannot be told from appendonly.aof;"), "{error}");
+    assert!(error.contains("time that appendonly.aof can be restored to"), "{error}");
     assert_eq!(restored(&disk, u64::MAX).as_deref(), Ok("$1\r\n2\r\n"));
 }

@@ -1,8 +1,7 @@
-//! CONFIG GET and CONFIG SET over the table.
+//! CONFIG GET and CONFIG SET, implemented on the settings table.
 //!
-//! Setting several pairs is all or nothing: every pair is read before the first is stored. Two
-//! changes at the same time must be kept apart by the caller, who holds the node still for CONFIG
-//! SET anyway.
+//! Setting several pairs is atomic: every pair is parsed before the first is stored. The caller must serialize
+//! concurrent changes; it already holds exclusive access to the node for CONFIG SET.
 
 use crate::action::Action;
 use crate::cell::Cell;
@@ -14,39 +13,39 @@ use base::glob;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Where a CONFIG SET comes from, for settings that only local clients may change.
+/// The origin of a CONFIG SET, for settings that only local clients may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// The loopback interface, a Unix socket or the server itself.
     Local,
-    /// Anywhere else.
+    /// Any other origin.
     Remote,
 }
 
-/// Why CONFIG SET changes nothing. The texts are stock's, without the error code.
+/// The reason why CONFIG SET failed. The messages are those of Redis, without the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SetError {
-    /// No such setting.
+    /// The setting does not exist.
     #[error("Unknown option or number of arguments for CONFIG SET - '{0}'")]
     Unknown(String),
-    /// It is read at the start only.
+    /// The setting can be set only at startup.
     #[error("CONFIG SET failed (possibly related to argument '{0}') - can't set immutable config")]
     Immutable(String),
-    /// `enable-protected-configs` forbids it.
+    /// `enable-protected-configs` forbids the change.
     #[error("CONFIG SET failed (possibly related to argument '{0}') - can't set protected config")]
     Protected(String),
-    /// Named twice.
+    /// The setting is given twice.
     #[error("CONFIG SET failed (possibly related to argument '{0}') - duplicate parameter")]
     Duplicate(String),
-    /// The value is refused.
+    /// The value is invalid.
     #[error("CONFIG SET failed (possibly related to argument '{0}') - {1}")]
     Value(String, ValueError),
-    /// The caller could not act on the new value; see [`Settings::undo`].
+    /// The caller failed to apply the new value; see [`Settings::undo`].
     #[error("CONFIG SET failed (possibly related to argument '{0}') - {1}")]
     Apply(String, String),
 }
 
-/// A change that was made, and what it replaced.
+/// A completed change, with the previous values.
 #[derive(Debug)]
 pub struct Change {
     /// The settings that were given, in the order of the pairs.
@@ -55,7 +54,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// What is to be done, each once and in order, with the first setting that asks for it.
+    /// Returns the required actions in execution order, each once, with the first setting that requires it.
     pub fn actions(&self) -> BTreeMap<Action, &'static str> {
         let mut actions = BTreeMap::new();
         for row in &self.rows {
@@ -68,13 +67,12 @@ impl Change {
 }
 
 impl Settings {
-    /// The settings that match one of `patterns` with their values, each once, in the order of the
-    /// table.
+    /// Returns the names and values of the settings that match any of `patterns`, each once, in table order.
     ///
-    /// A pattern without `*`, `?` and `[` is a name, and finds hidden settings and names of other
-    /// servers too. O(settings times patterns).
+    /// A pattern without `*`, `?` and `[` is an exact name, which also matches hidden settings and the names used by
+    /// other servers. Runs in O(settings * patterns) time.
     pub fn get<P: AsRef<[u8]>>(&self, patterns: &[P]) -> Vec<(&'static str, Vec<u8>)> {
-        let wanted = |name: &str, in_patterns: bool| {
+        let is_match = |name: &str, in_patterns: bool| {
             patterns.iter().map(AsRef::as_ref).any(|pattern| {
                 if glob::is_pattern(pattern) {
                     in_patterns && glob::matches(pattern, name.as_bytes(), true)
@@ -86,8 +84,8 @@ impl Settings {
         let mut found = Vec::new();
         for (row, cell) in ROWS.iter().zip(self.cells()) {
             let own = std::iter::once(&row.name).chain(row.aliases);
-            let own = own.filter(|name| wanted(name, !row.hidden));
-            let foreign = row.foreign.iter().filter(|name| wanted(name, false));
+            let own = own.filter(|name| is_match(name, !row.hidden));
+            let foreign = row.foreign.iter().filter(|name| is_match(name, false));
             for name in own.chain(foreign) {
                 found.push((*name, show::shown(row, &cell.plain())));
             }
@@ -95,10 +93,10 @@ impl Settings {
         found
     }
 
-    /// Sets all of `pairs` or none, for a remote caller. See [`Settings::change`].
+    /// Atomically sets `pairs` on behalf of a remote caller. See [`Settings::change`].
     ///
     /// # Errors
-    /// The first pair that cannot be set.
+    /// Returns the error of the first pair that cannot be set.
     pub fn set<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         pairs: &[(N, V)],
@@ -106,11 +104,11 @@ impl Settings {
         self.change(pairs, Caller::Remote).map(|change| change.rows)
     }
 
-    /// Sets all of `pairs` or none, and tells which rows that were, so that the caller may do what
-    /// they [ask for](Change::actions), or [`undo`](Settings::undo).
+    /// Atomically sets `pairs` and returns the change, so that the caller can perform its [actions](Change::actions) or
+    /// [`undo`](Settings::undo) it.
     ///
     /// # Errors
-    /// The first pair that cannot be set; nothing is changed then.
+    /// Returns the error of the first pair that cannot be set. No setting is changed in that case.
     pub fn change<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         pairs: &[(N, V)],
@@ -145,7 +143,7 @@ impl Settings {
         Ok(Change { rows: chosen.into_iter().map(|(_, row)| row).collect(), before })
     }
 
-    /// Puts back what `change` replaced.
+    /// Restores the values that `change` replaced.
     pub fn undo(&self, change: Change) {
         let cells = self.cells();
         for (at, value) in change.before {
@@ -174,7 +172,7 @@ fn swap(cells: &[&dyn Cell], at: usize, value: Plain) -> Option<(usize, Plain)> 
     Some((at, before))
 }
 
-/// One argument of CONFIG SET as the words of its setting.
+/// Splits a CONFIG SET value into the arguments of its setting.
 pub(crate) fn words_of(row: &Row, value: &[u8]) -> Vec<Vec<u8>> {
     if row.takes_words() {
         let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());

@@ -1,45 +1,44 @@
-//! What is done at once when a setting changes at run time. A setting without an action is read when
-//! it is needed.
+//! Actions that apply a changed setting immediately at run time. A setting without an action is read each time it is
+//! needed.
 
-/// Something that a changed setting asks for. In the order in which it is done: what may be refused comes
-/// first.
+/// An action required by a changed setting. Variants are in execution order, with those that can fail first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// The allocator is asked whether it tells what lies badly.
+    /// Checks that the allocator supports active defragmentation.
     Defragmentation,
-    /// The program around the engine does something.
-    Program(ProgramAction),
-    /// The append-only file is begun or ended.
+    /// An action performed by the server process that embeds the engine.
+    Program(ServerAction),
+    /// Starts or stops the append-only file.
     AppendOnly,
-    /// Who writes that file looks at its rules again.
+    /// Makes the append-only file writer reload its settings.
     AppendOnlyRules,
-    /// The backlog grows or shrinks.
+    /// Resizes the replication backlog.
     Backlog,
-    /// The default user gets another password, or none.
+    /// Sets or removes the password of the default user.
     DefaultPassword,
-    /// Gates are worked out anew, and commands that wait at one are tried again.
+    /// Recomputes the admission checks and retries the commands that are waiting on one.
     Gates,
 }
 
-/// What the program around the engine does, in order.
+/// An action performed by the server process that embeds the engine, in execution order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ProgramAction {
-    /// Goes to the directory of the data.
+pub enum ServerAction {
+    /// Changes to the data directory.
     Directory,
-    /// Claims the files that are written now.
+    /// Locks the data files that are now in use.
     Files,
-    /// Asks whether the system allows so many clients.
+    /// Checks that the system limits allow `maxclients` connections.
     Clients,
-    /// Tells the kernel how gladly it may kill this process.
+    /// Sets the OOM score adjustment of the process.
     OomScore,
-    /// Has the allocator purge in the background, or not.
+    /// Enables or disables background purging in the allocator.
     Purging,
-    /// Reads certificates and the rules of TLS anew.
+    /// Reloads the certificates and TLS settings.
     Certificates,
-    /// Listens on other ports.
+    /// Listens on the new ports.
     Port,
-    /// Listens on other addresses.
+    /// Listens on the new addresses.
     Addresses,
-    /// Shows another title.
+    /// Updates the process title.
     Title,
 }

@@ -1,11 +1,11 @@
-//! The typed places that hold the values of settings.
+//! Typed cells that store the values of settings.
 //!
-//! Numbers, flags and choices are read without a lock, relaxed: a reader sees a change soon, not at
-//! a moment that other memory agrees on. Who needs such a moment (role changes, CONFIG SET of
-//! several pairs) makes it above this crate. Longer values are shared: reading clones an `Arc`
-//! under a short lock.
+//! Numbers, flags and choices are read without a lock, with relaxed ordering: a reader sees a change promptly, but not
+//! in any particular order relative to other memory. Code that needs such ordering (role changes, CONFIG SET with
+//! several pairs) synchronizes outside this crate. Larger values are shared: a read clones an `Arc` under a briefly
+//! held lock.
 
-use crate::choice::{ShutdownOn, Word};
+use crate::choice::{Keyword, ShutdownOn};
 use crate::plain::Plain;
 use base::HostPort;
 use base::lock::{Mutex, Rank};
@@ -13,26 +13,27 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
 
-/// The limits of one class of clients. Zero means none.
+/// The output buffer limits of one client class. 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClassLimit {
-    /// Bytes of pending output at which a client is closed.
+    /// Bytes of pending output at which a client is disconnected.
     pub hard_bytes: u64,
-    /// Bytes of pending output that may stand for `soft_seconds`.
+    /// Bytes of pending output that may be exceeded for at most `soft_seconds`.
     pub soft_bytes: u64,
     /// How long `soft_bytes` may be exceeded, in seconds.
     pub soft_seconds: u64,
 }
 
-/// Access to a value without its type: what loading, CONFIG GET, SET and REWRITE work on.
+/// Type-erased access to a value, for loading and for CONFIG GET, SET and REWRITE.
 pub trait Cell: Send + Sync {
-    /// A copy of the value.
+    /// Returns a copy of the value.
     fn plain(&self) -> Plain;
-    /// Replaces the value. A value of another type is ignored; rows and cells are made together.
+    /// Replaces the value. A value of another type is ignored; this cannot happen, because rows and cells are generated
+    /// together.
     fn store(&self, value: Plain);
 }
 
-/// `yes` or `no`.
+/// A boolean setting: `yes` or `no`.
 #[derive(Debug)]
 pub struct Flag(AtomicBool);
 
@@ -41,7 +42,7 @@ impl Flag {
         Flag(AtomicBool::new(*default == Plain::Flag(true)))
     }
 
-    /// The value. Never blocks.
+    /// Returns the value. Never blocks.
     #[inline]
     pub fn get(&self) -> bool {
         self.0.load(Ordering::Relaxed)
@@ -64,7 +65,7 @@ impl Cell for Flag {
     }
 }
 
-/// An integer, in the unit of its row.
+/// An integer setting, in the unit given by its row.
 #[derive(Debug)]
 pub struct Number(AtomicI64);
 
@@ -73,25 +74,25 @@ impl Number {
         Number(AtomicI64::new(if let Plain::Number(value) = default { *value } else { 0 }))
     }
 
-    /// The value. Never blocks.
+    /// Returns the value. Never blocks.
     #[inline]
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// The value as a count, zero if it is negative. Never blocks.
+    /// Returns the value as a `u64`, or 0 if it is negative. Never blocks.
     #[inline]
     pub fn count(&self) -> u64 {
         u64::try_from(self.get()).unwrap_or(0)
     }
 
-    /// The value as a number of things in memory, zero if it is negative. Never blocks.
+    /// Returns the value as a `usize`, or 0 if it is negative. Never blocks.
     #[inline]
     pub fn size(&self) -> usize {
         usize::try_from(self.count()).unwrap_or(usize::MAX)
     }
 
-    /// Replaces the value, unchecked.
+    /// Replaces the value without validating it.
     pub fn set(&self, value: i64) {
         self.0.store(value, Ordering::Relaxed);
     }
@@ -108,17 +109,17 @@ impl Cell for Number {
     }
 }
 
-/// One of several words.
+/// A setting whose value is one of several keywords.
 #[derive(Debug)]
 pub struct Choice<E>(AtomicU8, PhantomData<E>);
 
-impl<E: Word> Choice<E> {
+impl<E: Keyword> Choice<E> {
     pub(crate) fn new(default: &Plain) -> Choice<E> {
         let position = if let Plain::Choice(at) = default { *at } else { 0 };
         Choice(AtomicU8::new(position), PhantomData)
     }
 
-    /// The value. Never blocks.
+    /// Returns the value. Never blocks.
     #[inline]
     pub fn get(&self) -> E {
         let at = usize::from(self.0.load(Ordering::Relaxed));
@@ -131,7 +132,7 @@ impl<E: Word> Choice<E> {
     }
 }
 
-impl<E: Word + Send + Sync> Cell for Choice<E> {
+impl<E: Keyword + Send + Sync> Cell for Choice<E> {
     fn plain(&self) -> Plain {
         Plain::Choice(self.get().position())
     }
@@ -151,7 +152,7 @@ impl Shutdown {
         Shutdown(AtomicU8::new(0))
     }
 
-    /// The value. Never blocks.
+    /// Returns the value. Never blocks.
     pub fn get(&self) -> ShutdownOn {
         ShutdownOn::from_bits(self.0.load(Ordering::Relaxed))
     }
@@ -183,12 +184,12 @@ macro_rules! shared {
                 $name(Mutex::new(Rank::Settings, value))
             }
 
-            /// The value: a short lock and a copy of the handle.
+            /// Returns a clone of the shared value, holding the lock briefly.
             pub fn get(&self) -> $held {
                 self.0.lock().clone()
             }
 
-            /// Replaces the value, unchecked.
+            /// Replaces the value without validating it.
             pub fn set(&self, value: $held) {
                 *self.0.lock() = value;
             }
@@ -208,25 +209,25 @@ macro_rules! shared {
 }
 
 shared! {
-    /// Any bytes; empty means unset.
+    /// A byte string. An empty string means that the setting is unset.
     Text(Arc<[u8]>), Text, Arc::from(&[][..]);
-    /// Several words.
+    /// A list of arguments.
     List(Arc<Vec<Vec<u8>>>), List, Arc::default();
-    /// Snapshot after so many seconds if so many changes were made.
+    /// Save points: pairs of seconds and changes after which a snapshot is saved.
     SaveRules(Arc<Vec<(u64, u64)>>), SaveRules, Arc::default();
-    /// The limits of normal clients, replicas and subscribers.
+    /// The output buffer limits of normal clients, replicas and Pub/Sub clients.
     OutputLimits(Arc<[ClassLimit; 3]>), OutputLimits, Arc::default();
-    /// A host and a port, or nothing.
+    /// An optional host and port.
     Address(Option<Arc<HostPort>>), Address, None;
 }
 
 impl Text {
-    /// Whether nothing is set.
+    /// Returns whether the setting is unset.
     pub fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }
 
-    /// The value as text, with the replacement character for what is not UTF-8.
+    /// Returns the value as a string, with invalid UTF-8 replaced by U+FFFD.
     pub fn string(&self) -> String {
         String::from_utf8_lossy(&self.get()).into_owned()
     }

@@ -1,16 +1,16 @@
-//! The settings whose value is one of several words, as enums.
+//! Enums for settings whose value is one of several keywords.
 //!
-//! The order of the words is stock's, for error texts list them.
+//! The keywords are in the same order as in Redis, because error messages list them.
 
 use std::fmt;
 
-/// An enum that is written as a word.
-pub trait Word: Copy + fmt::Debug + 'static {
-    /// The words, in the order of the variants.
-    const WORDS: &'static [&'static str];
-    /// The variants.
+/// An enum whose variants are written as keywords.
+pub trait Keyword: Copy + fmt::Debug + 'static {
+    /// The keywords, in variant order.
+    const KEYWORDS: &'static [&'static str];
+    /// All variants.
     const ALL: &'static [Self];
-    /// The position in [`Word::WORDS`].
+    /// Returns the variant's index in [`Keyword::KEYWORDS`].
     fn position(self) -> u8;
 }
 
@@ -24,12 +24,12 @@ macro_rules! choices {
         }
 
         impl $name {
-            /// The position in the list of words.
+            /// Returns the variant's index in the list of keywords.
             pub const fn at(self) -> u8 {
                 self as u8
             }
 
-            /// How it is written.
+            /// Returns the keyword.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $($name::$variant => $word),*
@@ -37,8 +37,8 @@ macro_rules! choices {
             }
         }
 
-        impl Word for $name {
-            const WORDS: &'static [&'static str] = &[$($word),*];
+        impl Keyword for $name {
+            const KEYWORDS: &'static [&'static str] = &[$($word),*];
             const ALL: &'static [Self] = &[$($name::$variant),*];
             fn position(self) -> u8 {
                 self.at()
@@ -54,13 +54,13 @@ macro_rules! choices {
 }
 
 choices! {
-    /// `io-backend`: what moves bytes between sockets and loops.
+    /// The socket I/O interface of the event loops (`io-backend`).
     IoBackend {
         Auto = "auto",
         Epoll = "epoll",
         IoUring = "io_uring",
     }
-    /// What `maxmemory-policy` does when memory runs out.
+    /// The eviction policy (`maxmemory-policy`).
     MaxmemoryPolicy {
         VolatileLru = "volatile-lru",
         VolatileLfu = "volatile-lfu",
@@ -71,7 +71,7 @@ choices! {
         AllkeysRandom = "allkeys-random",
         Noeviction = "noeviction",
     }
-    /// The facility of `syslog-facility`.
+    /// The syslog facility (`syslog-facility`).
     SyslogFacility {
         User = "user",
         Local0 = "local0",
@@ -83,7 +83,7 @@ choices! {
         Local6 = "local6",
         Local7 = "local7",
     }
-    /// The least level that is logged.
+    /// The minimum level of logged messages.
     LogLevel {
         Debug = "debug",
         Verbose = "verbose",
@@ -91,13 +91,13 @@ choices! {
         Warning = "warning",
         Nothing = "nothing",
     }
-    /// The supervisor to report to.
+    /// The process supervisor to notify.
     Supervised { Upstart = "upstart", Systemd = "systemd", Auto = "auto", No = "no" }
-    /// How often the append only file is forced to disk.
+    /// How often the append-only file is synced to disk.
     AppendFsync { Everysec = "everysec", Always = "always", No = "no" }
-    /// Whose form snapshots have.
+    /// The RDB variant in which snapshots are written.
     RdbFormat { Redis = "redis", Valkey = "valkey" }
-    /// How a replica reads a full synchronization.
+    /// How a replica loads the snapshot of a full sync.
     DisklessLoad {
         Disabled = "disabled",
         OnEmptyDb = "on-empty-db",
@@ -111,37 +111,37 @@ choices! {
     TlsAuthClients { No = "no", Yes = "yes", Optional = "optional" }
     /// How the OOM score is adjusted; `yes` means relative.
     OomScoreAdj { No = "no", Yes = "yes", Relative = "relative", Absolute = "absolute" }
-    /// The channels of a new user.
+    /// The default channel permissions of a new user.
     AclPubsubDefault { Allchannels = "allchannels", Resetchannels = "resetchannels" }
-    /// Whose dumped values are checked in depth.
+    /// Which serialized values are fully validated.
     SanitizeDumpPayload { No = "no", Yes = "yes", Clients = "clients" }
-    /// Who may use a dangerous command.
+    /// Which clients may use a dangerous command.
     ProtectedAction { No = "no", Yes = "yes", Local = "local" }
-    /// What cluster nodes give clients as their endpoint.
+    /// The type of endpoint that cluster nodes report to clients.
     EndpointType { Ip = "ip", Hostname = "hostname", UnknownEndpoint = "unknown-endpoint" }
-    /// What happens when a replicated command fails.
+    /// The behavior when a replicated command fails.
     PropagationErrorBehavior {
         Ignore = "ignore",
         Panic = "panic",
         PanicOnReplicas = "panic-on-replicas",
     }
-    /// What becomes of a cluster's node that cannot save what it knows.
+    /// The behavior when a cluster node cannot save its configuration file.
     ConfigSaveBehavior { Sync = "sync", BestEffort = "best-effort" }
-    /// Whether snapshots of unknown versions are tried.
+    /// Whether to try loading snapshots with an unknown RDB version.
     RdbVersionCheck { Strict = "strict", Relaxed = "relaxed" }
-    /// The field of a client's certificate that names its user.
+    /// The field of a client certificate that contains the username.
     TlsClientUser { Cn = "CN", Uri = "URI", Off = "off" }
-    /// The form of log lines.
+    /// The format of log lines.
     LogFormat { Legacy = "legacy", Logfmt = "logfmt", Json = "json" }
-    /// The form of the time in log lines.
+    /// The format of timestamps in log lines.
     LogTimestampFormat { Legacy = "legacy", Iso8601 = "iso8601", Milliseconds = "milliseconds" }
 }
 
-/// What a signal that ends the server makes it do: the words of `shutdown-on-sigint` and its kin.
+/// How the server shuts down on a signal: the options of `shutdown-on-sigint` and `shutdown-on-sigterm`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a word of the setting")]
+#[allow(clippy::struct_excessive_bools, reason = "each flag is an option of the setting")]
 pub struct ShutdownOn {
-    /// Save even without save rules.
+    /// Save even if no save points are configured.
     pub save: bool,
     /// Do not save.
     pub nosave: bool,
@@ -152,8 +152,8 @@ pub struct ShutdownOn {
 }
 
 impl ShutdownOn {
-    /// The words that may be given; the first stands for none of the others.
-    pub const WORDS: &'static [&'static str] = &["default", "save", "nosave", "now", "force"];
+    /// The accepted keywords. `default` selects none of the options.
+    pub const KEYWORDS: &'static [&'static str] = &["default", "save", "nosave", "now", "force"];
 
     pub(crate) fn from_bits(bits: u8) -> ShutdownOn {
         ShutdownOn {

@@ -1,16 +1,15 @@
-//! Configuration in redis.conf syntax: the table of settings, reading it from files and arguments,
-//! CONFIG GET, SET and REWRITE.
+//! Configuration in redis.conf syntax: the settings table, loading from files and arguments, and CONFIG GET, SET and
+//! REWRITE.
 //!
-//! Every setting is one row of the table in [`table`]; the row gives the typed field of
-//! [`Settings`], the default, bounds, aliases and what CONFIG SET may do with it. Directives whose
-//! part of the product does not exist yet are rows too ([`Status::NotBuilt`]): they load, with one
-//! warning.
+//! Every setting is one row in [`table`]. The row defines the typed field of [`Settings`], its default, bounds and
+//! aliases, and whether CONFIG SET may change it. Directives for unimplemented features are rows too
+//! ([`Status::NotBuilt`]); they load with one warning.
 //!
-//! Invariants: foreign input never panics; CONFIG SET changes all of its pairs or none; a file is
-//! replaced whole or not at all ([`rewrite`]). The crate reads configuration files and rewrites
-//! them, nothing else: no sockets, no change of directory, no process state.
+//! Invariants: untrusted input never causes a panic, CONFIG SET is atomic across its pairs, and files are replaced
+//! atomically ([`rewrite`]). The crate only reads and rewrites configuration files. It does not open sockets, change
+//! directory or modify process state.
 //!
-//! Source: the redis.conf of Redis 7.0, 7.2 and Valkey 8.0; behaviour observed with Redis 7.0.15.
+//! Source: the redis.conf of Redis 7.0, 7.2 and Valkey 8.0; behavior observed with Redis 7.0.15.
 
 mod access;
 mod action;
@@ -28,7 +27,7 @@ mod split;
 pub mod table;
 
 pub use access::{Caller, Change, SetError};
-pub use action::{Action, ProgramAction};
+pub use action::{Action, ServerAction};
 pub use cell::{
     Address, Choice, ClassLimit, Flag, List, Number, OutputLimits, SaveRules, Shutdown, Text,
 };

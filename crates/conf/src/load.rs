@@ -1,8 +1,8 @@
-//! Reading a configuration: the file, its includes, standard input, then arguments, later lines
-//! winning.
+//! Loads a configuration from the file and its includes, then standard input, then the command line. Later lines
+//! override earlier ones.
 //!
-//! Everything is read into a fresh [`Settings`]; an error anywhere gives none at all. What belongs
-//! to other parts (sentinel lines, users, modules, renamed commands) is handed over as it stands.
+//! Everything is loaded into a new [`Settings`], and any error fails the entire load. Lines that belong to other
+//! components (sentinel lines, users, modules, renamed commands) are returned uninterpreted.
 
 mod arguments;
 mod error;
@@ -18,32 +18,32 @@ pub(crate) use reader::{replay, sentinel_lines, words_of_line};
 use crate::table::Settings;
 use std::path::PathBuf;
 
-/// Where a line stands.
+/// The source of a configuration line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// In a file.
+    /// A file.
     File(PathBuf),
-    /// In what came through standard input.
+    /// Standard input.
     Stdin,
-    /// In the arguments of the program.
+    /// The command-line arguments.
     Arguments,
 }
 
-/// A `sentinel ...` or `user ...` line, for the part that reads it.
+/// A `sentinel ...` or `user ...` line, which another component parses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignLine {
-    /// Where it stands.
+    /// The source of the line.
     pub origin: Origin,
-    /// The number of the line there, from 1.
+    /// The line number in its source, starting at 1.
     pub line_number: usize,
-    /// What may be shown of the line.
+    /// The text of the line as shown in error messages.
     pub text: String,
-    /// The words after the first.
+    /// The arguments after the directive.
     pub arguments: Vec<Vec<u8>>,
 }
 
 impl ForeignLine {
-    /// What the program prints if that part refuses this line.
+    /// Creates the error to print if the responsible component rejects this line.
     pub fn refused(&self, reason: String) -> LoadError {
         LoadError::Line {
             origin: self.origin.clone(),
@@ -54,25 +54,25 @@ impl ForeignLine {
     }
 }
 
-/// A line for a part that is not in this crate, with all of its words.
+/// An uninterpreted line for a component outside this crate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawLine {
-    /// The number of the line, from 1.
+    /// The line number, starting at 1.
     pub line_number: usize,
-    /// The words, the directive first.
+    /// The directive, followed by its arguments.
     pub words: Vec<Vec<u8>>,
 }
 
-/// A configuration that was read.
+/// A loaded configuration.
 #[derive(Debug)]
 pub struct Loaded {
     /// The settings.
     pub settings: Settings,
-    /// The main file, absolute, if there is one. CONFIG REWRITE writes it.
+    /// The absolute path of the main file, if there is one. CONFIG REWRITE writes to it.
     pub path: Option<PathBuf>,
-    /// What the user should hear about.
+    /// Warnings to report to the user.
     pub warnings: Vec<Warning>,
-    /// Whether this is a stand-alone sentinel (`--sentinel`).
+    /// Whether this is a standalone sentinel (`--sentinel`).
     pub sentinel_mode: bool,
     /// The `sentinel ...` lines in order.
     pub sentinel: Vec<ForeignLine>,
@@ -82,27 +82,25 @@ pub struct Loaded {
     pub renamed: Vec<(Vec<u8>, Vec<u8>)>,
     /// The `loadmodule ...` lines in order.
     pub modules: Vec<RawLine>,
-    /// The words of every directive in order, those of included files in their places.
+    /// Every directive with its arguments, in order, with included files expanded in place.
     pub directives: Vec<Vec<Vec<u8>>>,
     /// The files that were included, in order.
     pub includes: Vec<PathBuf>,
-    said: Vec<&'static str>,
+    explicit: Vec<&'static str>,
 }
 
 impl Loaded {
-    /// Whether the configuration says anything about the setting called `name` (its own name, no
-    /// alias).
-    pub fn says(&self, name: &str) -> bool {
-        self.said.contains(&name)
+    /// Returns whether the configuration explicitly sets `name`, which must be the canonical name and not an alias.
+    pub fn is_set(&self, name: &str) -> bool {
+        self.explicit.contains(&name)
     }
 }
 
 impl Settings {
-    /// Reads a configuration.
+    /// Loads a configuration.
     ///
     /// # Errors
-    /// The file or line that stopped it; the text is what the program prints before it exits with
-    /// 1.
+    /// Returns the file or line that caused the failure. The server prints the error and exits with status 1.
     pub fn load(request: &LoadRequest) -> Result<Loaded, LoadError> {
         reader::load(request)
     }

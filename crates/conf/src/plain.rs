@@ -1,7 +1,6 @@
-//! The value of a setting as data, apart from the cell that holds it: parsing, printing, comparing.
+//! Setting values, independent of the cells that store them: parsing, formatting and comparison.
 //!
-//! Loading, CONFIG SET and REWRITE all go through [`Plain`], so that each kind of value has one
-//! parser and one notation.
+//! Loading, CONFIG SET and CONFIG REWRITE all use [`Plain`], so that each kind of value has one parser and one format.
 
 pub(crate) mod newer;
 pub mod parse;
@@ -15,14 +14,14 @@ use std::sync::Arc;
 
 const MEGABYTE: u64 = 1 << 20;
 
-/// The output limits when nothing is said, in the order normal, replica, pubsub.
+/// The default output buffer limits, in the order normal, replica, pubsub.
 pub const OUTPUT_LIMITS: [ClassLimit; 3] = [
     ClassLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 },
     ClassLimit { hard_bytes: 256 * MEGABYTE, soft_bytes: 64 * MEGABYTE, soft_seconds: 60 },
     ClassLimit { hard_bytes: 32 * MEGABYTE, soft_bytes: 8 * MEGABYTE, soft_seconds: 60 },
 ];
 
-/// The save rules when nothing is said: seconds and changes.
+/// The default save points, as pairs of seconds and changes.
 pub const SAVE_RULES: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10000)];
 
 /// The value of a setting.
@@ -32,24 +31,24 @@ pub enum Plain {
     Flag(bool),
     /// An integer.
     Number(i64),
-    /// The position of a word.
+    /// The index of a keyword.
     Choice(u8),
     /// Shutdown options.
     Shutdown(ShutdownOn),
-    /// Bytes.
+    /// A byte string.
     Text(Arc<[u8]>),
-    /// Words.
+    /// A list of arguments.
     List(Arc<Vec<Vec<u8>>>),
-    /// Limits of normal clients, replicas, subscribers.
+    /// The output buffer limits of normal clients, replicas and Pub/Sub clients.
     OutputLimits(Arc<[ClassLimit; 3]>),
-    /// Seconds and changes.
+    /// Save points, as pairs of seconds and changes.
     SaveRules(Arc<Vec<(u64, u64)>>),
-    /// A host and a port, or nothing.
+    /// An optional host and port.
     Address(Option<Arc<HostPort>>),
 }
 
 impl Plain {
-    /// The default that a kind declares.
+    /// Returns the default value of a kind.
     pub fn default_of(kind: &Kind) -> Plain {
         match *kind {
             Kind::Flag { default } => Plain::Flag(default),
@@ -66,7 +65,7 @@ impl Plain {
         }
     }
 
-    /// Whether the value is "nothing" for a setting of `kind`: no, zero, empty.
+    /// Returns whether the value disables a setting of `kind`: `no`, `off`, 0 or empty.
     pub fn is_off(&self, kind: &Kind) -> bool {
         match (self, kind) {
             (Plain::Flag(on), _) => !on,
@@ -83,13 +82,13 @@ impl Plain {
     }
 }
 
-/// Why a value is refused. The texts are stock's.
+/// The reason why a value is invalid. The messages are those of Redis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// Too few or too many words.
+    /// Too few or too many arguments.
     #[error("wrong number of arguments")]
     WordCount,
-    /// Neither yes nor no.
+    /// Neither `yes` nor `no`.
     #[error("argument must be 'yes' or 'no'")]
     Flag,
     /// Not an integer.
@@ -98,10 +97,10 @@ pub enum ValueError {
     /// Not an octal number.
     #[error("argument couldn't be parsed as an octal number")]
     Octal,
-    /// Not an amount of memory.
+    /// Not a memory size.
     #[error("argument must be a memory value")]
     Memory,
-    /// Neither an amount of memory nor a percentage.
+    /// Neither a memory size nor a percentage.
     #[error("argument must be a memory or percent value")]
     MemoryOrPercent,
     /// A percentage out of bounds.
@@ -110,36 +109,36 @@ pub enum ValueError {
     /// A number out of bounds.
     #[error("argument must be between {0} and {1} inclusive")]
     Bounds(i64, i64),
-    /// Not one of the words.
+    /// Not one of the keywords.
     #[error("argument(s) must be one of the following: {}", .0.join(", "))]
     Choice(&'static [&'static str]),
-    /// Two shutdown options that exclude each other.
+    /// Two mutually exclusive shutdown options.
     #[error("shutdown options SAVE and NOSAVE can't be used simultaneously")]
     ShutdownClash,
-    /// Bad save rules.
+    /// Invalid save points.
     #[error("Invalid save parameters")]
     Save,
-    /// Output limits come in groups of four words.
+    /// The output buffer limits are not in groups of 4 arguments.
     #[error("Wrong number of arguments in buffer limit configuration.")]
     LimitWords,
-    /// No such class of clients.
+    /// An unknown client class.
     #[error("Invalid client class specified in buffer limit configuration.")]
     LimitClass,
-    /// A number of an output limit.
+    /// An invalid number in an output buffer limit.
     #[error("Error in hard, soft or soft_seconds setting in buffer limit configuration.")]
     LimitValue,
-    /// More addresses than a server listens on.
+    /// Too many addresses to listen on.
     #[error("Too many bind addresses specified.")]
     BindCount,
     /// A port out of bounds.
     #[error("Invalid master port")]
     PrimaryPort,
-    /// It is to close what this server would leave open.
+    /// The value enables a protection that is not implemented.
     #[error(
-        "not built yet ({0}): the setting protects data or access, so it cannot be ignored; remove it to continue without that protection"
+        "not implemented ({0}): the setting protects data or access, so it cannot be ignored; remove it to continue without that protection"
     )]
     Unprotected(Part),
-    /// Any other rule, in stock's words.
+    /// Any other violation, with its message.
     #[error("{0}")]
     Rule(&'static str),
 }

@@ -1,14 +1,14 @@
-//! The ports of a server: one for clients as they are, one for those that speak TLS.
+//! Selects between a server's plaintext port and its TLS port.
 
 use crate::{Number, Settings};
 
 impl Settings {
-    /// The port that it is known by: the plain one if there is one. 0 if it has neither.
+    /// Returns the port that identifies the server: `port` if it is enabled, otherwise `tls-port`, or 0 if neither is.
     pub fn own_port(&self) -> u16 {
         first(&[&self.port, &self.tls_port])
     }
 
-    /// The port at which other nodes of its group reach it.
+    /// Returns the port on which other nodes of the replication group connect to the server.
     pub fn group_port(&self) -> u16 {
         if self.tls_replication.get() {
             first(&[&self.tls_port, &self.port])
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_encrypt_meet_at_the_encrypted_port() {
+    fn tls_replication_selects_the_tls_port() {
         let settings = Settings::default();
         for (port, tls_port, encrypts, own, group) in [
             (1, 0, false, 1, 1),

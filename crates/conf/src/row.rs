@@ -1,43 +1,42 @@
-//! What is known about a setting besides its value: one [`Row`] of the table.
+//! The metadata of a setting: one [`Row`] of the table.
 //!
-//! Rows are constants made by small builders, so that a table line reads as a sentence:
-//! `Row::bytes("repl-backlog-size", 1 << 20, 1, i64::MAX)`. A row without further words is live,
-//! visible and mutable.
+//! Rows are constants created with small builders, such as `Row::bytes("repl-backlog-size", 1 << 20, 1, i64::MAX)`. By
+//! default, a row is implemented, visible and mutable.
 
 use crate::action::Action;
 use crate::plain::{Plain, ValueError, parse};
 use std::fmt;
 
-/// Checks a text and brings it into its canonical form.
+/// Validates a string and returns its canonical form.
 pub type TextCanon = fn(&[u8]) -> Result<Vec<u8>, ValueError>;
 
-/// Checks words and brings them into their canonical form.
+/// Validates a list of arguments and returns its canonical form.
 pub type WordsCanon = fn(&[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError>;
 
 /// One setting of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// The name in files, CONFIG GET and CONFIG SET. Lower case.
+    /// The lowercase name used in files, CONFIG GET and CONFIG SET.
     pub name: &'static str,
-    /// Older or newer names that stock reports beside `name`.
+    /// Older or newer names that Redis reports in addition to `name`.
     pub aliases: &'static [&'static str],
-    /// Names that other servers use for it: understood, reported only when asked for by name.
+    /// Names used by other servers. They are accepted, but CONFIG GET reports them only on an exact match.
     pub foreign: &'static [&'static str],
     /// Type, default and bounds.
     pub kind: Kind,
     /// Translates or refuses values that only newer servers have, before the value is parsed.
     pub translation: Option<WordsCanon>,
-    /// What CONFIG SET may do.
+    /// Whether CONFIG SET may change the setting.
     pub mutability: Mutability,
-    /// What is done when CONFIG SET has changed it.
+    /// The actions to perform after CONFIG SET changes the setting.
     pub actions: &'static [Action],
-    /// Whether it stays as it is while data is loaded.
+    /// Whether the setting cannot be changed while the dataset is loading.
     pub waits_for_data: bool,
-    /// Whether patterns of CONFIG GET leave it out.
+    /// Whether CONFIG GET patterns skip the setting.
     pub hidden: bool,
     /// Whether the value is a secret, kept out of logs and the slow log.
     pub sensitive: bool,
-    /// Whether the part of the product it steers exists.
+    /// Whether the feature that the setting controls is implemented.
     pub status: Status,
     /// The section of the table.
     pub area: &'static str,
@@ -50,59 +49,59 @@ pub struct Row {
 pub enum Kind {
     /// `yes` or `no`.
     Flag {
-        /// The value when nothing is said.
+        /// The default value.
         default: bool,
     },
-    /// An integer between two bounds, both allowed.
+    /// An integer within inclusive bounds.
     Number {
-        /// The value when nothing is said.
+        /// The default value.
         default: i64,
-        /// The least value.
+        /// The minimum value.
         min: i64,
-        /// The greatest value.
+        /// The maximum value.
         max: i64,
-        /// What is counted, and with it the notation.
+        /// The unit, which also determines the notation.
         unit: Unit,
     },
-    /// One of several words.
+    /// One of several keywords.
     Choice {
-        /// The position of the default.
+        /// The index of the default keyword.
         default: u8,
-        /// The words.
+        /// The keywords.
         words: &'static [&'static str],
     },
     /// A set of shutdown options.
     Shutdown,
-    /// Any bytes.
+    /// A byte string.
     Text {
-        /// The value when nothing is said; empty is "unset".
+        /// The default value. An empty string means unset.
         default: &'static str,
-        /// Checks a value and brings it into its canonical form.
+        /// Validates a value and returns its canonical form.
         canon: TextCanon,
     },
-    /// Several words.
+    /// A list of arguments.
     List {
-        /// The value when nothing is said.
+        /// The default value.
         default: &'static [&'static str],
-        /// Checks the words and brings them into their canonical form.
+        /// Validates the arguments and returns their canonical form.
         canon: WordsCanon,
     },
-    /// The output limits of the three classes of clients.
+    /// The output buffer limits of the three client classes.
     OutputLimits,
-    /// When to snapshot.
+    /// Save points.
     SaveRules,
-    /// A host and a port, or nothing.
+    /// An optional host and port.
     Address,
 }
 
-/// What a number counts.
+/// The unit of a numeric setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Just a number.
+    /// No unit.
     Plain,
-    /// Bytes; `k`, `kb`, `m`, `mb`, `g` and `gb` may follow.
+    /// Bytes, with an optional suffix: `k`, `kb`, `m`, `mb`, `g` or `gb`.
     Bytes,
-    /// Bytes, or a percentage of `maxmemory`, which is kept as a negative number.
+    /// Bytes, or a percentage of `maxmemory`, which is stored as a negative number.
     BytesOrPercent,
     /// File permissions in octal.
     Octal,
@@ -118,31 +117,31 @@ pub enum Unit {
     Percent,
 }
 
-/// What CONFIG SET may do with a setting.
+/// Whether CONFIG SET may change a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutability {
-    /// Change it.
+    /// The setting can be changed.
     Mutable,
-    /// Change it, if `enable-protected-configs` allows.
+    /// The setting can be changed if `enable-protected-configs` allows it.
     Protected,
-    /// Nothing; it is read at the start.
+    /// The setting can be set only at startup.
     Immutable,
 }
 
-/// Whether the part of the product that a setting steers exists.
+/// Whether the feature that a setting controls is implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It does what it says.
+    /// The feature is implemented.
     Live,
-    /// It is understood, stored and reported, and has no effect yet.
+    /// The setting is parsed, stored and reported, but has no effect yet.
     NotBuilt(Part),
-    /// It protects something, and does not exist yet: only "off" is accepted.
+    /// The setting enables a protection that is not implemented, so only its disabled value is accepted.
     Refused(Part),
 }
 
-/// A part of the product that is still to be built.
+/// A feature that is not implemented yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the text of each part stands in its Display")]
+#[allow(missing_docs, reason = "the Display implementation describes each variant")]
 pub enum Part {
     ActiveActive,
     AvailabilityZone,
@@ -171,24 +170,24 @@ impl Part {
         match self {
             Part::ActiveActive => "active-active replication",
             Part::AvailabilityZone => "availability zones",
-            Part::Cluster => "this part of cluster mode",
-            Part::CpuAffinity => "processor affinity",
-            Part::CrashReport => "the memory check of crash reports",
-            Part::DiffieHellman => "ciphers with Diffie-Hellman over numbers",
+            Part::Cluster => "this cluster feature",
+            Part::CpuAffinity => "CPU affinity",
+            Part::CrashReport => "the memory test in crash reports",
+            Part::DiffieHellman => "DHE ciphers",
             Part::Encodings => "collections and their compact encodings",
-            Part::Eviction => "this way of evicting",
+            Part::Eviction => "this eviction mode",
             Part::Http => "the HTTP interface",
-            Part::Idempotence => "streams that take a message once",
-            Part::ImportMode => "an import during which nothing expires",
+            Part::Idempotence => "idempotent stream producers",
+            Part::ImportMode => "import mode",
             Part::Modules => "modules: their data is retained, but their commands are unknown",
-            Part::Rdma => "connections over RDMA",
-            Part::Repair => "repairs at a start; see redoubt check-aof --fix",
-            Part::ScanOrder => "an order of SCAN that servers share",
-            Part::Scripting => "this part of scripting",
+            Part::Rdma => "RDMA connections",
+            Part::Repair => "automatic repair at startup; use redoubt check-aof --fix",
+            Part::ScanOrder => "a SCAN order shared between servers",
+            Part::Scripting => "this scripting feature",
             Part::SecondCertificate => "a second certificate",
-            Part::Sockets => "this option of sockets",
-            Part::Threads => "placement of threads",
-            Part::Tiering => "storage tiers",
+            Part::Sockets => "this socket option",
+            Part::Threads => "this threading option",
+            Part::Tiering => "tiered storage",
         }
     }
 }
@@ -200,7 +199,7 @@ impl fmt::Display for Part {
 }
 
 impl Row {
-    /// A live, visible, mutable setting. O(1), usable in constants.
+    /// Creates an implemented, visible, mutable setting. Runs in O(1) time and is usable in constants.
     pub const fn new(name: &'static str, kind: Kind) -> Row {
         Row {
             name,
@@ -320,12 +319,12 @@ impl Row {
         self
     }
 
-    /// The value when nothing is said.
+    /// Returns the default value.
     pub fn default_value(&self) -> Plain {
         Plain::default_of(&self.kind)
     }
 
-    /// Whether its value is several words (CONFIG SET splits them at spaces).
+    /// Returns whether the value consists of several arguments, which CONFIG SET splits at spaces.
     pub fn takes_words(&self) -> bool {
         matches!(
             self.kind,

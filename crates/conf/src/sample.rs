@@ -1,4 +1,4 @@
-//! The table of settings as a configuration file to begin with: every setting at its default, behind a `#`.
+//! Generates a sample configuration file that lists every setting, commented out, with its default value.
 
 use crate::docs::value_text;
 use crate::plain::show;
@@ -6,21 +6,21 @@ use crate::row::{Kind, Row, Status};
 use crate::table::ROWS;
 use std::fmt::Write;
 
-/// The widest line of a comment.
+/// Maximum width of a comment line.
 const WIDTH: usize = 100;
-/// Areas that nobody configures a server by: for tests, and for files of other servers.
+/// Sections omitted from the sample: test settings and the settings of other servers.
 const LEFT_OUT: [&str; 3] = ["Tests", "KeyDB", "Dragonfly"];
-/// What stands above the settings.
+/// The header of the file.
 const HEAD: &str = "\
-# Settings of a Redoubt server. Each stands here at its default: take away the `#` in front of a
-# setting to change it. Text behind `# ` is a comment.
+# Redoubt configuration file. Every setting is listed with its default value. To change a setting,
+# remove the leading `#` and edit the value. Lines that start with `# ` are comments.
 #
-# 1k is 1000 bytes and 1kb 1024; so are m and mb, g and gb. `include PATH` reads another file at that
-# place. `redoubt server --check-config FILE` says whether a file is understood; what CONFIG SET has
-# changed, CONFIG REWRITE writes into it.
+# Sizes accept units: 1k is 1000 bytes and 1kb is 1024 bytes, and likewise for m, mb, g and gb.
+# `include PATH` inserts another file. `redoubt server --check-config FILE` validates a file.
+# CONFIG REWRITE saves changes made with CONFIG SET to this file.
 ";
 
-/// The file. O(n) in the settings.
+/// Returns the sample file. Runs in O(settings) time.
 pub fn sample() -> String {
     let mut text = HEAD.to_owned();
     let mut area = "";
@@ -42,7 +42,7 @@ fn is_shown(row: &Row) -> bool {
     row.status == Status::Live && !LEFT_OUT.contains(&row.area)
 }
 
-/// What the setting means and which values it takes, in lines of at most [`WIDTH`] characters.
+/// Formats a setting's description and accepted values as comment lines of at most [`WIDTH`] characters.
 fn comment(row: &Row) -> String {
     let summary = row.summary.trim();
     let meaning = match row.kind {
@@ -74,8 +74,8 @@ mod tests {
                 .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_lowercase()))
         };
         let settings: Vec<&str> = text.lines().filter(is_setting).collect();
-        let said = settings.iter().map(|line| &line[1..]).collect::<Vec<_>>().join("\n");
-        let request = LoadRequest { stdin: Some(said), ..LoadRequest::default() };
+        let stored = settings.iter().map(|line| &line[1..]).collect::<Vec<_>>().join("\n");
+        let request = LoadRequest { stdin: Some(stored), ..LoadRequest::default() };
         let loaded = Settings::load(&request).expect("a file that is understood");
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
         for row in ROWS.iter().filter(|row| is_shown(row)) {
@@ -83,10 +83,10 @@ mod tests {
             assert!(settings.iter().any(|line| line.starts_with(&start)), "{}", row.name);
         }
         let fresh = Settings::new();
-        for ((row, said), usual) in ROWS.iter().zip(loaded.settings.cells()).zip(fresh.cells()) {
-            // A folder that is named counts from where the file is read.
+        for ((row, stored), usual) in ROWS.iter().zip(loaded.settings.cells()).zip(fresh.cells()) {
+            // A relative `dir` is made absolute when the file is loaded.
             if row.name != "dir" {
-                assert_eq!(said.plain(), usual.plain(), "{}", row.name);
+                assert_eq!(stored.plain(), usual.plain(), "{}", row.name);
             }
         }
         assert!(text.lines().all(|line| line.is_empty() || line.starts_with('#')));

@@ -1,23 +1,23 @@
-//! A schedule as a cron expression: minute, hour, day of the month, month, day of the week, in UTC.
+//! Cron schedules in UTC, with the fields minute, hour, day of month, month and day of week.
 //!
-//! Days of month and week together mean either, as in Vixie cron; `L`, `#` and `@daily` are understood.
+//! If both day fields are restricted, either one may match, as in Vixie cron. `L`, `#` and `@daily` are supported.
 
 use base::Millis;
 use chrono::{DateTime, Utc};
 use croner::Cron;
 
-/// A schedule.
+/// A cron schedule.
 #[derive(Clone, Debug)]
 pub struct Schedule(Cron);
 
 impl Schedule {
-    /// The schedule that `text` means; `None` if it means nothing.
+    /// Parses a cron expression. Returns `None` if it is invalid.
     pub fn parse(text: &[u8]) -> Option<Schedule> {
         let text = std::str::from_utf8(text).ok()?;
         Cron::new(text).parse().ok().map(Schedule)
     }
 
-    /// The first time behind `time`; `None` if there is none, or none for thousands of years.
+    /// Returns the first scheduled time after `time`, or `None` if there is none within thousands of years.
     pub fn next_after(&self, time: Millis) -> Option<Millis> {
         let time = i64::try_from(time.0).ok()?;
         let time: DateTime<Utc> = DateTime::from_timestamp_millis(time)?;
@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_mean_what_crontab_says() {
+    fn expressions_follow_crontab_semantics() {
         // 2024 is a leap year; 2024-02-28 is a Wednesday.
         let after = "2024-02-28T23:45:30.5Z";
         for (text, expected) in [
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_refused() {
+    fn invalid_expressions_are_rejected() {
         for text in [
             "",
             "x",

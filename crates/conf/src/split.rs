@@ -1,19 +1,19 @@
-//! A line of a configuration file into words, and a word back into quotes.
+//! Splits configuration lines into arguments, and quotes arguments.
 //!
-//! The rules are stock's for files and inline commands (`"..."` with escapes, `'...'`, a closing
-//! quote ends its word), with one addition: an unquoted `#` between blanks begins a comment.
-//! `#<sha256>`, `a#b` and `"#"` stay words.
+//! The rules are those of Redis for files and inline commands (`"..."` with escapes, `'...'`, a closing quote ends the
+//! argument), with one addition: an unquoted `#` surrounded by whitespace starts a comment. `#<sha256>`, `a#b` and
+//! `"#"` are ordinary arguments.
 
 use resp::inline;
 
-/// The words of `line` and where a trailing comment begins. `None` if quotes are not balanced.
+/// Returns the arguments of `line` and the offset of any trailing comment, or `None` if the quotes are unbalanced.
 pub fn words(line: &[u8]) -> Option<(Vec<Vec<u8>>, Option<usize>)> {
     let comment = comment(line);
     let text = line.get(..comment.unwrap_or(line.len()))?;
     Some((inline::split(text).ok()?, comment))
 }
 
-/// Where an unquoted `#` stands between blanks, the ends of the line counting as blanks.
+/// Finds an unquoted `#` surrounded by whitespace. The start and end of the line count as whitespace.
 fn comment(line: &[u8]) -> Option<usize> {
     let blank = |byte: Option<&u8>| byte.is_none_or(|byte| inline::is_blank(*byte));
     let mut open = None;
@@ -24,7 +24,7 @@ fn comment(line: &[u8]) -> Option<usize> {
             (None, b'#') if blank(line.get(at + 1)) && (at == 0 || blank(line.get(at - 1))) => {
                 return Some(at);
             }
-            // What is escaped ends no quote. Only a quote can be escaped in single quotes.
+            // An escaped character does not close a quote. In single quotes, only a quote can be escaped.
             (Some(b'"'), b'\\') => at += 1,
             (Some(b'\''), b'\\') if line.get(at + 1) == Some(&b'\'') => at += 1,
             (Some(quote), byte) if quote == *byte => open = None,
@@ -35,7 +35,7 @@ fn comment(line: &[u8]) -> Option<usize> {
     None
 }
 
-/// `word` in double quotes, printable, such that [`words`] gives it back.
+/// Formats `word` as a printable, double-quoted string that [`words`] parses back to the same bytes.
 pub fn quote(word: &[u8]) -> Vec<u8> {
     let mut quoted = vec![b'"'];
     for &byte in word {
@@ -60,7 +60,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn lines_split_as_in_stock_plus_trailing_comments() {
+    fn lines_split_as_in_redis_plus_trailing_comments() {
         let check = |line: &str, expected: Option<&[&str]>| {
             let found = words(line.as_bytes()).map(|(words, _)| words);
             let expected: Option<Vec<Vec<u8>>> =
@@ -83,14 +83,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quoted_words_come_back(word: Vec<u8>) {
+        fn quoted_arguments_round_trip(word: Vec<u8>) {
             let (found, comment) = words(&quote(&word)).unwrap();
             prop_assert_eq!(found, vec![word]);
             prop_assert_eq!(comment, None);
         }
 
         #[test]
-        fn any_line_is_survived(line: Vec<u8>) {
+        fn no_line_panics(line: Vec<u8>) {
             let _ = words(&line);
         }
     }

@@ -1,9 +1,8 @@
-//! The table of settings: [`Settings`] with one typed field for each row of [`ROWS`].
+//! The settings table: [`Settings`] has one typed field for each row of [`ROWS`].
 //!
-//! The rows stand in a file per area, each a macro that hands its rows on, so that one expansion at
-//! the end makes the struct, the rows and the way between them; they cannot disagree. A new setting
-//! is one entry in one of these files. A field has the name of its setting with `-` turned into
-//! `_`.
+//! Each section has its own file, with a macro that passes its rows to the next one. A single final expansion generates
+//! the struct, the rows and the mapping between them, so they cannot disagree. To add a setting, add one entry to one
+//! of these files. A field is named after its setting, with `-` replaced by `_`.
 
 #[macro_use]
 mod clients;
@@ -42,16 +41,16 @@ mod redis8;
 #[macro_use]
 mod valkey;
 
-#[allow(clippy::enum_glob_use, reason = "rows name actions, and nothing else of that kind")]
-use crate::action::{Action::*, ProgramAction::*};
+#[allow(clippy::enum_glob_use, reason = "rows refer to actions by their short names")]
+use crate::action::{Action::*, ServerAction::*};
 use crate::cell::{
     Address, Cell, Choice, Flag, List, Number, OutputLimits, SaveRules, Shutdown, Text,
 };
 use crate::choice::{
     AclPubsubDefault, AppendFsync, ConfigSaveBehavior, DisklessLoad, EndpointType, IoBackend,
-    LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj, OpenDiscovery,
+    Keyword, LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj, OpenDiscovery,
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
-    Supervised, SyslogFacility, TlsAuthClients, TlsClientUser, Word,
+    Supervised, SyslogFacility, TlsAuthClients, TlsClientUser,
 };
 use crate::plain::{newer, parse};
 use crate::row::{Kind, Part, Row, Unit};
@@ -64,34 +63,34 @@ const LONG: i64 = i64::MAX;
 const KB: i64 = 1 << 10;
 const MB: i64 = 1 << 20;
 const GB: i64 = 1 << 30;
-/// The longest argument, and request: with some room for what a command makes of it, it is below the 4 GB that
-/// a key, or an element of a collection, can hold, and that the places of words are told by.
+/// Maximum size of an argument or request. It leaves headroom for commands below 4 GB, which is the limit for a key,
+/// for a collection element and for argument offsets.
 const BULK_MAX: i64 = 4095 * MB;
 
 macro_rules! settings {
     ($($area:literal {
         $($(#[doc = $doc:literal])+ $field:ident: $type:ty = $row:expr;)+
     })+) => {
-        /// Every setting of a server, each readable on its own from any thread.
+        /// All settings of a server. Each can be read independently from any thread.
         #[derive(Debug)]
         pub struct Settings {
             $($($(#[doc = $doc])+ pub $field: $type,)+)+
         }
 
-        /// What is known about each setting, in the order of the table.
+        /// The metadata of each setting, in table order.
         pub static ROWS: &[Row] = &[
             $($(Row { area: $area, summary: concat!($($doc),+), ..$row },)+)+
         ];
 
         impl Settings {
-            /// Every setting at its default.
+            /// Creates settings with their default values.
             pub fn new() -> Settings {
                 let mut defaults = ROWS.iter().map(Row::default_value);
                 let mut next = || defaults.next().expect("rows and fields come from one table");
                 Settings { $($($field: <$type>::new(&next()),)+)+ }
             }
 
-            /// The cells in the order of [`ROWS`].
+            /// Returns the cells in the order of [`ROWS`].
             pub(crate) fn cells(&self) -> Vec<&dyn Cell> {
                 vec![$($(&self.$field,)+)+]
             }
@@ -127,13 +126,13 @@ static BY_NAME: LazyLock<HashMap<&'static str, usize>> = LazyLock::new(|| {
     names.collect()
 });
 
-/// The position of the row called `name`, by any of its names and in any case. O(1).
+/// Returns the index of the row with the given name or alias, ignoring case. Runs in O(1) time.
 pub(crate) fn position(name: &[u8]) -> Option<usize> {
     let name = name.to_ascii_lowercase();
     BY_NAME.get(std::str::from_utf8(&name).ok()?).copied()
 }
 
-/// The row called `name`, by any of its names and in any case. O(1).
+/// Returns the row with the given name or alias, ignoring case. Runs in O(1) time.
 pub fn row(name: &[u8]) -> Option<&'static Row> {
     ROWS.get(position(name)?)
 }
@@ -145,7 +144,7 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn names_are_lower_case_and_said_once() {
+    fn names_are_lowercase_and_unique() {
         let mut seen = HashSet::new();
         for row in ROWS {
             for name in std::iter::once(&row.name).chain(row.aliases).chain(row.foreign) {
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_and_cells_are_in_one_order() {
+    fn rows_and_cells_are_in_the_same_order() {
         let settings = Settings::new();
         for (row, cell) in ROWS.iter().zip(settings.cells()) {
             assert_eq!(row.default_value(), cell.plain(), "{}", row.name);
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_values_that_may_be_set() {
+    fn defaults_are_valid_values() {
         for row in ROWS {
             let shown = show::shown(row, &row.default_value());
             let words: Vec<Vec<u8>> = if row.takes_words() {

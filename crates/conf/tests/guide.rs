@@ -1,4 +1,4 @@
-//! The sample files of the guide load as they stand, and warn about exactly what is said here.
+//! Tests that the guide's sample files load unmodified, with exactly the expected warnings.
 
 use conf::{LoadRequest, Loaded, MaxmemoryPolicy, Settings, Warning};
 use std::path::PathBuf;
@@ -96,7 +96,7 @@ fn the_memory_sample_loads() {
 }
 
 #[test]
-fn the_tls_sample_loads_and_hands_its_users_over() {
+fn the_tls_sample_loads_and_returns_its_users() {
     let loaded = load("tls.conf");
     assert_eq!((loaded.settings.port.get(), loaded.users.len()), (0, 5));
     assert_eq!(&*loaded.settings.aclfile.get(), b"/etc/redis/users.acl");
@@ -118,7 +118,7 @@ fn the_memory_optimisation_sample_loads() {
 fn the_keydb_sample_loads() {
     let loaded = check("keydb.conf", &["active-replica"]);
     assert_eq!(loaded.settings.io_threads.get(), 4);
-    assert!(loaded.says("io-threads"));
+    assert!(loaded.is_set("io-threads"));
     assert!(loaded.settings.replicaof.get().is_some());
 }
 

@@ -1,20 +1,20 @@
-//! CONFIG GET * of a server without configuration, against what stock 7.0.15 answers.
+//! Compares CONFIG GET * on an unconfigured server with the reply of Redis 7.0.15.
 
 use conf::{LoadRequest, Settings};
 use std::collections::BTreeMap;
 
-/// Names with another value than stock's, and why.
+/// Settings whose default differs from Redis, with the reason.
 const OTHER_VALUE: &[(&str, &str)] = &[
     ("dir", "the working directory of the process"),
-    ("lazyfree-lazy-eviction", "Valkey 8's: nothing large is freed on a loop"),
-    ("lazyfree-lazy-expire", "the same"),
-    ("lazyfree-lazy-server-del", "the same"),
-    ("lazyfree-lazy-user-del", "the same"),
-    ("lazyfree-lazy-user-flush", "the same"),
+    ("lazyfree-lazy-eviction", "as in Valkey 8, so that event loops never free large values"),
+    ("lazyfree-lazy-expire", "as in Valkey 8"),
+    ("lazyfree-lazy-server-del", "as in Valkey 8"),
+    ("lazyfree-lazy-user-del", "as in Valkey 8"),
+    ("lazyfree-lazy-user-flush", "as in Valkey 8"),
 ];
 
-/// Names that stock 7.0.15 does not know, and where they come from.
-const BEYOND: &[(&str, &str)] = &[
+/// Settings that Redis 7.0.15 does not have, with their origin.
+const NEWER_SETTINGS: &[(&str, &str)] = &[
     ("aof-rewrite-cpulist", "Valkey 8's spelling of aof_rewrite_cpulist"),
     ("availability-zone", "Valkey 8"),
     ("bgsave-cpulist", "Valkey 8's spelling of bgsave_cpulist"),
@@ -41,27 +41,28 @@ const BEYOND: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn defaults_are_those_of_stock() {
-    let stock: BTreeMap<&str, &str> = include_str!("stock-7.0.15-config-get.txt")
+fn defaults_match_redis() {
+    let redis: BTreeMap<&str, &str> = include_str!("stock-7.0.15-config-get.txt")
         .lines()
         .filter(|line| !line.starts_with('#'))
         .map(|line| line.split_once('\t').unwrap())
         .collect();
     let loaded = Settings::load(&LoadRequest::default()).unwrap();
     assert_eq!(loaded.warnings, []);
-    let ours: BTreeMap<&str, String> = loaded
+    let redoubt: BTreeMap<&str, String> = loaded
         .settings
         .get(&["*"])
         .into_iter()
         .map(|(name, value)| (name, String::from_utf8(value).unwrap()))
         .collect();
-    assert!(stock.len() > 190);
-    for (name, value) in &stock {
-        let found = ours.get(name).unwrap_or_else(|| panic!("{name} is missing"));
+    assert!(redis.len() > 190);
+    for (name, value) in &redis {
+        let found = redoubt.get(name).unwrap_or_else(|| panic!("{name} is missing"));
         let differs = OTHER_VALUE.iter().any(|(other, _)| other == name);
-        assert_eq!(found != value, differs, "{name}: {found:?}, in stock {value:?}");
+        assert_eq!(found != value, differs, "{name}: {found:?}, in Redis {value:?}");
     }
-    let beyond: Vec<&str> = ours.keys().copied().filter(|name| !stock.contains_key(name)).collect();
-    let allowed: Vec<&str> = BEYOND.iter().map(|(name, _)| *name).collect();
-    assert_eq!(beyond, allowed);
+    let newer: Vec<&str> =
+        redoubt.keys().copied().filter(|name| !redis.contains_key(name)).collect();
+    let allowed: Vec<&str> = NEWER_SETTINGS.iter().map(|(name, _)| *name).collect();
+    assert_eq!(newer, allowed);
 }

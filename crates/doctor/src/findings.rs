@@ -1,87 +1,90 @@
-//! What can be wrong: a table of rules, each of which looks at what was seen and nothing else.
+//! The table of diagnostic rules. Each rule is a pure function of the observed topology.
 //!
-//! A rule is silent about what is healthy, and about what it cannot know. What a finding proposes leaves nothing for the
-//! same rule to find.
+//! A rule reports nothing if the system is healthy or the data it needs is unavailable. Applying the proposed fix must
+//! clear the finding.
 
 mod cluster;
-mod lost;
 mod memory;
 mod migration;
 mod sentinels;
 mod settings;
 mod slow;
-mod split;
+mod split_brain;
 mod syncs;
 mod tls;
+mod unreachable;
 
-use crate::seen::{Seen, Server};
+use crate::topology::{Server, Topology};
 use base::HostPort;
 
-/// Something that is wrong.
+/// A detected problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// What programs know it by.
+    /// The stable identifier used in JSON output.
     pub(crate) name: &'static str,
     pub(crate) cause: String,
-    /// By what one can tell.
+    /// The observations that support the finding.
     pub(crate) evidence: Vec<String>,
-    /// What mends it, in this order.
-    pub(crate) mend: Vec<Step>,
+    /// The steps that fix the problem, in order.
+    pub(crate) fix: Vec<Step>,
 }
 
-/// One step of a remedy.
+/// One step of a fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// What it does.
-    pub(crate) what: String,
-    /// How it is done, if a command can do it.
-    pub(crate) order: Option<Order>,
+    /// The description of the step.
+    pub(crate) description: String,
+    /// The command that performs the step, if there is one.
+    pub(crate) command: Option<CliCommand>,
 }
 
-/// A command of the client.
+/// An invocation of `redoubt cli`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// These words, for the server or sentinel there.
+pub(crate) enum CliCommand {
+    /// Arguments for the server or sentinel at this address.
     To(HostPort, String),
-    /// `--cluster` with these words.
+    /// Arguments for `--cluster`.
     Manage(String),
 }
 
 impl Step {
-    /// A step that no command can do.
-    fn by_hand(what: impl Into<String>) -> Step {
-        Step { what: what.into(), order: None }
+    /// Creates a step that must be performed manually.
+    fn manual(description: impl Into<String>) -> Step {
+        Step { description: description.into(), command: None }
     }
 
-    fn ask(what: impl Into<String>, to: &HostPort, words: impl Into<String>) -> Step {
-        Step { what: what.into(), order: Some(Order::To(to.clone(), words.into())) }
+    fn run(description: impl Into<String>, to: &HostPort, words: impl Into<String>) -> Step {
+        Step {
+            description: description.into(),
+            command: Some(CliCommand::To(to.clone(), words.into())),
+        }
     }
 
-    fn manage(what: impl Into<String>, words: impl Into<String>) -> Step {
-        Step { what: what.into(), order: Some(Order::Manage(words.into())) }
+    fn manage(description: impl Into<String>, words: impl Into<String>) -> Step {
+        Step { description: description.into(), command: Some(CliCommand::Manage(words.into())) }
     }
 }
 
-/// Looks for one kind of finding.
-type Rule = fn(&Seen, &mut Vec<Finding>);
+/// Detects one kind of problem.
+type Rule = fn(&Topology, &mut Vec<Finding>);
 
-/// The worst first.
+/// The rules, most severe first.
 const RULES: &[Rule] = &[
-    split::two_primaries,
+    split_brain::two_primaries,
     tls::mismatch,
-    lost::silent,
+    unreachable::failed_nodes,
     cluster::slots,
-    cluster::bare_primaries,
+    cluster::primaries_without_replicas,
     sentinels::no_quorum,
     sentinels::disagreement,
     sentinels::too_few,
-    sentinels::nobody_to_promote,
+    sentinels::no_promotable_replica,
     migration::apply_errors,
     migration::repeated_full_syncs,
     migration::full_syncs_of_absent_replica,
     migration::dropped_keys,
     syncs::endless,
-    syncs::storm,
+    syncs::repeated_resyncs,
     syncs::broken_link,
     memory::full,
     memory::no_limit,
@@ -96,65 +99,65 @@ const RULES: &[Rule] = &[
     migration::opaque_data,
 ];
 
-/// Everything that is wrong with what was seen.
-pub(crate) fn all(seen: &Seen) -> Vec<Finding> {
+/// Runs all rules and returns their findings.
+pub(crate) fn all(topology: &Topology) -> Vec<Finding> {
     let mut findings = Vec::new();
     for rule in RULES {
-        rule(seen, &mut findings);
+        rule(topology, &mut findings);
     }
     findings
 }
 
-/// Sets `name` at each of `servers`, and keeps it where there is a file for that.
+/// Returns the steps that set `name` on each of `servers` and rewrite the configuration file, if there is one.
 fn set<'s>(
-    what: &str,
+    description: &str,
     servers: impl IntoIterator<Item = &'s Server>,
     name: &str,
     value: &str,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for server in servers {
-        steps.push(Step::ask(what, server.at(), format!("CONFIG SET {name} {value}")));
+        steps.push(Step::run(description, server.at(), format!("CONFIG SET {name} {value}")));
         if !server.text("config_file").is_empty() {
-            steps.push(Step::ask("keep that over a restart", server.at(), "CONFIG REWRITE"));
+            steps.push(Step::run("persist the setting", server.at(), "CONFIG REWRITE"));
         }
     }
     steps
 }
 
-/// A primary and whoever follows it.
-fn group<'s>(seen: &'s Seen, primary: &'s Server) -> Vec<&'s Server> {
-    [primary].into_iter().chain(seen.followers(primary)).collect()
+/// Returns a primary and its replicas.
+fn group<'s>(topology: &'s Topology, primary: &'s Server) -> Vec<&'s Server> {
+    [primary].into_iter().chain(topology.replicas_of(primary)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seen::tests::{group, watched};
+    use crate::topology::tests::{group, watched};
 
-    /// What `rule` finds, by name.
-    pub(super) fn names(rule: Rule, seen: &Seen) -> Vec<&'static str> {
-        found(rule, seen).iter().map(|finding| finding.name).collect()
+    /// Returns the names of the findings of `rule`.
+    pub(super) fn names(rule: Rule, topology: &Topology) -> Vec<&'static str> {
+        found(rule, topology).iter().map(|finding| finding.name).collect()
     }
 
-    pub(super) fn found(rule: Rule, seen: &Seen) -> Vec<Finding> {
+    pub(super) fn found(rule: Rule, topology: &Topology) -> Vec<Finding> {
         let mut findings = Vec::new();
-        rule(seen, &mut findings);
+        rule(topology, &mut findings);
         findings
     }
 
-    /// The words of every command that is proposed.
+    /// Returns the arguments of every proposed command.
     pub(super) fn words(finding: &Finding) -> Vec<String> {
-        let orders = finding.mend.iter().filter_map(|step| step.order.as_ref());
-        let words = orders.map(|order| match order {
-            Order::To(to, words) => format!("{}: {words}", to.port),
-            Order::Manage(words) => format!("--cluster {words}"),
+        let orders = finding.fix.iter().filter_map(|step| step.command.as_ref());
+        let words = orders.map(|command| match command {
+            CliCommand::To(to, words) => format!("{}: {words}", to.port),
+            CliCommand::Manage(words) => format!("--cluster {words}"),
         });
         words.collect()
     }
 
     #[test]
-    fn nothing_is_wrong_with_a_healthy_group() {
+    fn healthy_group_has_no_findings() {
         assert_eq!(all(&group()), []);
         assert_eq!(all(&watched()), []);
     }

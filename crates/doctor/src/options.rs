@@ -5,33 +5,33 @@ use lexopt::{Arg, Parser, ValueExt};
 use std::ffi::OsString;
 use wireclient::Login;
 
-/// What `--help` prints, but for the options of [`Login`].
+/// The text of `--help`, without the options of [`Login`].
 const HELP: &str = "\
-Looks at all servers and sentinels of a group or a cluster, and tells what is wrong, how one can tell,
-and which command mends it. It changes nothing.
+Inspects all servers and sentinels of a replication group or cluster, and reports each problem with
+its evidence and the commands that fix it. Makes no changes.
 
 Usage: redoubt doctor [OPTIONS] [ADDRESS...]
 
-  ADDRESS                any server or sentinel, HOST:PORT or redis://... (127.0.0.1:6379); the others are
-                         found through it. Name several if they may have lost each other.
+  ADDRESS                Any server or sentinel, as HOST:PORT or redis://... [default: 127.0.0.1:6379]
+                         Other nodes are discovered from it. Specify several if they may be partitioned.
 
 Options:
-  --json                 print the findings as JSON
+  --json                 Print the findings as JSON
 ";
 
 const HELP_END: &str = "  \
-  -h, --help             print this text
-  -V, --version          print the version
+  -h, --help             Print help
+  -V, --version          Print the version
 
-Exit code: 0 if nothing was found, 1 if something was, 2 if nobody answers.
+Exit code: 0 if no problem was found, 1 if there are findings, 2 if no node is reachable.
 ";
 
-/// The whole text.
+/// Returns the complete help text.
 pub(crate) fn help() -> String {
     [HELP, Login::HELP, HELP_END].concat()
 }
 
-/// Whom to look at, and how to tell.
+/// The addresses to inspect and the output options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Options {
     pub(crate) addresses: Vec<HostPort>,
@@ -39,25 +39,25 @@ pub(crate) struct Options {
     pub(crate) login: Login,
 }
 
-/// What is asked for.
+/// The action selected by the command line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
-    Look(Box<Options>),
+pub(crate) enum Action {
+    Diagnose(Box<Options>),
     Help,
     Version,
 }
 
-/// Reads `words`, which stand behind `redoubt doctor`.
+/// Parses the arguments after `redoubt doctor`.
 ///
 /// # Errors
-/// One line about the word that cannot be used.
-pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
+/// Returns a one-line message that names the invalid argument.
+pub(crate) fn parse(args: &[OsString]) -> Result<Action, String> {
     let mut options = Options::default();
-    let mut parser = Parser::from_args(words);
+    let mut parser = Parser::from_args(args);
     while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
         match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Asked::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Asked::Version),
+            Arg::Short('h') | Arg::Long("help") => return Ok(Action::Help),
+            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Action::Version),
             Arg::Long("json") => options.json = true,
             Arg::Value(word) => {
                 let address = options.login.take_address(&word.to_string_lossy())?;
@@ -74,7 +74,7 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
                 let value = parser.value().and_then(ValueExt::string);
                 options
                     .login
-                    .set_value(&name, &value.map_err(|_| format!("{name} takes a value"))?);
+                    .set_value(&name, &value.map_err(|_| format!("{name} requires a value"))?);
             }
             Arg::Short(_) => return Err(argument.unexpected().to_string()),
         }
@@ -82,40 +82,40 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
     if options.addresses.is_empty() {
         options.addresses.push(HostPort::new("127.0.0.1", 6379));
     }
-    Ok(Asked::Look(Box::new(options)))
+    Ok(Action::Diagnose(Box::new(options)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Asked, String> {
+    fn read(line: &str) -> Result<Action, String> {
         parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
     }
 
     #[test]
-    fn every_option_that_the_help_names_is_known() {
+    fn every_documented_option_is_accepted() {
         let help = help();
-        let words = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
-        for name in words.filter(|name| !["--help", "--version"].contains(name)) {
+        let args = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
+        for name in args.filter(|name| !["--help", "--version"].contains(name)) {
             let value = if ["--json", "--tls", "--insecure"].contains(&name) { "" } else { "7" };
-            assert!(matches!(read(&format!("{name} {value}")), Ok(Asked::Look(_))), "{name}");
+            assert!(matches!(read(&format!("{name} {value}")), Ok(Action::Diagnose(_))), "{name}");
         }
-        assert_eq!(read("-h"), Ok(Asked::Help));
-        assert_eq!(read("--version"), Ok(Asked::Version));
+        assert_eq!(read("-h"), Ok(Action::Help));
+        assert_eq!(read("--version"), Ok(Action::Version));
     }
 
     #[test]
-    fn without_an_address_it_is_the_usual_one() {
+    fn address_defaults_to_localhost() {
         for (line, expected) in [("", "127.0.0.1:6379"), ("a:1 b:2", "a:1 b:2")] {
-            let Ok(Asked::Look(options)) = read(line) else { panic!("{line}") };
+            let Ok(Action::Diagnose(options)) = read(line) else { panic!("{line}") };
             let found: Vec<_> = options.addresses.iter().map(HostPort::to_string).collect();
             assert_eq!(found.join(" "), expected);
         }
     }
 
     #[test]
-    fn a_word_that_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, word) in
             [("--jsn", "--jsn"), ("--user", "--user"), ("db:x", "db:x"), ("-x", "-x")]
         {

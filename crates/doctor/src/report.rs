@@ -1,64 +1,73 @@
-//! The findings, for people and for programs.
+//! Formats findings as text and as JSON.
 
-use crate::findings::{Finding, Order, Step};
-use crate::seen::{Seen, Server};
+use crate::findings::{CliCommand, Finding, Step};
+use crate::topology::{Server, Topology};
 use base::HostPort;
 use std::fmt::Write;
-use wireclient::{Way, json};
+use wireclient::{ConnectionConfig, json};
 
-/// How a terminal shows a part of the text.
+/// The terminal style of a piece of text.
 #[derive(Clone, Copy)]
-enum Tone {
+enum Style {
     Bad,
     Good,
     Command,
-    Aside,
+    Comment,
 }
 
-fn paint(text: &str, tone: Tone, is_coloured: bool) -> String {
-    let code = match tone {
-        Tone::Bad => "1;31",
-        Tone::Good => "32",
-        Tone::Command => "1",
-        Tone::Aside => "2",
+fn paint(text: &str, style: Style, is_coloured: bool) -> String {
+    let code = match style {
+        Style::Bad => "1;31",
+        Style::Good => "32",
+        Style::Command => "1",
+        Style::Comment => "2",
     };
     if is_coloured { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
 }
 
-/// For people.
-pub(crate) fn text(seen: &Seen, findings: &[Finding], way: &Way, is_coloured: bool) -> String {
-    let paint = |text: &str, tone| paint(text, tone, is_coloured);
-    let mut out = head(seen);
+/// Formats the human-readable report.
+pub(crate) fn text(
+    topology: &Topology,
+    findings: &[Finding],
+    way: &ConnectionConfig,
+    is_coloured: bool,
+) -> String {
+    let paint = |text: &str, style| paint(text, style, is_coloured);
+    let mut out = header(topology);
     for finding in findings {
         // Writing to a string cannot fail.
-        let _ = writeln!(out, "\n{}", paint(&finding.cause, Tone::Bad));
+        let _ = writeln!(out, "\n{}", paint(&finding.cause, Style::Bad));
         for evidence in &finding.evidence {
             let _ = writeln!(out, "  {evidence}");
         }
-        let mut told = "";
-        for step in &finding.mend {
-            if step.what != told {
-                let _ = writeln!(out, "  {}", paint(&format!("# {}", step.what), Tone::Aside));
-                told = &step.what;
+        let mut previous = "";
+        for step in &finding.fix {
+            if step.description != previous {
+                let _ = writeln!(
+                    out,
+                    "  {}",
+                    paint(&format!("# {}", step.description), Style::Comment)
+                );
+                previous = &step.description;
             }
             if let Some(command) = command(step, way) {
-                let _ = writeln!(out, "  {}", paint(&command, Tone::Command));
+                let _ = writeln!(out, "  {}", paint(&command, Style::Command));
             }
         }
     }
     let _ = match findings.len() {
-        0 => writeln!(out, "{}", paint("nothing is wrong", Tone::Good)),
+        0 => writeln!(out, "{}", paint("no problems found", Style::Good)),
         1 => writeln!(out, "\n1 finding"),
         count => writeln!(out, "\n{count} findings"),
     };
     out
 }
 
-/// Who was found.
-fn head(seen: &Seen) -> String {
+/// Lists the discovered servers and sentinels.
+fn header(topology: &Topology) -> String {
     let mut out = String::new();
-    for primary in seen.primaries() {
-        let replicas = seen.followers(primary);
+    for primary in topology.primaries() {
+        let replicas = topology.replicas_of(primary);
         let replicas: Vec<String> = replicas.iter().map(|one| one.at().to_string()).collect();
         let replicas = match &replicas[..] {
             [] => "without replicas".to_owned(),
@@ -67,46 +76,46 @@ fn head(seen: &Seen) -> String {
         };
         let _ = writeln!(out, "primary {}, {replicas}", primary.at());
     }
-    for (name, words) in seen.groups() {
-        let sentinels: Vec<String> = words.iter().map(|(one, _)| one.at().to_string()).collect();
+    for (name, views) in topology.groups() {
+        let sentinels: Vec<String> = views.iter().map(|(one, _)| one.at().to_string()).collect();
         let _ = writeln!(out, "sentinels of {name}: {}", sentinels.join(", "));
     }
     out
 }
 
-fn command(step: &Step, way: &Way) -> Option<String> {
-    Some(match step.order.as_ref()? {
-        Order::To(to, words) => way.command(to, words),
-        Order::Manage(words) => way.manage(words),
+fn command(step: &Step, way: &ConnectionConfig) -> Option<String> {
+    Some(match step.command.as_ref()? {
+        CliCommand::To(to, words) => way.command(to, words),
+        CliCommand::Manage(words) => way.manage(words),
     })
 }
 
-/// For programs.
-pub(crate) fn json(seen: &Seen, findings: &[Finding], way: &Way) -> String {
+/// Formats the JSON report. Each finding lists its steps under `fix` and, for compatibility, under the old key.
+pub(crate) fn json(topology: &Topology, findings: &[Finding], way: &ConnectionConfig) -> String {
     let server = |server: &Server| {
         let role = if server.is_primary() { "primary" } else { "replica" };
         format!("{{\"address\":{},\"role\":\"{role}\"}}", json::string(server.at()))
     };
     let addresses = |all: Vec<&HostPort>| json::list(all.into_iter().map(json::string));
     let finding = |finding: &Finding| {
-        let steps = finding.mend.iter().map(|step| {
+        let steps = finding.fix.iter().map(|step| {
             let command = command(step, way).map_or("null".to_owned(), json::string);
-            format!("{{\"what\":{},\"command\":{command}}}", json::string(&step.what))
+            format!("{{\"what\":{},\"command\":{command}}}", json::string(&step.description))
         });
+        let steps = json::list(steps);
         format!(
-            "{{\"name\":\"{}\",\"cause\":{},\"evidence\":{},\"mend\":{}}}",
+            "{{\"name\":\"{}\",\"cause\":{},\"evidence\":{},\"mend\":{steps},\"fix\":{steps}}}",
             finding.name,
             json::string(&finding.cause),
-            json::list(finding.evidence.iter().map(json::string)),
-            json::list(steps)
+            json::list(finding.evidence.iter().map(json::string))
         )
     };
     format!(
         "{{\"healthy\":{},\"servers\":{},\"sentinels\":{},\"silent\":{},\"findings\":{}}}\n",
         findings.is_empty(),
-        json::list(seen.servers.iter().map(server)),
-        addresses(seen.sentinels.iter().map(crate::seen::Sentinel::at).collect()),
-        addresses(seen.silent.iter().map(|silent| &silent.at).collect()),
+        json::list(topology.servers.iter().map(server)),
+        addresses(topology.sentinels.iter().map(crate::topology::Sentinel::at).collect()),
+        addresses(topology.failed.iter().map(|failed| &failed.at).collect()),
         json::list(findings.iter().map(finding))
     )
 }
@@ -114,35 +123,44 @@ pub(crate) fn json(seen: &Seen, findings: &[Finding], way: &Way) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seen::tests::{at, group};
+    use crate::topology::tests::{at, group};
     use wireclient::Login;
 
     fn finding() -> Finding {
-        let mend = vec![
-            Step { what: "start it".to_owned(), order: None },
-            Step { what: "end it".to_owned(), order: Some(Order::To(at(1), "X Y".to_owned())) },
-            Step { what: "end it".to_owned(), order: Some(Order::Manage("fix h:1".to_owned())) },
+        let fix = vec![
+            Step { description: "start it".to_owned(), command: None },
+            Step {
+                description: "end it".to_owned(),
+                command: Some(CliCommand::To(at(1), "X Y".to_owned())),
+            },
+            Step {
+                description: "end it".to_owned(),
+                command: Some(CliCommand::Manage("fix h:1".to_owned())),
+            },
         ];
-        Finding { name: "n", cause: "a \"b\"".to_owned(), evidence: vec!["e".to_owned()], mend }
+        Finding { name: "n", cause: "a \"b\"".to_owned(), evidence: vec!["e".to_owned()], fix }
     }
 
     #[test]
-    fn people_read_cause_evidence_and_command() {
-        let way = Way::new(&Login::default()).unwrap();
+    fn text_shows_cause_evidence_and_command() {
+        let way = ConnectionConfig::new(&Login::default()).unwrap();
         let expected = "primary 10.0.0.1:1, replicas 10.0.0.1:2, 10.0.0.1:3\n\
                         \na \"b\"\n  e\n  # start it\n  # end it\n  redoubt cli -h 10.0.0.1 -p 1 X Y\n  \
                         redoubt cli --cluster fix h:1\n\n1 finding\n";
         assert_eq!(text(&group(), &[finding()], &way, false), expected);
-        assert!(text(&group(), &[], &way, true).ends_with("\x1b[32mnothing is wrong\x1b[0m\n"));
+        assert!(text(&group(), &[], &way, true).ends_with("\x1b[32mno problems found\x1b[0m\n"));
     }
 
     #[test]
-    fn programs_read_the_same() {
-        let way = Way::new(&Login::default()).unwrap();
-        let told = json(&group(), &[finding()], &way);
+    fn json_has_the_same_content() {
+        let way = ConnectionConfig::new(&Login::default()).unwrap();
+        let report = json(&group(), &[finding()], &way);
         let expected = r#""findings":[{"name":"n","cause":"a \"b\"","evidence":["e"],"mend":[{"what":"start it","command":null},{"what":"end it","command":"redoubt cli -h 10.0.0.1 -p 1 X Y"},"#;
-        assert!(told.contains(expected), "{told}");
-        assert!(told.starts_with(
+        assert!(report.contains(expected), "{report}");
+        let (_, steps) = report.split_once(r#""mend":"#).unwrap();
+        let (old, new) = steps.split_once(r#","fix":"#).unwrap();
+        assert_eq!(new.strip_suffix("}]}\n"), Some(old));
+        assert!(report.starts_with(
             r#"{"healthy":false,"servers":[{"address":"10.0.0.1:1","role":"primary"}"#
         ));
     }

@@ -1,46 +1,46 @@
-//! Finds everybody who belongs to a group or a cluster through one of them: each is asked, all at once, then those
-//! whom they name, until nobody new is named.
+//! Discovers all nodes of a group or cluster. Each round queries the new addresses concurrently, until the replies list
+//! no further nodes.
 
-use crate::seen::{Seen, Sentinel, Server, Watched};
+use crate::topology::{MonitoredGroup, Sentinel, Server, Topology};
 use crate::visit::{self, Visit};
 use base::{HostPort, clock};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
-use wireclient::{Way, info};
+use wireclient::{ConnectionConfig, info};
 
-/// Who is asked at once.
+/// The maximum number of concurrent queries.
 const VISITS_MAX: usize = 64;
-/// Who is asked at all.
+/// The number of addresses at which discovery stops.
 const ADDRESSES_MAX: usize = 4096;
-/// Over which time the writes of a primary are measured.
+/// The period over which a primary's write rate is measured.
 const RATE_SPAN: Duration = Duration::from_millis(500);
 
-/// Looks at everybody who can be found through `from`.
-pub(crate) fn look(way: &Way, from: &[HostPort]) -> Seen {
-    let mut seen = Seen::default();
+/// Queries every node that can be discovered from the addresses in `from`.
+pub(crate) fn inspect(way: &ConnectionConfig, from: &[HostPort]) -> Topology {
+    let mut topology = Topology::default();
     let mut known: BTreeSet<HostPort> = BTreeSet::new();
     let mut next: Vec<HostPort> = from.to_vec();
     let mut has_listened = false;
     while !next.is_empty() && known.len() < ADDRESSES_MAX {
         known.extend(next.iter().cloned());
         for visit in visit_all(way, &next) {
-            add(&mut seen, visit);
+            add(&mut topology, visit);
         }
-        next = named(&seen, from);
+        next = listed(&topology, from);
         next.retain(|address| !known.contains(address));
-        if next.is_empty() && !has_listened && seen.sentinels.is_empty() {
+        if next.is_empty() && !has_listened && topology.sentinels.is_empty() {
             has_listened = true;
-            next = listen(way, &seen);
+            next = listen(way, &topology);
             next.retain(|address| !known.contains(address));
         }
     }
-    leave_others_alone(&mut seen, from);
-    measure_writes(way, &mut seen);
-    seen
+    drop_unrelated_groups(&mut topology, from);
+    measure_writes(way, &mut topology);
+    topology
 }
 
-fn visit_all(way: &Way, addresses: &[HostPort]) -> Vec<Visit> {
+fn visit_all(way: &ConnectionConfig, addresses: &[HostPort]) -> Vec<Visit> {
     let mut visits = Vec::new();
     for some in addresses.chunks(VISITS_MAX) {
         thread::scope(|scope| {
@@ -52,82 +52,91 @@ fn visit_all(way: &Way, addresses: &[HostPort]) -> Vec<Visit> {
     visits
 }
 
-/// One who is known by another address already is the same one.
-fn add(seen: &mut Seen, visit: Visit) {
+/// Records a result, merging it with a known node that has the same run ID.
+fn add(topology: &mut Topology, visit: Visit) {
     match visit {
         Visit::Server(server) => {
             let id = server.text("run_id");
             let is_same = |known: &&mut Server| !id.is_empty() && known.text("run_id") == id;
-            match seen.servers.iter_mut().find(is_same) {
+            match topology.servers.iter_mut().find(is_same) {
                 Some(known) => add_address(&mut known.addresses, server.at()),
-                None => seen.servers.push(*server),
+                None => topology.servers.push(*server),
             }
         }
         Visit::Sentinel(sentinel) => {
-            match seen.sentinels.iter_mut().find(|known| known.run_id == sentinel.run_id) {
+            match topology.sentinels.iter_mut().find(|known| known.run_id == sentinel.run_id) {
                 Some(known) => add_address(&mut known.addresses, sentinel.at()),
-                None => seen.sentinels.push(sentinel),
+                None => topology.sentinels.push(sentinel),
             }
         }
-        Visit::Silent(silent) => seen.silent.push(silent),
+        Visit::FailedNode(failed) => topology.failed.push(failed),
     }
 }
 
-/// The first one should be what the others call it.
+/// Adds an address. Numeric addresses go first, because the other nodes use them.
 fn add_address(addresses: &mut Vec<HostPort>, address: &HostPort) {
     let at = if address.is_numeric() { 0 } else { addresses.len() };
     addresses.insert(at, address.clone());
 }
 
-/// Whom those who were asked name. A sentinel may watch other groups, too, which matter if we began with it.
-fn named(seen: &Seen, from: &[HostPort]) -> Vec<HostPort> {
-    let mut named = BTreeSet::new();
-    for server in &seen.servers {
-        named.extend(server.replicas().into_iter().map(|replica| replica.at));
-        named.extend(server.primary());
+/// Returns the addresses listed by the queried nodes. A sentinel's unrelated groups are included only if it was a
+/// starting address.
+fn listed(topology: &Topology, from: &[HostPort]) -> Vec<HostPort> {
+    let mut listed = BTreeSet::new();
+    for server in &topology.servers {
+        listed.extend(server.replicas().into_iter().map(|replica| replica.at));
+        listed.extend(server.primary());
         let members = server.members.iter().filter(|member| {
             !member.host.is_empty() && !member.has_flag("noaddr") && !member.has_flag("handshake")
         });
-        named.extend(members.map(|member| HostPort::new(&member.host, member.port)));
+        listed.extend(members.map(|member| HostPort::new(&member.host, member.port)));
     }
-    for sentinel in &seen.sentinels {
-        for group in sentinel.groups.iter().filter(|group| is_ours(seen, from, sentinel, group)) {
-            named.extend(group.primary.iter().chain(&group.replicas).cloned());
-            named.extend(group.sentinels.iter().cloned());
+    for sentinel in &topology.sentinels {
+        for group in
+            sentinel.groups.iter().filter(|group| is_relevant(topology, from, sentinel, group))
+        {
+            listed.extend(group.primary.iter().chain(&group.replicas).cloned());
+            listed.extend(group.sentinels.iter().cloned());
         }
     }
-    named.into_iter().collect()
+    listed.into_iter().collect()
 }
 
-fn is_ours(seen: &Seen, from: &[HostPort], sentinel: &Sentinel, group: &Watched) -> bool {
+fn is_relevant(
+    topology: &Topology,
+    from: &[HostPort],
+    sentinel: &Sentinel,
+    group: &MonitoredGroup,
+) -> bool {
     let mut servers = group.primary.iter().chain(&group.replicas);
     let is_start = sentinel.addresses.iter().any(|address| from.contains(address));
-    is_start || servers.any(|at| seen.server(at).is_some() || seen.silent(at).is_some())
+    is_start || servers.any(|at| topology.server(at).is_some() || topology.failed(at).is_some())
 }
 
-fn leave_others_alone(seen: &mut Seen, from: &[HostPort]) {
-    let before = seen.clone();
-    for sentinel in &mut seen.sentinels {
-        let told = sentinel.clone();
-        sentinel.groups.retain(|group| is_ours(&before, from, &told, group));
+fn drop_unrelated_groups(topology: &mut Topology, from: &[HostPort]) {
+    let before = topology.clone();
+    for sentinel in &mut topology.sentinels {
+        let original = sentinel.clone();
+        sentinel.groups.retain(|group| is_relevant(&before, from, &original, group));
     }
 }
 
-/// Where the sentinels of these servers are, if they have some.
-fn listen(way: &Way, seen: &Seen) -> Vec<HostPort> {
-    let most = seen.servers.iter().max_by_key(|server| server.sentinels);
+/// Discovers the sentinels of these servers, if they have any.
+fn listen(way: &ConnectionConfig, topology: &Topology) -> Vec<HostPort> {
+    let most = topology.servers.iter().max_by_key(|server| server.sentinels);
     let most = most.filter(|server| server.sentinels > 0);
-    most.map(|server| visit::hear_sentinels(way, server.at(), server.sentinels)).unwrap_or_default()
+    most.map(|server| visit::discover_sentinels(way, server.at(), server.sentinels))
+        .unwrap_or_default()
 }
 
-/// How fast the primaries write, if somebody follows them.
-fn measure_writes(way: &Way, seen: &mut Seen) {
+/// Measures the write rate of each server that has replicas.
+fn measure_writes(way: &ConnectionConfig, topology: &mut Topology) {
     let offset = |server: &Server| {
         let text = way.ask(server.at(), &["INFO", "replication"]).ok()?;
         Some((clock::monotonic(), info::number(&text.as_text()?, "master_repl_offset")?))
     };
-    let is_followed = |server: &&mut Server| server.number("connected_slaves") > 0;
-    let mut primaries: Vec<_> = seen.servers.iter_mut().filter(is_followed).collect();
+    let has_replicas = |server: &&mut Server| server.number("connected_slaves") > 0;
+    let mut primaries: Vec<_> = topology.servers.iter_mut().filter(has_replicas).collect();
     let before: Vec<_> = primaries.iter().map(|server| offset(server)).collect();
     if before.is_empty() {
         return;
@@ -144,32 +153,32 @@ fn measure_writes(way: &Way, seen: &mut Seen) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seen::tests::{at, group, watched};
+    use crate::topology::tests::{at, group, watched};
 
     #[test]
-    fn everybody_is_named_by_somebody() {
-        let mut seen = watched();
+    fn all_nodes_are_discovered() {
+        let mut topology = watched();
         let all: Vec<_> = [1, 2, 3, 11, 12, 13].map(at).into();
-        assert_eq!(named(&seen, &[at(1)]), all);
-        // A group of others, of which a sentinel of ours knows.
-        let mut other = seen.sentinels[0].groups[0].clone();
+        assert_eq!(listed(&topology, &[at(1)]), all);
+        // An unrelated group that one of the sentinels also monitors.
+        let mut other = topology.sentinels[0].groups[0].clone();
         (other.primary, other.replicas) = (Some(at(7)), vec![at(8)]);
-        seen.sentinels[0].groups.push(other);
-        assert_eq!(named(&seen, &[at(1)]), all);
-        assert_eq!(named(&seen, &[at(11)]).len(), all.len() + 2);
-        leave_others_alone(&mut seen, &[at(1)]);
-        assert_eq!(seen.sentinels[0].groups.len(), 1);
+        topology.sentinels[0].groups.push(other);
+        assert_eq!(listed(&topology, &[at(1)]), all);
+        assert_eq!(listed(&topology, &[at(11)]).len(), all.len() + 2);
+        drop_unrelated_groups(&mut topology, &[at(1)]);
+        assert_eq!(topology.sentinels[0].groups.len(), 1);
     }
 
     #[test]
-    fn one_server_with_two_addresses_is_one() {
-        let mut seen = group();
-        seen.servers[0].info.push_str("run_id:a\r\n");
-        let mut same = seen.servers[0].clone();
+    fn server_with_two_addresses_is_merged() {
+        let mut topology = group();
+        topology.servers[0].info.push_str("run_id:a\r\n");
+        let mut same = topology.servers[0].clone();
         same.addresses = vec![HostPort::new("localhost", 1)];
-        add(&mut seen, Visit::Server(Box::new(same)));
-        assert_eq!(seen.servers.len(), 3);
-        assert_eq!(seen.servers[0].at(), &at(1));
-        assert!(seen.server(&HostPort::new("localhost", 1)).is_some());
+        add(&mut topology, Visit::Server(Box::new(same)));
+        assert_eq!(topology.servers.len(), 3);
+        assert_eq!(topology.servers[0].at(), &at(1));
+        assert!(topology.server(&HostPort::new("localhost", 1)).is_some());
     }
 }

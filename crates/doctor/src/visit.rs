@@ -1,80 +1,80 @@
-//! What one server or sentinel is asked.
+//! Queries one server or sentinel.
 
 use crate::diagnosis;
-use crate::seen::{Sentinel, Server, Silent, Slow, Watched, Why};
+use crate::topology::{FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, SlowLogEntry};
 use base::HostPort;
 use resp::Value;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
-use wireclient::{Client, ClientError, Way, info, member};
+use wireclient::{Client, ClientError, ConnectionConfig, info, member};
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Slow commands that are looked at.
+/// The timeout for connecting and for each reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of slow log entries to fetch.
 const SLOW_MAX: &str = "128";
-/// Where sentinels say who they are.
+/// The channel on which sentinels announce themselves.
 const HELLO_CHANNEL: &str = "__sentinel__:hello";
-/// Every sentinel says so each two seconds.
+/// The time to wait for announcements, which each sentinel sends every 2 s.
 const HELLO_MAX_MS: u64 = 3_000;
 
-/// Who was found at an address.
+/// The result of querying an address.
 pub(crate) enum Visit {
     Server(Box<Server>),
     Sentinel(Sentinel),
-    Silent(Silent),
+    FailedNode(FailedNode),
 }
 
-/// Asks whoever is at `at`.
-pub(crate) fn visit(way: &Way, at: &HostPort) -> Visit {
-    ask(way, at).unwrap_or_else(|why| Visit::Silent(Silent { at: at.clone(), why }))
+/// Queries the node at `at`.
+pub(crate) fn visit(way: &ConnectionConfig, at: &HostPort) -> Visit {
+    query(way, at).unwrap_or_else(|cause| Visit::FailedNode(FailedNode { at: at.clone(), cause }))
 }
 
-fn ask(way: &Way, at: &HostPort) -> Result<Visit, Why> {
-    let why = |error: ClientError| diagnosis::cause(way, at, &error);
-    let mut client = way.connect(at, PATIENCE).map_err(why)?;
-    let answer = client.call(&["INFO", "everything"]).map_err(why)?;
-    if let Some(error) = answer.as_error() {
+fn query(way: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCause> {
+    let cause = |error: ClientError| diagnosis::cause(way, at, &error);
+    let mut client = way.connect(at, TIMEOUT).map_err(cause)?;
+    let reply = client.call(&["INFO", "everything"]).map_err(cause)?;
+    if let Some(error) = reply.as_error() {
         return Err(diagnosis::rejection(&error));
     }
-    let info = answer.as_text().unwrap_or_default().into_owned();
+    let info = reply.as_text().unwrap_or_default().into_owned();
     if info::field(&info, "redis_mode") == Some("sentinel") {
         return Ok(Visit::Sentinel(sentinel(&mut client, at, &info)));
     }
     let mut server = Server { addresses: vec![at.clone()], info, ..Server::default() };
-    // Whoever may not ask for one of these gets the findings that need no more.
-    server.settings = fields(&rest(&mut client, &["CONFIG", "GET", "*"]));
-    server.slow = slow(&rest(&mut client, &["SLOWLOG", "GET", SLOW_MAX]));
-    server.sentinels = sentinels(&rest(&mut client, &["CLIENT", "LIST"]));
-    if server.is_of_cluster() {
-        let text = rest(&mut client, &["CLUSTER", "NODES"]);
+    // If one of these commands is not permitted, only the rules that need it are skipped.
+    server.settings = fields(&optional_query(&mut client, &["CONFIG", "GET", "*"]));
+    server.slow = slow(&optional_query(&mut client, &["SLOWLOG", "GET", SLOW_MAX]));
+    server.sentinels = sentinels(&optional_query(&mut client, &["CLIENT", "LIST"]));
+    if server.is_cluster_node() {
+        let text = optional_query(&mut client, &["CLUSTER", "NODES"]);
         server.members = member::read(&text.as_text().unwrap_or_default()).unwrap_or_default();
     }
     Ok(Visit::Server(Box::new(server)))
 }
 
-fn rest(client: &mut Client, words: &[&str]) -> Value {
-    client.call(words).ok().filter(|answer| answer.as_error().is_none()).unwrap_or(Value::Null)
+fn optional_query(client: &mut Client, words: &[&str]) -> Value {
+    client.call(words).ok().filter(|reply| reply.as_error().is_none()).unwrap_or(Value::Null)
 }
 
-/// The pairs of a map, or of a list that stands for one, as text.
+/// Returns the pairs of a map or a flat array, as text.
 fn fields(value: &Value) -> BTreeMap<String, String> {
     let text = |value: &Value| value.as_text().unwrap_or_default().into_owned();
     let pairs = value.as_pairs().unwrap_or_default();
     pairs.into_iter().map(|(name, value)| (text(name), text(value))).collect()
 }
 
-fn slow(entries: &Value) -> Vec<Slow> {
+fn slow(entries: &Value) -> Vec<SlowLogEntry> {
     let entry = |entry: &Value| {
         let entry = entry.as_array()?;
         let command = entry.get(3)?.as_array()?.first()?.as_text()?.to_ascii_lowercase();
         let client = entry.get(4).and_then(Value::as_text).unwrap_or_default().into_owned();
         let micros = u64::try_from(entry.get(2)?.as_integer()?).ok()?;
-        Some(Slow { command, micros, client })
+        Some(SlowLogEntry { command, micros, client })
     };
     entries.as_array().unwrap_or_default().iter().filter_map(entry).collect()
 }
 
-/// How many sentinels there are among the clients: each calls its connections `sentinel-ID-cmd` and `-pubsub`.
+/// Counts the sentinels in a CLIENT LIST reply. Their connections are named `sentinel-ID-cmd` and `sentinel-ID-pubsub`.
 fn sentinels(clients: &Value) -> usize {
     let clients = clients.as_text().unwrap_or_default();
     let names = clients.split(' ').filter_map(|word| word.strip_prefix("name=sentinel-"));
@@ -82,31 +82,31 @@ fn sentinels(clients: &Value) -> usize {
 }
 
 fn sentinel(client: &mut Client, at: &HostPort, info: &str) -> Sentinel {
-    let masters = rest(client, &["SENTINEL", "MASTERS"]);
+    let masters = optional_query(client, &["SENTINEL", "MASTERS"]);
     let groups = masters.as_array().unwrap_or_default().iter().map(fields);
     let groups = groups.map(|group| watched(client, &group)).collect();
     let run_id = info::field(info, "run_id").unwrap_or_default().to_owned();
     Sentinel { addresses: vec![at.clone()], run_id, groups }
 }
 
-fn watched(client: &mut Client, group: &BTreeMap<String, String>) -> Watched {
+fn watched(client: &mut Client, group: &BTreeMap<String, String>) -> MonitoredGroup {
     let text = |name: &str| group.get(name).cloned().unwrap_or_default();
     let number = |name: &str| text(name).parse().unwrap_or(0);
     let name = text("name");
     let mut listed = |what: &str| {
-        let rows = rest(client, &["SENTINEL", what, &name]);
+        let rows = optional_query(client, &["SENTINEL", what, &name]);
         rows.as_array().unwrap_or_default().iter().filter_map(|row| address(&fields(row))).collect()
     };
     let (replicas, sentinels) = (listed("REPLICAS"), listed("SENTINELS"));
     let quorum = client.call(&["SENTINEL", "CKQUORUM", &name]).ok();
-    Watched {
+    MonitoredGroup {
         primary: address(group),
         flags: text("flags"),
         epoch: number("config-epoch"),
         quorum: number("quorum"),
         replicas,
         sentinels,
-        lacks_quorum: quorum.and_then(|answer| Some(answer.as_error()?.into_owned())),
+        quorum_error: quorum.and_then(|reply| Some(reply.as_error()?.into_owned())),
         name,
     }
 }
@@ -116,15 +116,19 @@ fn address(fields: &BTreeMap<String, String>) -> Option<HostPort> {
     Some(HostPort::new(fields.get("ip")?, port))
 }
 
-/// Hears from the `count` sentinels of the server at `at` where they are.
-pub(crate) fn hear_sentinels(way: &Way, at: &HostPort, count: usize) -> Vec<HostPort> {
-    let mut heard = Vec::new();
-    let Ok(mut client) = way.connect(at, PATIENCE) else { return heard };
+/// Collects the addresses of up to `count` sentinels from their announcements on the server at `at`.
+pub(crate) fn discover_sentinels(
+    way: &ConnectionConfig,
+    at: &HostPort,
+    count: usize,
+) -> Vec<HostPort> {
+    let mut addresses = Vec::new();
+    let Ok(mut client) = way.connect(at, TIMEOUT) else { return addresses };
     let began = base::clock::monotonic();
     if client.send(&["SUBSCRIBE", HELLO_CHANNEL]).is_err() {
-        return heard;
+        return addresses;
     }
-    while heard.len() < count && base::clock::monotonic().since(began).0 < HELLO_MAX_MS {
+    while addresses.len() < count && base::clock::monotonic().since(began).0 < HELLO_MAX_MS {
         let message = match client.receive_next() {
             Ok(message) => message,
             Err(ClientError::TimedOut) => continue,
@@ -135,9 +139,9 @@ pub(crate) fn hear_sentinels(way: &Way, at: &HostPort, count: usize) -> Vec<Host
             let mut words = hello.split(',');
             Some(HostPort::new(words.next()?, words.next()?.parse().ok()?))
         });
-        heard.extend(from.filter(|from| !heard.contains(from)));
+        addresses.extend(from.filter(|from| !addresses.contains(from)));
     }
-    heard
+    addresses
 }
 
 #[cfg(test)]

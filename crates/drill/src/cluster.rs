@@ -3,7 +3,7 @@
 use crate::options::{Fault, Options};
 use base::HostPort;
 use wireclient::shard::{self, Shard};
-use wireclient::{Way, info, member};
+use wireclient::{ConnectionConfig, info, member};
 
 /// A majority of the primaries must survive the loss of one, or no replica can be elected.
 const PRIMARIES_MIN: usize = 3;
@@ -13,7 +13,7 @@ const PRIMARIES_MIN: usize = 3;
 /// # Errors
 /// The requested faults would cause an outage instead of a failover.
 pub(crate) fn select(mut shards: Vec<Shard>, options: &Options) -> Result<Vec<Shard>, String> {
-    let needs_election = options.faults.iter().any(|fault| *fault != Fault::Handover);
+    let needs_election = options.faults.iter().any(|fault| *fault != Fault::Switchover);
     if needs_election && shards.len() < PRIMARIES_MIN {
         return Err(format!(
             "cannot kill or pause a primary: automatic failover requires {PRIMARIES_MIN} primaries, and the cluster \
@@ -34,7 +34,7 @@ pub(crate) fn select(mut shards: Vec<Shard>, options: &Options) -> Result<Vec<Sh
 ///
 /// # Errors
 /// The first node for which that is not the case.
-pub(crate) fn check(way: &Way, primary: &HostPort) -> Result<(), String> {
+pub(crate) fn check(way: &ConnectionConfig, primary: &HostPort) -> Result<(), String> {
     let members = shard::members(way, primary)?;
     for member in members.iter().filter(|member| !member.has_flag("handshake")) {
         let node = if member.is_myself() {
@@ -89,8 +89,8 @@ mod tests {
     fn only_shards_that_can_fail_over_are_drilled() {
         assert_eq!(selected(&[true; 3], 12, Fault::Kill), Ok(vec![2, 3, 1]));
         assert_eq!(selected(&[true, false, true], 2, Fault::Pause), Ok(vec![3, 1]));
-        assert_eq!(selected(&[true; 2], 1, Fault::Handover), Ok(vec![1, 2]));
+        assert_eq!(selected(&[true; 2], 1, Fault::Switchover), Ok(vec![1, 2]));
         assert!(selected(&[true; 2], 1, Fault::Kill).unwrap_err().contains("3 primaries"));
-        assert!(selected(&[false; 3], 1, Fault::Handover).unwrap_err().contains("outage"));
+        assert!(selected(&[false; 3], 1, Fault::Switchover).unwrap_err().contains("outage"));
     }
 }

@@ -1,11 +1,12 @@
-//! `redoubt drill`: planned failures on a live group or cluster, and what they cost whoever writes to it.
+//! `redoubt drill`: injects failures into a live group or cluster and measures their impact on writers.
 //!
-//! One round is one fault. A writer of our own counts up under a key of its own ([`writes`]); what it was told and
-//! does not find again is lost. A round begins only on a group that can spare a node, and ends when it can again, so
-//! that a drill adds no fault to one that is there. In a cluster, each round targets the next shard ([`target`]).
+//! Each round injects one fault. A writer increments a dedicated key ([`writes`]), and an acknowledged increment that
+//! later disappears is a lost write. A round starts only if the group can tolerate the loss of a node and ends when it
+//! can again, so a drill never adds a fault to an existing one. In a cluster, each round targets the next shard
+//! ([`target`]).
 //!
-//! Invariants: a process is signalled only if it is the one that serves the address ([`process`]); a stopped one goes on
-//! whatever happens to the drill but its own kill; the key is deleted at the end, and expires if the drill is killed.
+//! Invariants: a process is signaled only if it serves the address ([`process`]); a paused process is resumed unless
+//! the drill itself is killed; the key is deleted at the end, and expires if the drill is killed.
 
 mod cluster;
 mod faults;
@@ -18,68 +19,68 @@ mod target;
 mod throwaway;
 mod writes;
 
-use options::{Asked, Fault, Options};
+use options::{Action, Fault, Options};
 use report::{Report, Round};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 use target::Target;
-use throwaway::Throwaway;
-use wireclient::{Group, Way};
+use throwaway::TemporaryGroup;
+use wireclient::{ConnectionConfig, Group};
 use writes::Writer;
 
-/// Exit code for a command line that cannot be used.
-const UNUSABLE_STATUS: i32 = 2;
-/// How long the writer writes before a fault, and after the group is whole again.
-const CALM: Duration = Duration::from_millis(500);
+/// The exit code for an invalid command line.
+const EXIT_USAGE: i32 = 2;
+/// How long the writer runs before a fault and after recovery.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// Runs the program, called as `program`; gives the exit code.
-pub fn run(program: &str, words: &[OsString]) -> i32 {
-    let asked = match options::parse(words) {
-        Ok(Asked::Help) => return i32::from(say(options::HELP).is_err()),
-        Ok(Asked::Version) => {
+/// Runs the subcommand and returns the exit code. `program` is the name used in messages.
+pub fn run(program: &str, args: &[OsString]) -> i32 {
+    let result = match options::parse(args) {
+        Ok(Action::Help) => return i32::from(write_stdout(options::HELP).is_err()),
+        Ok(Action::Version) => {
             let text = format!("{program} {}\n", env!("CARGO_PKG_VERSION"));
-            return i32::from(say(&text).is_err());
+            return i32::from(write_stdout(&text).is_err());
         }
-        Ok(Asked::Drill(options)) => drill(&options),
+        Ok(Action::Drill(options)) => drill(&options),
         Err(text) => {
-            complain(&format!("{program}: {text}; see {program} --help\n"));
-            return UNUSABLE_STATUS;
+            print_error(&format!("{program}: {text}; see {program} --help\n"));
+            return EXIT_USAGE;
         }
     };
-    match asked {
+    match result {
         Ok(is_good) => i32::from(!is_good),
         Err(text) => {
-            complain(&format!("{program}: {text}\n"));
+            print_error(&format!("{program}: {text}\n"));
             1
         }
     }
 }
 
-/// Runs all rounds; true if nothing was lost and the budget holds.
+/// Runs all rounds. Returns true if no write was lost and the error budget was not exceeded.
 ///
 /// # Errors
-/// One line about what kept it from going on.
+/// Returns a one-line message if the drill cannot continue.
 fn drill(options: &Options) -> Result<bool, String> {
-    let throwaway = options.on_up.then(Throwaway::start).transpose()?;
-    let way = Way::new(&options.login)?;
+    let throwaway = options.on_up.then(TemporaryGroup::start).transpose()?;
+    let way = ConnectionConfig::new(&options.login)?;
     let (mut targets, skipped) = match &throwaway {
         Some(throwaway) => {
             let nodes = std::slice::from_ref(&throwaway.address);
-            (vec![group::wait_for_whole(&way, nodes, throwaway::REPLICAS, None)?], 0)
+            (vec![group::wait_for_recovery(&way, nodes, throwaway::REPLICAS, None)?], 0)
         }
         None => Target::discover(&way, options)?,
     };
     targets.iter().take(options.count.max(1)).try_for_each(|target| target.check(&way))?;
     if !options.json {
-        tell(&report::head(&targets, skipped))?;
+        print(&report::header(&targets, skipped))?;
     }
     let mut report = Report::default();
     let result = rounds(options, &way, &mut targets, &mut report);
     let is_good = result.as_ref().is_ok_and(|()| report.is_good(options.budget_ms));
     let text = if options.json { report.json() } else { report.summary(options.budget_ms) };
-    tell(&text)?;
+    print(&text)?;
     if let Some(path) = &options.html {
         let written = std::fs::write(path, page::html(&report));
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
@@ -89,7 +90,7 @@ fn drill(options: &Options) -> Result<bool, String> {
 
 fn rounds(
     options: &Options,
-    way: &Way,
+    way: &ConnectionConfig,
     targets: &mut [Target],
     report: &mut Report,
 ) -> Result<(), String> {
@@ -104,7 +105,7 @@ fn rounds(
         writer.finish(way, &target.group);
         let round = round?;
         if !options.json {
-            tell(&report::line(number, &round))?;
+            print(&report::line(number, &round))?;
         }
         report.rounds.push(round);
         if !report.is_within(options.budget_ms) {
@@ -114,33 +115,33 @@ fn rounds(
     Ok(())
 }
 
-/// One fault, from a whole group to a whole group.
+/// Injects one fault into a healthy group and waits for it to recover.
 fn round(
     options: &Options,
-    way: &Way,
+    way: &ConnectionConfig,
     target: &mut Target,
     writer: &Writer,
     fault: Fault,
 ) -> Result<Round, String> {
     writer.wait_for_more()?;
-    thread::sleep(CALM);
+    thread::sleep(SETTLE_TIME);
     let group = &target.group;
     let syncs = group::full_syncs(group, way);
     let (from, began) = (group.primary.clone(), base::clock::monotonic());
     let began_unix = base::clock::unix();
     writer.mark();
     let stale = match fault {
-        Fault::Handover if target.slots.is_some() => faults::fail_over_shard(way, group)?,
-        Fault::Handover => faults::hand_over(way, group)?,
+        Fault::Switchover if target.slots.is_some() => faults::fail_over_shard(way, group)?,
+        Fault::Switchover => faults::switch_over(way, group)?,
         Fault::Kill => faults::kill(way, group)?,
         Fault::Pause => faults::pause(way, group, writer, options.pause)?,
     };
     writer.wait_for_more()?;
     let count = group.replicas.len();
-    *target = group::wait_for_whole(way, &group.nodes(), count, target.slots.as_ref())?;
+    *target = group::wait_for_recovery(way, &group.nodes(), count, target.slots.as_ref())?;
     let group = &target.group;
-    let whole_ms = base::clock::monotonic().since(began).0;
-    thread::sleep(CALM);
+    let recovery_ms = base::clock::monotonic().since(began).0;
+    thread::sleep(SETTLE_TIME);
     let since = writer.since_mark();
     Ok(Round {
         fault,
@@ -148,7 +149,7 @@ fn round(
         from,
         to: group.primary.clone(),
         gap_ms: since.gap_ms,
-        whole_ms,
+        recovery_ms,
         acknowledged: since.acknowledged,
         lost: since.lost,
         stale,
@@ -156,17 +157,17 @@ fn round(
     })
 }
 
-fn tell(text: &str) -> Result<(), String> {
-    say(text).map_err(|error| format!("cannot write to standard output: {error}"))
+fn print(text: &str) -> Result<(), String> {
+    write_stdout(text).map_err(|error| format!("cannot write to standard output: {error}"))
 }
 
-fn say(text: &str) -> io::Result<()> {
+fn write_stdout(text: &str) -> io::Result<()> {
     let mut out = io::stdout();
     out.write_all(text.as_bytes())?;
     out.flush()
 }
 
-fn complain(text: &str) {
-    // Nobody can be told that standard error is closed.
+fn print_error(text: &str) {
+    // There is nowhere to report a failure to write to standard error.
     let _ = io::stderr().write_all(text.as_bytes());
 }

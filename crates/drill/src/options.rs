@@ -7,62 +7,63 @@ use std::path::PathBuf;
 use std::time::Duration;
 use wireclient::Login;
 
-/// What `--help` prints.
+/// The text of `--help`.
 pub(crate) const HELP: &str = "\
-Causes planned failures in a live group or cluster, and measures what they cost clients that write to it.
+Injects failures into a live replication group or cluster and measures their impact on writers.
 
-The group must be whole: a drill on one that lacks a node is refused. Killed servers have to be
-started again by whoever runs them, as redoubt up and systemd do. In a cluster, each fault
+The group must be healthy: the drill does not start if a node is missing. Killed servers must be
+restarted by a supervisor, such as redoubt up or systemd. In a cluster, each fault
 targets the next shard that has a replica, starting with the shard of ADDRESS.
 
 Usage: redoubt drill [OPTIONS] [ADDRESS]
 
-  ADDRESS                any server, sentinel or cluster node, HOST:PORT or redis://... (127.0.0.1:6379)
+  ADDRESS                Any server, sentinel or cluster node, as HOST:PORT or redis://...
+                         [default: 127.0.0.1:6379]
 
 Options:
-  --fault FAULTS         handover: the primary hands its role to a replica (the usual one);
-                         kill: kill -9 of the primary, which must run on this machine;
-                         pause: its process stands still for a while;
-                         several with commas take turns
-  --count N              how many faults (1)
-  --pause MS             how long it stands still (3000)
-  --max-error-budget MS  stop, and fail, when clients could not write for longer altogether
-  --name NAME            the group, if ADDRESS is a sentinel that knows several
-  --on-up                drill a group of its own, which is thrown away
-  --json                 print the figures as JSON
-  --html FILE            write a page with a timeline, too
+  --fault FAULTS         Comma-separated faults, used in rotation [default: handover]
+                         handover: switch over to a replica;
+                         kill: kill -9 the primary, which must run on this host;
+                         pause: suspend the primary's process temporarily
+  --count N              Number of faults [default: 1]
+  --pause MS             Duration of a pause fault [default: 3000]
+  --max-error-budget MS  Stop and fail if the total write outage exceeds this
+  --name NAME            Group name, if ADDRESS is a sentinel that monitors several
+  --on-up                Run the drill on a temporary local group
+  --json                 Print the results as JSON
+  --html FILE            Also write an HTML report with a timeline
   --user USER, --password PASSWORD
-                         for all servers; REDISCLI_AUTH in the environment also gives the password
+                         Credentials for all servers [password default: $REDISCLI_AUTH]
   --tls, --cacert FILE, --cert FILE, --key FILE, --sni NAME, --insecure
-                         as in redoubt cli
-  -h, --help             print this text
-  -V, --version          print the version
+                         TLS options, as in redoubt cli
+  -h, --help             Print help
+  -V, --version          Print the version
 
-Exit code: 0, or 1 if an acknowledged write was lost, the budget was spent or the drill had to stop.
+Exit code: 0 on success, 1 if an acknowledged write was lost, the budget was exceeded or the drill was aborted.
 ";
 
-/// What is done to the primary.
+/// A fault to inject into the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    Handover,
+    Switchover,
     Kill,
     Pause,
 }
 
 impl Fault {
-    const ALL: [Fault; 3] = [Fault::Handover, Fault::Kill, Fault::Pause];
+    const ALL: [Fault; 3] = [Fault::Switchover, Fault::Kill, Fault::Pause];
 
-    /// As the user writes it.
+    /// Returns the name used on the command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Fault::Handover => "handover",
+            Fault::Switchover => "handover",
             Fault::Kill => "kill",
             Fault::Pause => "pause",
         }
     }
 }
 
-/// What is to be drilled, and how.
+/// The target and options of a drill.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     pub(crate) address: HostPort,
@@ -81,7 +82,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             address: HostPort::new("127.0.0.1", 6379),
-            faults: vec![Fault::Handover],
+            faults: vec![Fault::Switchover],
             count: 1,
             pause: Duration::from_secs(3),
             budget_ms: None,
@@ -94,31 +95,31 @@ impl Default for Options {
     }
 }
 
-/// What is asked for.
+/// The action selected by the command line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum Action {
     Drill(Box<Options>),
     Help,
     Version,
 }
 
-/// Reads `words`, which stand behind `redoubt drill`.
+/// Parses the arguments after `redoubt drill`.
 ///
 /// # Errors
-/// One line about the word that cannot be used.
-pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
+/// Returns a one-line message that names the invalid argument.
+pub(crate) fn parse(args: &[OsString]) -> Result<Action, String> {
     let mut options = Options::default();
-    let mut parser = Parser::from_args(words);
+    let mut parser = Parser::from_args(args);
     while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
         match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Asked::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Asked::Version),
+            Arg::Short('h') | Arg::Long("help") => return Ok(Action::Help),
+            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Action::Version),
             Arg::Value(word) => {
                 options.address = options.login.take_address(&word.to_string_lossy())?;
             }
             Arg::Long(name) => {
                 let name = format!("--{name}");
-                take_option(&mut options, &name, &mut parser).map_err(|text| match text {
+                apply_option(&mut options, &name, &mut parser).map_err(|text| match text {
                     None => format!("invalid option '{name}'"),
                     Some(text) => format!("{name}: {text}"),
                 })?;
@@ -126,11 +127,11 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
             Arg::Short(_) => return Err(argument.unexpected().to_string()),
         }
     }
-    Ok(Asked::Drill(Box::new(options)))
+    Ok(Action::Drill(Box::new(options)))
 }
 
-/// Takes one option; `None` in the error if there is none of this name.
-fn take_option(
+/// Applies one option. The error is `None` if the option is unknown.
+fn apply_option(
     options: &mut Options,
     name: &str,
     parser: &mut Parser,
@@ -152,7 +153,7 @@ fn take_option(
         return Err(None);
     }
     let value = parser.value().and_then(ValueExt::string);
-    let value = value.map_err(|_| Some("takes a value".to_owned()))?;
+    let value = value.map_err(|_| Some("requires a value".to_owned()))?;
     let number = || value.parse::<u64>().map_err(|error| Some(format!("{value}: {error}")));
     match name {
         "--fault" => options.faults = faults(&value).map_err(Some)?,
@@ -174,7 +175,8 @@ fn take_option(
 fn faults(text: &str) -> Result<Vec<Fault>, String> {
     let named = |name: &str| Fault::ALL.into_iter().find(|fault| fault.name() == name);
     let faults = text.split(',').map(|name| {
-        named(name.trim()).ok_or_else(|| format!("'{name}' is none of handover, kill and pause"))
+        named(name.trim())
+            .ok_or_else(|| format!("unknown fault '{name}': expected handover, kill or pause"))
     });
     faults.collect()
 }
@@ -183,28 +185,28 @@ fn faults(text: &str) -> Result<Vec<Fault>, String> {
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Asked, String> {
-        let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        parse(&words)
+    fn read(line: &str) -> Result<Action, String> {
+        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        parse(&args)
     }
 
     #[test]
-    fn every_option_that_the_help_names_is_known() {
-        let words = HELP.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
-        for name in words.filter(|name| !["--help", "--version"].contains(name)) {
+    fn every_documented_option_is_accepted() {
+        let args = HELP.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
+        for name in args.filter(|name| !["--help", "--version"].contains(name)) {
             let value = match name {
                 "--fault" => "kill",
                 "--on-up" | "--json" | "--tls" | "--insecure" => "",
                 _ => "7",
             };
-            assert!(matches!(read(&format!("{name} {value}")), Ok(Asked::Drill(_))), "{name}");
+            assert!(matches!(read(&format!("{name} {value}")), Ok(Action::Drill(_))), "{name}");
         }
-        assert_eq!(read("-h"), Ok(Asked::Help));
-        assert_eq!(read("--version"), Ok(Asked::Version));
+        assert_eq!(read("-h"), Ok(Action::Help));
+        assert_eq!(read("--version"), Ok(Action::Version));
     }
 
     #[test]
-    fn a_word_that_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, word) in [
             ("--prot 7", "--prot"),
             ("--count x", "x"),

@@ -1,4 +1,4 @@
-//! The figures as a page of their own, which loads nothing from elsewhere.
+//! Renders the results as a self-contained HTML page.
 
 use crate::report::Report;
 use std::fmt::Write;
@@ -20,14 +20,14 @@ td.bar i { display: block; height: .8rem; background: #c33; min-width: 2px }
 <h1>Redoubt drill</h1>
 ";
 
-/// The whole page.
+/// Renders the complete page.
 pub(crate) fn html(report: &Report) -> String {
     let (p50, max) = report.gaps();
     let mut page = HEAD.to_owned();
     let _ = writeln!(
         page,
-        "<p>{}</p>\n<div class=\"scroll\"><table>\n<tr><th>Time (UTC)<th>Fault<th>Primary<th>Without writes, ms<th><th>\
-         Whole after, ms<th>Writes<th>Lost<th>Stale reads<th>Full syncs",
+        "<p>{}</p>\n<div class=\"scroll\"><table>\n<tr><th>Time (UTC)<th>Fault<th>Primary<th>Write outage, ms<th><th>\
+         Recovery, ms<th>Writes<th>Lost<th>Stale reads<th>Full syncs",
         escaped(report.summary(None).trim_end()),
     );
     for round in &report.rounds {
@@ -41,7 +41,7 @@ pub(crate) fn html(report: &Report) -> String {
             escaped(&round.to.to_string()),
             round.gap_ms,
             round.gap_ms * 100 / max.max(1),
-            round.whole_ms,
+            round.recovery_ms,
             round.acknowledged,
             round.lost,
             round.stale,
@@ -52,7 +52,7 @@ pub(crate) fn html(report: &Report) -> String {
     page
 }
 
-/// The time of day.
+/// Formats the time of day in UTC.
 fn time(unix_s: u64) -> String {
     let (hours, minutes) = (unix_s / 3600 % 24, unix_s / 60 % 60);
     format!("{hours:02}:{minutes:02}:{:02}", unix_s % 60)
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_shows_each_round_and_no_markup_of_others() {
+    fn page_shows_each_round_and_escapes_markup() {
         let page = html(&crate::report::tests::report());
         assert_eq!(page.matches("<tr><td>00:00:01").count(), 2);
         assert!(page.contains("&quot;&lt;b&gt;") && !page.contains("<b>"), "{page}");

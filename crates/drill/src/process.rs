@@ -1,7 +1,7 @@
-//! The process behind an address, if it runs on this machine.
+//! Finds the local process that serves an address.
 //!
-//! A server tells its process number, which means another process if the server is in a container or on another
-//! machine. So a connection is made, and the process is taken only if it holds the other end.
+//! The PID that a server reports refers to an unrelated process if the server runs in a container or on another host.
+//! The drill therefore opens a connection and accepts the process only if it holds the other end.
 
 use base::HostPort;
 use rustix::process::{Pid, Signal, kill_process};
@@ -10,32 +10,32 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
-/// How often, and how long apart, it is looked whether the server has taken the connection.
-const LOOKS: usize = 50;
-const LOOK: Duration = Duration::from_millis(10);
+/// The number of checks for whether the server has accepted the connection, and their interval.
+const POLLS_MAX: usize = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The columns of `/proc/PID/net/tcp`.
 const LOCAL: usize = 1;
 const REMOTE: usize = 2;
 const INODE: usize = 9;
 
-/// A process that serves.
+/// A verified server process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process(Pid);
 
 impl Process {
-    /// The process with this number, if it serves at `at`.
+    /// Returns the process with PID `id` if it serves `at`.
     pub(crate) fn serving(at: &HostPort, id: &str) -> Result<Process, String> {
         let elsewhere =
-            || format!("the process of {at} does not run here, where it could be killed or paused");
+            || format!("cannot kill or pause {at}: its process does not run on this host");
         let pid = id.parse().ok().and_then(Pid::from_raw).ok_or_else(elsewhere)?;
         let stream = TcpStream::connect((at.host.as_str(), at.port));
         let stream = stream.map_err(|error| format!("{at}: {error}"))?;
-        let ours = stream.local_addr().map_err(|error| format!("{at}: {error}"))?.port();
-        for _ in 0..LOOKS {
-            if holds(id, at.port, ours) {
+        let client_port = stream.local_addr().map_err(|error| format!("{at}: {error}"))?.port();
+        for _ in 0..POLLS_MAX {
+            if holds(id, at.port, client_port) {
                 return Ok(Process(pid));
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         Err(elsewhere())
     }
@@ -45,7 +45,7 @@ impl Process {
     }
 }
 
-/// Whether process `id` holds a socket with these ports.
+/// Returns whether process `id` holds a socket with these ports.
 fn holds(id: &str, local: u16, remote: u16) -> bool {
     let files = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{id}/net/{name}")));
     let inodes: Vec<String> =
@@ -55,7 +55,7 @@ fn holds(id: &str, local: u16, remote: u16) -> bool {
     links.any(|link| inodes.iter().any(|inode| link.as_os_str() == inode.as_str()))
 }
 
-/// The sockets in a table of the kernel's that have these ports, as `/proc/PID/fd` names them.
+/// Returns the sockets with these ports in a kernel socket table, named as in `/proc/PID/fd`.
 fn inodes(table: &str, local: u16, remote: u16) -> impl Iterator<Item = String> {
     let port = |column: Option<&&str>| u16::from_str_radix(column?.rsplit_once(':')?.1, 16).ok();
     table.lines().filter_map(move |line| {
@@ -72,15 +72,15 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn only_the_process_that_serves_is_taken() {
+    fn only_the_serving_process_is_accepted() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let at = HostPort::new("127.0.0.1", listener.local_addr().unwrap().port());
         let accepting = thread::spawn(move || [listener.accept(), listener.accept()]);
         let own = std::process::id().to_string();
         assert!(Process::serving(&at, &own).is_ok());
         let mut other = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-        let told = Process::serving(&at, &other.id().to_string()).unwrap_err();
-        assert!(told.contains("does not run here"), "{told}");
+        let message = Process::serving(&at, &other.id().to_string()).unwrap_err();
+        assert!(message.contains("does not run on this host"), "{message}");
         other.kill().unwrap();
         other.wait().unwrap();
         drop(accepting.join());

@@ -1,4 +1,4 @@
-//! The figures of a drill, as text and as JSON.
+//! Formats the results of a drill as text and as JSON.
 
 use crate::options::Fault;
 use crate::target::Target;
@@ -6,22 +6,22 @@ use base::{HostPort, Millis};
 use std::fmt::Write;
 use wireclient::json;
 
-/// One fault and what it cost.
+/// One fault and its impact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
     pub(crate) fault: Fault,
-    /// When it came, in Unix milliseconds.
+    /// The time of the fault, in Unix milliseconds.
     pub(crate) began: Millis,
-    /// The primary before and after.
+    /// The primary before and after the fault.
     pub(crate) from: HostPort,
     pub(crate) to: HostPort,
     /// The longest time between two acknowledged writes.
     pub(crate) gap_ms: u64,
-    /// Until the group could spare a node again.
-    pub(crate) whole_ms: u64,
+    /// The time until the group could tolerate another failure.
+    pub(crate) recovery_ms: u64,
     pub(crate) acknowledged: u64,
     pub(crate) lost: u64,
-    /// Reads that the old primary answered with what had been replaced.
+    /// The number of reads for which the old primary returned an outdated value.
     pub(crate) stale: u64,
     pub(crate) full_syncs: u64,
 }
@@ -33,11 +33,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn sum(&self, figure: impl Fn(&Round) -> u64) -> u64 {
-        self.rounds.iter().map(figure).sum()
+    pub(crate) fn sum(&self, field: impl Fn(&Round) -> u64) -> u64 {
+        self.rounds.iter().map(field).sum()
     }
 
-    /// The median and the maximum of the times without a write.
+    /// Returns the median and the maximum write outage.
     pub(crate) fn gaps(&self) -> (u64, u64) {
         let mut gaps: Vec<u64> = self.rounds.iter().map(|round| round.gap_ms).collect();
         gaps.sort_unstable();
@@ -45,7 +45,7 @@ impl Report {
         (at(gaps.len() / 2), at(gaps.len().saturating_sub(1)))
     }
 
-    /// Whether clients could write for long enough.
+    /// Returns whether the total write outage is within the error budget.
     pub(crate) fn is_within(&self, budget_ms: Option<u64>) -> bool {
         budget_ms.is_none_or(|budget| self.sum(|round| round.gap_ms) <= budget)
     }
@@ -54,11 +54,11 @@ impl Report {
         self.sum(|round| round.lost) == 0 && self.is_within(budget_ms)
     }
 
-    /// What all rounds come to.
+    /// Formats the totals of all rounds.
     pub(crate) fn summary(&self, budget_ms: Option<u64>) -> String {
         let (p50, max) = self.gaps();
         let mut text = format!(
-            "{} faults: without writes for {p50} ms (median), {max} ms at most; {} of {} writes lost, {} stale reads, \
+            "{} faults: write outage {p50} ms (median), {max} ms (maximum); {} of {} writes lost, {} stale reads, \
              {} full syncs\n",
             self.rounds.len(),
             self.sum(|round| round.lost),
@@ -68,12 +68,12 @@ impl Report {
         );
         if let Some(budget) = budget_ms {
             let spent = self.sum(|round| round.gap_ms);
-            let _ = writeln!(text, "{spent} of {budget} ms of the error budget are spent");
+            let _ = writeln!(text, "{spent} of {budget} ms of the error budget used");
         }
         text
     }
 
-    /// The same for programs.
+    /// Formats the rounds and totals as JSON.
     pub(crate) fn json(&self) -> String {
         let rows = self.rounds.iter().map(|round| {
             format!(
@@ -84,7 +84,7 @@ impl Report {
                 json::string(&round.from),
                 json::string(&round.to),
                 round.gap_ms,
-                round.whole_ms,
+                round.recovery_ms,
                 round.acknowledged,
                 round.lost,
                 round.stale,
@@ -101,7 +101,7 @@ impl Report {
 }
 
 /// Lists the targets, and the number of shards that are `skipped`.
-pub(crate) fn head(targets: &[Target], skipped: usize) -> String {
+pub(crate) fn header(targets: &[Target], skipped: usize) -> String {
     let mut text = String::new();
     for Target { group, slots } in targets {
         let replicas: Vec<String> = group.replicas.iter().map(HostPort::to_string).collect();
@@ -116,16 +116,16 @@ pub(crate) fn head(targets: &[Target], skipped: usize) -> String {
     text
 }
 
-/// One round, as it is told when it ends.
+/// Formats the line that is printed when a round ends.
 pub(crate) fn line(number: usize, round: &Round) -> String {
     format!(
-        "{number:>4}  {:<8}  {} -> {}  without writes for {} ms, whole after {} ms; {} of {} writes lost, {} stale \
+        "{number:>4}  {:<8}  {} -> {}  write outage {} ms, recovered after {} ms; {} of {} writes lost, {} stale \
          reads, {} full syncs\n",
         round.fault.name(),
         round.from,
         round.to,
         round.gap_ms,
-        round.whole_ms,
+        round.recovery_ms,
         round.lost,
         round.acknowledged,
         round.stale,
@@ -145,18 +145,18 @@ pub(crate) mod tests {
             from: at(1),
             to: HostPort::new("\"<b>\n", 2),
             gap_ms: 250,
-            whole_ms: 900,
+            recovery_ms: 900,
             acknowledged: 100,
             lost: 0,
             stale: 0,
             full_syncs: 1,
         };
-        let later = Round { fault: Fault::Handover, gap_ms: 10, ..round.clone() };
+        let later = Round { fault: Fault::Switchover, gap_ms: 10, ..round.clone() };
         Report { rounds: vec![round, later] }
     }
 
     #[test]
-    fn a_drill_is_good_if_nothing_is_lost_within_the_budget() {
+    fn drill_passes_without_lost_writes_and_within_budget() {
         let mut report = report();
         assert_eq!(report.gaps(), (250, 250));
         assert!(report.is_good(None) && report.is_good(Some(260)) && !report.is_good(Some(259)));

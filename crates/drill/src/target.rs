@@ -4,7 +4,7 @@ use crate::cluster;
 use crate::options::Options;
 use wireclient::shard::Shard;
 use wireclient::slots::Slots;
-use wireclient::{Group, Way};
+use wireclient::{ConnectionConfig, Group};
 
 /// A primary and its replicas.
 #[derive(Clone, Debug)]
@@ -16,7 +16,10 @@ pub(crate) struct Target {
 
 impl Target {
     /// Returns the targets at `options.address` in the order of the rounds, and the number of skipped shards.
-    pub(crate) fn discover(way: &Way, options: &Options) -> Result<(Vec<Target>, usize), String> {
+    pub(crate) fn discover(
+        way: &ConnectionConfig,
+        options: &Options,
+    ) -> Result<(Vec<Target>, usize), String> {
         let Some(shards) = Shard::discover(way, &options.address)? else {
             let group = Group::find(way, &options.address, options.name.as_deref())?;
             return Ok((vec![Target { group, slots: None }], 0));
@@ -29,7 +32,7 @@ impl Target {
     }
 
     /// Checks that the target can lose its primary.
-    pub(crate) fn check(&self, way: &Way) -> Result<(), String> {
+    pub(crate) fn check(&self, way: &ConnectionConfig) -> Result<(), String> {
         self.group.check(way)?;
         match self.slots {
             Some(_) => cluster::check(way, &self.group.primary),

@@ -1,7 +1,7 @@
-//! The writer: one client that counts up, and goes to the next server when one does not take its write.
+//! The writer: one client that increments a counter, and tries the next server when a write fails.
 //!
-//! A server answers a write with the number that it has reached. One that is not above what was told before has lost
-//! the writes between: whoever was promoted never had them.
+//! Each reply contains the new counter value. A value that is not above the previous one means that the writes in
+//! between were lost, because the promoted replica never received them.
 
 use crate::target::Target;
 use base::lock::{Mutex, Rank};
@@ -14,39 +14,39 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use wireclient::slots::Slots;
-use wireclient::{Client, Group, Way};
+use wireclient::{Client, ConnectionConfig, Group};
 
-/// Between two writes, and before another server is tried.
+/// The delay between writes, and before trying another server.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A server that takes longer is left for the next one. Longer than it holds writes back to hand its role over.
-const ANSWER: Duration = Duration::from_millis(500);
-/// After this many seconds the key goes by itself.
-const LIFE_S: &str = "3600";
-/// How long nobody may take a write.
+/// The reply timeout, after which the next server is tried. It exceeds the write pause of a switchover.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The TTL of the key, in seconds.
+const TTL_S: &str = "3600";
+/// The longest write outage before the drill is aborted.
 const OUTAGE_MAX_MS: u64 = 60_000;
 
-/// What was written.
+/// The statistics of the writer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub(crate) acknowledged: u64,
-    /// Those of them that were not found again.
+    /// The number of acknowledged writes that were lost.
     pub(crate) lost: u64,
     /// The longest time between two acknowledged writes.
     pub(crate) gap_ms: u64,
-    /// When the last one was.
+    /// The time of the last acknowledged write.
     last: Millis,
-    /// The highest number that a server has told.
-    told: u64,
+    /// The counter value in the last reply.
+    last_value: u64,
 }
 
 impl Tally {
-    /// Notes that a write was acknowledged with `number`.
-    fn note(&mut self, number: u64, now: Millis) {
-        if number <= self.told {
-            self.lost += self.told - number + 1;
+    /// Records a write that was acknowledged with `number`.
+    fn record(&mut self, number: u64, now: Millis) {
+        if number <= self.last_value {
+            self.lost += self.last_value - number + 1;
         }
-        self.told = number;
+        self.last_value = number;
         self.acknowledged += 1;
         self.gap_ms = self.gap_ms.max(now.since(self.last).0);
         self.last = now;
@@ -62,38 +62,38 @@ struct Shared {
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     thread: JoinHandle<()>,
-    /// The key under which it counts.
+    /// The key of the counter.
     pub(crate) key: String,
 }
 
 impl Writer {
     /// Starts writing to whichever node of `target` is the primary.
-    pub(crate) fn start(way: &Way, target: &Target) -> Writer {
+    pub(crate) fn start(way: &ConnectionConfig, target: &Target) -> Writer {
         let (key, nodes) = (unique_key(target.slots.as_ref()), target.group.nodes());
         let tally = Tally { last: clock::monotonic(), ..Tally::default() };
         let tally = Mutex::new(Rank::Leaf, tally);
         let shared = Arc::new(Shared { tally, stops: AtomicBool::new(false) });
-        let (theirs, way, counter) = (Arc::clone(&shared), way.clone(), key.clone());
-        let thread = thread::spawn(move || write(&theirs, &way, &nodes, &counter));
+        let (thread_shared, way, counter) = (Arc::clone(&shared), way.clone(), key.clone());
+        let thread = thread::spawn(move || write(&thread_shared, &way, &nodes, &counter));
         Writer { shared, thread, key }
     }
 
-    /// From here on counts what [`Writer::since_mark`] gives.
+    /// Resets the statistics that [`Writer::since_mark`] returns.
     pub(crate) fn mark(&self) {
         let mut tally = self.shared.tally.lock();
-        *tally = Tally { told: tally.told, last: tally.last, ..Tally::default() };
+        *tally = Tally { last_value: tally.last_value, last: tally.last, ..Tally::default() };
     }
 
     pub(crate) fn since_mark(&self) -> Tally {
         *self.shared.tally.lock()
     }
 
-    /// The highest number that was acknowledged.
-    pub(crate) fn told(&self) -> u64 {
-        self.shared.tally.lock().told
+    /// Returns the last acknowledged counter value.
+    pub(crate) fn last_value(&self) -> u64 {
+        self.shared.tally.lock().last_value
     }
 
-    /// Waits until some more writes are acknowledged.
+    /// Waits until 2 more writes are acknowledged.
     pub(crate) fn wait_for_more(&self) -> Result<(), String> {
         let (before, began) = (self.since_mark().acknowledged, clock::monotonic());
         while self.since_mark().acknowledged < before + 2 {
@@ -109,11 +109,11 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends it and deletes its key.
-    pub(crate) fn finish(self, way: &Way, group: &Group) {
+    /// Stops the writer and deletes its key.
+    pub(crate) fn finish(self, way: &ConnectionConfig, group: &Group) {
         self.shared.stops.store(true, Ordering::Release);
         let _ = self.thread.join();
-        // It expires if nobody can be told.
+        // If this fails, the key expires.
         let _ = way.ask(&group.primary, &["DEL", &self.key]);
     }
 }
@@ -129,11 +129,11 @@ fn unique_key(slots: Option<&Slots>) -> String {
     }
 }
 
-fn write(shared: &Shared, way: &Way, nodes: &[HostPort], key: &str) {
+fn write(shared: &Shared, way: &ConnectionConfig, nodes: &[HostPort], key: &str) {
     for node in nodes.iter().cycle() {
-        let mut client = way.connect(node, ANSWER).ok();
-        while let Some(number) = client.as_mut().and_then(|client| count_up(client, key)) {
-            shared.tally.lock().note(number, clock::monotonic());
+        let mut client = way.connect(node, REPLY_TIMEOUT).ok();
+        while let Some(number) = client.as_mut().and_then(|client| increment(client, key)) {
+            shared.tally.lock().record(number, clock::monotonic());
             thread::sleep(PAUSE);
             if shared.stops.load(Ordering::Acquire) {
                 return;
@@ -146,12 +146,12 @@ fn write(shared: &Shared, way: &Way, nodes: &[HostPort], key: &str) {
     }
 }
 
-/// The number that a write has led to; `None` if it was not taken.
-fn count_up(client: &mut Client, key: &str) -> Option<u64> {
+/// Increments the counter and returns its new value, or `None` if the write failed.
+fn increment(client: &mut Client, key: &str) -> Option<u64> {
     let number = u64::try_from(client.call(&["INCR", key]).ok()?.as_integer()?).ok()?;
     if number == 1 {
-        let kept = client.call(&["EXPIRE", key, LIFE_S]).ok()?;
-        return (kept == Value::Integer(1)).then_some(number);
+        let reply = client.call(&["EXPIRE", key, TTL_S]).ok()?;
+        return (reply == Value::Integer(1)).then_some(number);
     }
     Some(number)
 }
@@ -161,16 +161,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_that_come_again_are_of_lost_writes() {
+    fn repeated_values_count_as_lost_writes() {
         let mut tally = Tally::default();
         for (number, at) in [(1, 1), (2, 2), (4, 3), (5, 4)] {
-            // One that was written and not acknowledged is no loss.
-            tally.note(number, Millis(at));
+            // A write that was applied but not acknowledged is not a loss.
+            tally.record(number, Millis(at));
         }
         assert_eq!((tally.acknowledged, tally.lost, tally.gap_ms), (4, 0, 1));
-        tally.note(3, Millis(90));
+        tally.record(3, Millis(90));
         assert_eq!((tally.acknowledged, tally.lost, tally.gap_ms), (5, 3, 86));
-        tally.note(4, Millis(91));
+        tally.record(4, Millis(91));
         assert_eq!((tally.acknowledged, tally.lost, tally.gap_ms), (6, 3, 86));
     }
 }

@@ -1,14 +1,13 @@
-//! The access clock: 24 bits in every entry that say when it was last used, or how often.
+//! The access clock: 24 bits in every entry that record when, or how often, the entry was accessed.
 //!
-//! Under an LRU policy, and without one, they are seconds. Under an LFU policy they are 16 bits of
-//! minutes, the last time the counter was looked at, above 8 bits of a counter that grows with the
-//! logarithm of the uses and loses one every `lfu-decay-time` minutes.
+//! Under an LRU policy, or without a policy, the bits hold seconds. Under an LFU policy, the upper 16 bits hold the
+//! last update time in minutes and the lower 8 bits hold a counter. The counter grows logarithmically with accesses and
+//! decays by 1 every `lfu-decay-time` minutes.
 //!
-//! A snapshot tells seconds or the counter, which is all that the 24 bits hold but for the part of a minute
-//! or of a decay that has passed. Seconds wrap after 194 days; what has not been used for longer is told, and
-//! taken, as that.
+//! A snapshot stores the idle time or the counter, so only the elapsed fraction of a minute or decay period is lost.
+//! Seconds wrap after 194 days; longer idle times are saved and loaded as 194 days.
 //!
-//! Source: Redis documentation, "Key eviction"; behaviour observed with Redis 7.0.
+//! Source: Redis documentation, "Key eviction"; behavior observed with Redis 7.0.
 
 use base::Millis;
 use base::random::Random;
@@ -17,27 +16,27 @@ use std::cell::RefCell;
 
 /// Bits of an entry's access word.
 pub const ACCESS_MASK: u32 = 0x00ff_ffff;
-/// A new entry's LFU counter, as in stock.
+/// The LFU counter of a new entry, as in Redis.
 const LFU_START: u32 = 5;
 /// The highest LFU counter.
 const LFU_MAX: u32 = 255;
-/// Minutes that an access word holds.
+/// Mask of the minutes in an access word.
 const MINUTES_MASK: u32 = 0xffff;
 
 thread_local! {
     static RANDOM: RefCell<Random> = RefCell::new(Random::from_system());
 }
 
-/// How the LFU counter moves.
+/// Growth and decay parameters of the LFU counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lfu {
     /// `lfu-log-factor`.
     pub log_factor: u32,
-    /// `lfu-decay-time`; zero never decays.
+    /// `lfu-decay-time`; 0 disables decay.
     pub decay_minutes: u32,
 }
 
-/// The access clock of one instant.
+/// The access clock at a point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessClock {
     now_s: u32,
@@ -45,31 +44,31 @@ pub struct AccessClock {
 }
 
 impl AccessClock {
-    /// The clock at `now_s` (Unix time), counting seconds, or uses as `lfu` says.
+    /// Creates a clock at Unix time `now_s`. It counts accesses if `lfu` is set, and seconds otherwise.
     #[inline]
     pub fn new(now_s: u32, lfu: Option<Lfu>) -> AccessClock {
         AccessClock { now_s, lfu }
     }
 
-    /// The clock at the Unix time `now`, of which it keeps 31 bits of seconds, counting what this one does.
+    /// Returns a clock with the same mode at Unix time `now`, truncated to 31 bits of seconds.
     #[inline]
     pub fn at(self, now: Millis) -> AccessClock {
         AccessClock { now_s: seconds(now), ..self }
     }
 
-    /// Whether uses are counted.
+    /// Returns whether the clock counts accesses.
     #[inline]
     pub fn is_lfu(self) -> bool {
         self.lfu.is_some()
     }
 
-    /// The access word of a new entry.
+    /// Returns the access word of a new entry.
     #[inline]
     pub fn fresh(self) -> u32 {
         if self.is_lfu() { self.word(LFU_START) } else { self.now_s & ACCESS_MASK }
     }
 
-    /// The access word of an entry that is used now and had `before`.
+    /// Returns the access word that replaces `before` when the entry is accessed now.
     #[inline]
     pub fn touched(self, before: u32) -> u32 {
         match self.lfu {
@@ -78,18 +77,18 @@ impl AccessClock {
         }
     }
 
-    /// The access word of an entry of which `told` says when it was last used, or how often; `None` if it
-    /// does not say which of the two is kept.
-    pub fn restored(self, told: &Attributes) -> Option<u32> {
+    /// Returns the access word for the idle time or frequency in `saved`, or `None` if the attribute that the current
+    /// policy needs is missing.
+    pub fn restored(self, saved: &Attributes) -> Option<u32> {
         if self.is_lfu() {
-            return told.lfu_frequency.map(|counter| self.word(counter.into()));
+            return saved.lfu_frequency.map(|counter| self.word(counter.into()));
         }
-        let idle_s = u32::try_from(told.lru_idle_s?).unwrap_or(u32::MAX).min(ACCESS_MASK);
+        let idle_s = u32::try_from(saved.lru_idle_s?).unwrap_or(u32::MAX).min(ACCESS_MASK);
         Some(self.now_s.wrapping_sub(idle_s) & ACCESS_MASK)
     }
 
-    /// What a snapshot says of an entry with this access word: when it was last used, or how often.
-    pub fn told(self, access: u32) -> Attributes {
+    /// Converts an access word to the idle time or frequency that a snapshot stores.
+    pub fn attributes(self, access: u32) -> Attributes {
         let counter = || u8::try_from(self.frequency(access)).unwrap_or(u8::MAX);
         Attributes {
             lru_idle_s: (!self.is_lfu()).then(|| self.idle_s(access)),
@@ -98,12 +97,12 @@ impl AccessClock {
         }
     }
 
-    /// Seconds since an entry with this access word was used.
+    /// Returns the idle time, in seconds, of an entry with this access word.
     pub fn idle_s(self, access: u32) -> u64 {
         u64::from(self.now_s.wrapping_sub(access) & ACCESS_MASK)
     }
 
-    /// The LFU counter in an access word, less what it has lost since.
+    /// Returns the LFU counter of an access word, after decay.
     pub fn frequency(self, access: u32) -> u32 {
         let counter = access & LFU_MAX;
         let decay = self.lfu.map_or(0, |lfu| lfu.decay_minutes);
@@ -111,7 +110,7 @@ impl AccessClock {
         counter.saturating_sub(elapsed.checked_div(decay).unwrap_or(0))
     }
 
-    /// The access word of a counter that is looked at now.
+    /// Returns the access word for a counter that is updated now.
     fn word(self, counter: u32) -> u32 {
         (self.minutes() << 8) | counter
     }
@@ -121,12 +120,12 @@ impl AccessClock {
     }
 }
 
-/// What is kept of the Unix time `now`.
+/// Truncates the Unix time `now` to 31 bits of seconds.
 pub(crate) fn seconds(now: Millis) -> u32 {
     u32::try_from((now.0 / 1000) & 0x7fff_ffff).unwrap_or(0)
 }
 
-/// A counter after one more use: it grows with a chance of one in `(counter - 5) * factor + 1`.
+/// Returns the counter after one more access: it grows with probability 1 in `(counter - 5) * factor + 1`.
 fn bumped(counter: u32, log_factor: u32) -> u32 {
     if counter >= LFU_MAX {
         return LFU_MAX;
@@ -161,29 +160,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_restored() {
+    fn snapshot_attributes_round_trip() {
         let clock = AccessClock::new(0x0100_0005, None);
-        for (told, restored) in
+        for (saved, restored) in
             [(0, 0), (5, 5), (6, 6), (0x00ff_ffff, 0x00ff_ffff), (u64::MAX, 0x00ff_ffff)]
         {
-            let access = clock.restored(&idle(told)).unwrap();
-            assert_eq!(clock.told(access), idle(restored));
+            let access = clock.restored(&idle(saved)).unwrap();
+            assert_eq!(clock.attributes(access), idle(restored));
         }
         assert_eq!(clock.restored(&often(7)), None);
         assert_eq!(clock.restored(&Attributes::default()), None);
         let clock = lfu_at(6_000, 10, 1);
         for counter in [0, 5, 255] {
             let access = clock.restored(&often(counter)).unwrap();
-            assert_eq!(clock.told(access), often(counter));
-            let later = clock.at(Millis(6_119_000)).told(access);
+            assert_eq!(clock.attributes(access), often(counter));
+            let later = clock.at(Millis(6_119_000)).attributes(access);
             assert_eq!(later, often(counter.saturating_sub(1)));
         }
         assert_eq!(clock.restored(&idle(7)), None);
     }
 
-    /// The comments of stock's redis.conf give 10, 142 and 11 for the last three.
+    /// The comments in Redis's `redis.conf` give 10, 142 and 11 for the last three cases.
     #[test]
-    fn counters_grow_by_their_logarithm() {
+    fn counters_grow_logarithmically() {
         const TIMES: u32 = 20;
         RANDOM.set(Random::from_seed(1));
         for (factor, uses, least, most) in

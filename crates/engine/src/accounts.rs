@@ -1,12 +1,12 @@
-//! The users of a node: who may come in, what each may do, and who was refused.
+//! The ACL users of a node: authentication, permissions and the log of denials.
 //!
-//! What rules mean is the business of the crate `acl`. How a request meets them is in [`crate::wanted`]. How a change
-//! of users meets the connections is in [`crate::users`].
+//! The `acl` crate defines the rules. [`crate::acl_request`] checks a request against them, and [`crate::users`] applies
+//! user changes to open connections.
 
 use crate::client::ClientInfo;
 use crate::client_line::describe;
 use crate::error::CommandError;
-use acl::{Commands, Context, Denial, Entry, Log, Refusal, Rulebook, User, Users};
+use acl::{Commands, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users};
 use base::disk::Disk;
 use base::lock::{Mutex, Rank};
 use conf::{AclPubsubDefault, Settings, TlsClientUser};
@@ -18,23 +18,23 @@ use transport::tls::Certificate;
 /// The name and rules of a `user` line in the configuration.
 pub type UserLine = Vec<Vec<u8>>;
 
-/// The users, and the log of refusals.
+/// The ACL users and the ACL log.
 #[derive(Debug)]
 pub struct Accounts {
     settings: Arc<Settings>,
     commands: Commands,
     users: Mutex<Users>,
     log: Mutex<Log>,
-    /// Refusals since the start, by [`Refusal`].
+    /// Denials since startup, indexed by [`DenialReason`].
     refused: [AtomicU64; 6],
-    /// What the configuration says of users. A file of users is read on top of it.
+    /// The `user` lines of the configuration. The ACL file is applied on top of them.
     lines: Mutex<Arc<[UserLine]>>,
 }
 
 impl Accounts {
-    /// `default` alone, with the password of the settings. `commands` are those of the table, in its order.
+    /// Creates only the `default` user, with the configured password. `commands` must be in command table order.
     pub fn new(commands: Commands, settings: Arc<Settings>) -> Accounts {
-        let book = Rulebook { commands: &commands, all_channels: false };
+        let book = RuleContext { commands: &commands, all_channels: false };
         let users = Users::new(&book, &settings.requirepass.get());
         Accounts {
             settings,
@@ -46,18 +46,18 @@ impl Accounts {
         }
     }
 
-    /// What rules are read against.
-    pub fn book(&self) -> Rulebook<'_> {
+    /// Returns the context for parsing ACL rules.
+    pub fn book(&self) -> RuleContext<'_> {
         let all_channels = self.settings.acl_pubsub_default.get() == AclPubsubDefault::Allchannels;
-        Rulebook { commands: &self.commands, all_channels }
+        RuleContext { commands: &self.commands, all_channels }
     }
 
-    /// The users of this moment.
+    /// Returns the current users.
     pub fn users(&self) -> Users {
         self.users.lock().clone()
     }
 
-    /// The user of that name.
+    /// Returns the user with the given name.
     pub fn user(&self, name: &[u8]) -> Option<Arc<User>> {
         self.users.lock().get(name).cloned()
     }
@@ -70,38 +70,38 @@ impl Accounts {
         conf::rewrite::file::replace(path, &self.users().text())
     }
 
-    /// Puts other users in the place of those there are.
+    /// Replaces all users.
     pub(crate) fn set_users(&self, users: Users) {
         *self.users.lock() = users;
     }
 
-    /// Makes a connection that of `default`, as it is when it is new.
+    /// Assigns the `default` user to a connection, as for a new connection.
     pub fn admit(&self, client: &ClientInfo) {
-        // A change of users at this moment finds the connection afterwards, or has been made before.
+        // The lock ensures that a concurrent user change either precedes this or sees the connection.
         let users = self.users.lock();
         let user = users.default_user();
         client.login.switch(user, user.is_open(), None);
     }
 
-    /// Logs a connection in; false if it may not be that user. `object` is what it has asked with.
+    /// Authenticates a connection and returns whether it succeeded. `object` names the command for the ACL log.
     pub fn log_in(
         &self,
         client: &ClientInfo,
         (name, password): (&[u8], &[u8]),
         (object, is_queued): (&[u8], bool),
     ) -> bool {
-        let user = self.user(name).filter(|user| user.lets_in(password));
+        let user = self.user(name).filter(|user| user.accepts_password(password));
         if let Some(user) = &user {
             client.login.switch(user, true, Some(password));
         } else {
             let context = if is_queued { Context::Multi } else { Context::TopLevel };
-            self.note(client, Entry::new(Refusal::Auth, context, object, name));
+            self.note(client, Entry::new(DenialReason::Auth, context, object, name));
         }
         user.is_some()
     }
 
-    /// Logs a new connection in as the user that its certificate names, if the settings have it so; `read` reads the
-    /// certificate. If there is no such user it stays `default`, and the name is remembered.
+    /// Authenticates a new connection as the user named in its certificate, if that is enabled. `read` returns the
+    /// certificate. If the user does not exist, the connection keeps `default` and the name goes to the ACL log.
     pub fn recognise(&self, client: &ClientInfo, read: impl FnOnce() -> Option<Certificate>) {
         let names = names_in_certificate(self.settings.tls_auth_clients_user.get(), read);
         let Some(last) = names.last() else { return };
@@ -111,20 +111,20 @@ impl Accounts {
             return client.login.switch(user, true, None);
         }
         drop(users);
-        self.note(client, Entry::new(Refusal::Certificate, Context::TopLevel, b"", last));
+        self.note(client, Entry::new(DenialReason::Certificate, Context::TopLevel, b"", last));
     }
 
-    /// How often something was refused since the start.
-    pub fn refused(&self, refusal: Refusal) -> u64 {
+    /// Returns the number of denials of this kind since startup.
+    pub fn refused(&self, refusal: DenialReason) -> u64 {
         self.refused[refusal as usize].load(Ordering::Relaxed)
     }
 
-    /// The log of refusals, for whoever shows or empties it.
+    /// Calls `look` with the locked ACL log.
     pub fn with_log<T>(&self, look: impl FnOnce(&mut Log) -> T) -> T {
         look(&mut self.log.lock())
     }
 
-    /// Counts a refusal and remembers it.
+    /// Counts a denial and adds it to the ACL log.
     pub(crate) fn note(&self, client: &ClientInfo, mut entry: Entry) {
         self.refused[entry.refusal as usize].fetch_add(1, Ordering::Relaxed);
         let max = self.settings.acllog_max_len.size();
@@ -135,10 +135,10 @@ impl Accounts {
         self.log.lock().add(entry, max);
     }
 
-    /// The users that a start would find: those of the configuration, then those of the file, if one is set.
+    /// Returns the users that a restart would load: those in the configuration, then those in the ACL file, if any.
     ///
     /// # Errors
-    /// What is wrong, in one line.
+    /// Returns a one-line description of the problem.
     pub fn configured(&self, disk: &dyn Disk) -> Result<Users, String> {
         let (book, password) = (self.book(), self.settings.requirepass.get());
         let lines = Arc::clone(&*self.lines.lock());
@@ -151,10 +151,10 @@ impl Accounts {
         acl::read(disk, Path::new(&file), users, &book)
     }
 
-    /// Takes over the `user` lines of the configuration, and the file of users. Before anybody connects.
+    /// Loads the `user` lines of the configuration and the ACL file. Call this before accepting connections.
     ///
     /// # Errors
-    /// What is wrong, in one line.
+    /// Returns a one-line description of the problem.
     pub fn load(&self, disk: &dyn Disk, lines: Vec<UserLine>) -> Result<(), String> {
         *self.lines.lock() = lines.into();
         self.set_users(self.configured(disk)?);
@@ -162,7 +162,7 @@ impl Accounts {
     }
 }
 
-/// The names in a client's certificate that may be those of users, as `tls-auth-clients-user` has it.
+/// Returns the candidate user names in a client certificate, according to `tls-auth-clients-user`.
 pub fn names_in_certificate(
     field: TlsClientUser,
     read: impl FnOnce() -> Option<Certificate>,
@@ -174,7 +174,7 @@ pub fn names_in_certificate(
     }
 }
 
-/// What a client is told who may not do something with the command of that name.
+/// Returns the `NOPERM` error for a denial of the named command.
 pub(crate) fn refusal(denial: Denial<'_>, command: &str) -> CommandError {
     let what = match denial {
         Denial::Command => format!("run the '{command}' command"),

@@ -1,70 +1,70 @@
-//! What the node knows of its append-only file: how far the log is in it, and whether it takes more. Crate
-//! `persist` writes the file, and sets this.
+//! The state of the append-only file (AOF): how much of the replication log it contains, and whether it accepts writes.
+//! The `persist` crate writes the file and updates this state.
 
 use crate::barrier::{Barrier, Watermark};
 use crate::error::CommandError;
-use crate::nudge::Nudge;
+use crate::waker::Waker;
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
 use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// What is known of the file.
+/// The status of the append-only file.
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
 #[derive(Debug)]
-pub struct Facts {
-    /// A thread writes it.
+pub struct AofStatus {
+    /// A writer thread has the file open.
     pub is_open: bool,
-    /// It has its base, so that a start would load it.
+    /// The file has its base, so a restart would load it.
     pub is_listed: bool,
-    /// What a start would load is not what was promised: the file has begun anew, or is about to, and
-    /// nothing more is promised until it has its base.
+    /// A restart would not load all acknowledged writes. The file has been or will be recreated, and no further writes
+    /// are acknowledged until it has its base.
     pub is_lost: bool,
-    /// A rewrite is to begin as soon as it can, and not before this monotonic time.
+    /// The earliest monotonic time at which the scheduled rewrite may start.
     pub scheduled: Option<Millis>,
-    /// No rewrite begins by itself before this monotonic time, since several have failed.
+    /// After repeated failures, no automatic rewrite starts before this monotonic time.
     pub not_before: Option<Millis>,
-    /// Monotonic time at which the rewrite under way began; `None` if none is.
+    /// The monotonic start time of the rewrite in progress, if any.
     pub rewrite_began: Option<Millis>,
-    /// Rewrites that were begun: the number of the last, which is the one under way if one is.
+    /// The number of rewrites started, which also identifies the latest one.
     pub rewrites_begun: u64,
-    /// Seconds the last rewrite took, -1 before the first.
+    /// Duration of the last rewrite in seconds, or -1 before the first.
     pub last_rewrite_s: i64,
     /// Whether the last rewrite succeeded.
     pub last_rewrite_ok: bool,
-    /// Rewrites since the start.
+    /// Rewrites since startup.
     pub rewrites: u64,
-    /// Rewrites that failed since the last that did not.
+    /// Consecutive failed rewrites.
     pub failures: u64,
-    /// Bytes of all files.
+    /// Total size of all files, in bytes.
     pub size: u64,
-    /// What `size` was after the last rewrite, or at the start.
+    /// The value of `size` after the last rewrite, or at startup.
     pub base_size: u64,
-    /// How often replies had to wait for a sync that took too long.
+    /// The number of times that replies had to wait for a slow fsync.
     pub delayed_syncs: u64,
-    /// The log up to here is in the file.
+    /// The offset up to which the log has been written to the file.
     pub written: Offset,
-    /// The log up to here is durable.
+    /// The offset up to which the log has been synced to disk.
     pub synced: Offset,
-    /// The same where a start would load the file, and of the history that the log has now.
+    /// The synced offset, if a restart would load the file and the file has the current replication history.
     pub durable: Option<Offset>,
-    /// Why writes are refused, if they are.
+    /// The error that causes writes to be rejected, if any.
     pub error: Option<String>,
 }
 
-impl Facts {
-    /// Whether a rewrite is under way.
+impl AofStatus {
+    /// Returns whether a rewrite is in progress.
     pub fn is_rewriting(&self) -> bool {
         self.rewrite_began.is_some()
     }
 
-    /// Whether the rewrite of `number` is under way, or none that was begun later.
+    /// Returns whether rewrite `number` is in progress and has not been superseded.
     pub fn is_rewrite(&self, number: u64) -> bool {
         self.rewrites_begun == number && self.is_rewriting()
     }
 
-    /// The rewrite of `number` has ended; one that was begun since then goes on. True if there is none.
+    /// Marks rewrite `number` as finished; a later rewrite continues. Returns true if none is in progress.
     pub fn end_rewrite(&mut self, number: u64) -> bool {
         if self.rewrites_begun == number {
             self.rewrite_began = None;
@@ -73,9 +73,9 @@ impl Facts {
     }
 }
 
-impl Default for Facts {
-    fn default() -> Facts {
-        Facts {
+impl Default for AofStatus {
+    fn default() -> AofStatus {
+        AofStatus {
             is_open: false,
             is_listed: false,
             is_lost: false,
@@ -98,75 +98,75 @@ impl Default for Facts {
     }
 }
 
-/// Who writes the file, in a type that only the crate knows to which it belongs.
+/// The writer of the file, type-erased because its crate depends on this one.
 pub type FileWriter = Arc<dyn Any + Send + Sync>;
 
-/// No offset.
-const NOWHERE: u64 = u64::MAX;
+/// Sentinel value for "no offset".
+const NO_OFFSET: u64 = u64::MAX;
 
-/// The append-only file, as the node sees it.
+/// The node's view of the append-only file.
 #[derive(Debug)]
 pub struct AppendOnly {
-    facts: Mutex<Facts>,
+    facts: Mutex<AofStatus>,
     writer: OnceLock<FileWriter>,
-    /// The offset of which somebody wants to know when it is durable, [`NOWHERE`] if none.
-    tell_at: AtomicU64,
-    nudge: Nudge,
-    /// DEBUG AOF-FLUSH-SLEEP: microseconds that each sync takes longer.
+    /// The offset for which a durability notification is requested, or [`NO_OFFSET`].
+    notify_at: AtomicU64,
+    waker: Waker,
+    /// `DEBUG AOF-FLUSH-SLEEP`: extra delay of each fsync, in microseconds.
     pub flush_sleep_us: AtomicU64,
 }
 
 impl Default for AppendOnly {
     fn default() -> AppendOnly {
         AppendOnly {
-            facts: Mutex::new(Rank::Leaf, Facts::default()),
+            facts: Mutex::new(Rank::Leaf, AofStatus::default()),
             writer: OnceLock::new(),
-            tell_at: AtomicU64::new(NOWHERE),
-            nudge: Nudge::default(),
+            notify_at: AtomicU64::new(NO_OFFSET),
+            waker: Waker::default(),
             flush_sleep_us: AtomicU64::new(0),
         }
     }
 }
 
 impl AppendOnly {
-    /// What is known.
-    pub fn facts(&self) -> MutexGuard<'_, Facts> {
+    /// Locks and returns the status.
+    pub fn facts(&self) -> MutexGuard<'_, AofStatus> {
         self.facts.lock()
     }
 
-    /// Who writes the file, or would; `None` before the node has its data.
+    /// Returns the writer, even if it is inactive, or `None` before the dataset is loaded.
     pub fn writer(&self) -> Option<&FileWriter> {
         self.writer.get()
     }
 
-    /// Says who writes the file. Once, at start.
+    /// Sets the writer. Called once, at startup.
     pub fn set_writer(&self, writer: FileWriter) {
         let _first_wins = self.writer.set(writer);
     }
 
-    /// Whether writes are refused because the file cannot be written.
+    /// Returns whether writes are rejected because the file cannot be written.
     pub fn refuses(&self) -> bool {
         self.facts.lock().error.is_some()
     }
 
-    /// What they are answered.
+    /// Returns the error reply for rejected writes.
     pub(crate) fn refusal(&self) -> CommandError {
         let error = self.facts.lock().error.clone().unwrap_or_default();
         CommandError::Text(format!("MISCONF Errors writing to the AOF file: {error}"))
     }
 
-    /// How far the log is durable in the file, if there is one that a start would load.
+    /// Returns the durable offset, if there is a file that a restart would load.
     pub fn durable(&self) -> Option<Offset> {
         self.facts.lock().durable
     }
 
-    /// Whether the log is durable up to `offset`.
+    /// Returns whether the log is durable up to `offset`.
     pub fn is_durable(&self, offset: Offset) -> bool {
         self.durable().is_some_and(|durable| durable >= offset)
     }
 
-    /// The log has been given another history: nothing of it is in the file, and nothing of it is promised at
-    /// `barrier` until it is. The caller has the whole keyspace alone.
+    /// Records that the replication history was replaced. The file contains none of the new history, so `barrier` holds
+    /// replies until it does. Requires the exclusive keyspace lock.
     pub fn history_replaced(&self, barrier: &Barrier) {
         barrier.start_generation();
         let mut facts = self.facts.lock();
@@ -179,27 +179,27 @@ impl AppendOnly {
         }
     }
 
-    /// Asks for a rewrite as soon as one can begin after the monotonic time `at`.
+    /// Schedules a rewrite for the first opportunity after the monotonic time `at`.
     pub fn schedule(&self, at: Millis) {
         self.facts.lock().scheduled = Some(at);
     }
 
-    /// Says whom to wake when what is asked for with [`AppendOnly::tell_when_durable`] has come. Once, at
-    /// start; `nudge` must be quick and take no lock.
-    pub fn set_nudge(&self, nudge: Box<dyn Fn() + Send + Sync>) {
-        self.nudge.set(nudge);
+    /// Sets the callback for [`AppendOnly::wake_when_durable`]. Called once, at startup. `waker` must be fast and must
+    /// not take locks.
+    pub fn set_waker(&self, waker: Box<dyn Fn() + Send + Sync>) {
+        self.waker.set(waker);
     }
 
-    /// Asks to be woken once when the log is durable up to `offset`. Look again behind it.
-    pub fn tell_when_durable(&self, offset: Offset) {
-        self.tell_at.store(offset.0, Ordering::SeqCst);
+    /// Requests one wake-up when the log is durable up to `offset`. The caller must check again after this call.
+    pub fn wake_when_durable(&self, offset: Offset) {
+        self.notify_at.store(offset.0, Ordering::SeqCst);
     }
 
-    /// Wakes whoever has asked for it, the log being durable up to `offset`.
-    pub fn tell_durable(&self, offset: Offset) {
-        let asked = self.tell_at.load(Ordering::SeqCst);
-        if asked <= offset.0 && self.tell_at.swap(NOWHERE, Ordering::SeqCst) != NOWHERE {
-            self.nudge.call();
+    /// Reports that the log is durable up to `offset`, and delivers a requested wake-up if it is due.
+    pub fn report_durable(&self, offset: Offset) {
+        let asked = self.notify_at.load(Ordering::SeqCst);
+        if asked <= offset.0 && self.notify_at.swap(NO_OFFSET, Ordering::SeqCst) != NO_OFFSET {
+            self.waker.wake();
         }
     }
 }

@@ -1,46 +1,46 @@
-//! The words of a request: borrowed from the read buffer while it runs, or owned while it is queued.
+//! The arguments of a request: borrowed from the read buffer during execution, or owned while queued.
 
 use crate::error::CommandError;
 use smallvec::SmallVec;
 use spec::{CommandSpec, KeySpec};
 
-/// A request's words: where each stands in `bytes`.
+/// The arguments of a request, as ranges of `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// What the ranges refer to.
+    /// The buffer that the ranges refer to.
     pub bytes: &'a [u8],
-    /// Start and end of each word; the command's name is the first.
+    /// Start and end of each argument. The first is the command name.
     pub ranges: &'a [(u32, u32)],
-    /// `bytes` begin with these words as [`resp::command_into`] writes them.
+    /// `bytes` starts with these arguments, encoded exactly as [`resp::command_into`] encodes them.
     pub(crate) is_canonical: bool,
 }
 
 impl<'a> Request<'a> {
-    /// The words at `ranges` of `bytes`.
+    /// Creates a request from the arguments at `ranges` in `bytes`.
     #[inline]
     pub fn new(bytes: &'a [u8], ranges: &'a [(u32, u32)]) -> Request<'a> {
         Request { bytes, ranges, is_canonical: false }
     }
 
-    /// The request as the log has it, if that is how it came.
+    /// Returns the received bytes if they are already in the encoding of the replication log.
     #[inline]
     pub(crate) fn canonical(self) -> Option<&'a [u8]> {
         let &(_, end) = self.ranges.last().filter(|_| self.is_canonical)?;
         self.bytes.get(..end as usize + b"\r\n".len())
     }
 
-    /// How many words there are.
+    /// Returns the number of arguments, including the command name.
     #[inline]
     pub fn len(&self) -> usize {
         self.ranges.len()
     }
 
-    /// Whether there is no word.
+    /// Returns whether the request has no arguments.
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
 
-    /// Word `at`; empty if there is none.
+    /// Returns argument `at`, or an empty slice if it does not exist.
     #[inline]
     pub fn word(&self, at: usize) -> &'a [u8] {
         match self.ranges.get(at) {
@@ -49,8 +49,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Bytes from the first word to the end of the last: what a client has sent, or the words alone if
-    /// they are kept.
+    /// Returns the bytes from the first argument to the end of the last. This includes the protocol framing for a
+    /// borrowed request, but not for an owned one.
     #[inline]
     pub fn span_bytes(&self) -> usize {
         match (self.ranges.first(), self.ranges.last()) {
@@ -59,14 +59,14 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The bytes of these words as a client sends them.
+    /// Returns the size of the request in RESP encoding.
     #[inline]
     pub(crate) fn encoded_bytes(self) -> u64 {
         let lengths = self.ranges.iter().map(|&(start, end)| end.saturating_sub(start) as usize);
         oplog::encoded_bytes(lengths)
     }
 
-    /// The keys among the words of a command of that row, in order. Words that do not fit the row have none.
+    /// Returns the keys in order, according to `row`. Returns no keys if the arguments do not match `row`.
     pub fn keys(
         self,
         row: &'static CommandSpec,
@@ -77,13 +77,13 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// All words.
+    /// Returns all arguments.
     pub fn words(&self) -> SmallVec<[&'a [u8]; 8]> {
         (0..self.len()).map(|at| self.word(at)).collect()
     }
 }
 
-/// A request that owns its words: queued by MULTI, or kept for the slow log.
+/// A request that owns its arguments, for the `MULTI` queue or the slow log.
 #[derive(Clone, Debug, Default)]
 pub struct OwnedRequest {
     bytes: Vec<u8>,
@@ -91,12 +91,12 @@ pub struct OwnedRequest {
 }
 
 impl OwnedRequest {
-    /// A copy of `request`.
+    /// Copies `request`.
     pub fn copy_of(request: Request<'_>) -> OwnedRequest {
         OwnedRequest::from_words((0..request.len()).map(|at| request.word(at)))
     }
 
-    /// A request of these words.
+    /// Creates a request from the given arguments.
     pub fn from_words<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> OwnedRequest {
         let mut owned = OwnedRequest::default();
         for word in words {
@@ -107,18 +107,18 @@ impl OwnedRequest {
         owned
     }
 
-    /// The words.
+    /// Borrows the request.
     pub fn request(&self) -> Request<'_> {
         Request::new(&self.bytes, &self.ranges)
     }
 
-    /// Bytes held, those of bookkeeping included.
+    /// Returns the memory usage in bytes, including overhead.
     pub fn len_bytes(&self) -> usize {
         size_of::<OwnedRequest>() + self.bytes.len() + size_of_val(&self.ranges[..])
     }
 }
 
-/// A handler's view of its words: taken one after the other, the command's name already gone.
+/// A cursor over the arguments after the command name, used by command handlers.
 #[derive(Clone, Copy, Debug)]
 pub struct Args<'a> {
     request: Request<'a>,
@@ -126,23 +126,23 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// The words of `request` behind the first `name_words`.
+    /// Creates a cursor that skips the first `name_words` arguments of `request`.
     #[inline]
     pub fn new(request: Request<'a>, name_words: usize) -> Args<'a> {
         Args { request, next: name_words }
     }
 
-    /// The whole request, name included.
+    /// Returns the entire request, including the command name.
     pub fn request(&self) -> Request<'a> {
         self.request
     }
 
-    /// How many words are left.
+    /// Returns the number of remaining arguments.
     pub fn left(&self) -> usize {
         self.request.len().saturating_sub(self.next)
     }
 
-    /// The next word, if there is one.
+    /// Consumes the next argument, if any.
     #[inline]
     #[allow(clippy::should_implement_trait, reason = "arguments are taken, not iterated over")]
     pub fn next(&mut self) -> Option<&'a [u8]> {
@@ -152,48 +152,48 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// The words left, none of which is taken.
+    /// Returns the remaining arguments without consuming them.
     pub fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let request = self.request;
         (self.next..request.len()).map(move |at| request.word(at))
     }
 
-    /// The next word without taking it.
+    /// Returns the next argument without consuming it.
     pub fn peek(&self) -> Option<&'a [u8]> {
         (self.next < self.request.len()).then(|| self.request.word(self.next))
     }
 
-    /// Takes the next word if it is `token` in any case.
+    /// Consumes the next argument if it equals `token`, ignoring case.
     pub fn take_token(&mut self, token: &str) -> bool {
         let found = self.peek().is_some_and(|word| word.eq_ignore_ascii_case(token.as_bytes()));
         self.next += usize::from(found);
         found
     }
 
-    /// The next word, which must be there.
+    /// Consumes the next argument, which is required.
     ///
     /// # Errors
-    /// `Syntax` if it is not.
+    /// Returns `Syntax` if it is missing.
     #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], CommandError> {
-        // With `ok_or` an error would be made and dropped for each word.
+        // `ok_or` would construct and drop an error for every argument.
         let Some(word) = self.next() else { return Err(CommandError::Syntax) };
         Ok(word)
     }
 
-    /// The next word as a key.
+    /// Consumes the next argument as a key.
     ///
     /// # Errors
-    /// `Syntax` if there is none.
+    /// Returns `Syntax` if it is missing.
     #[inline]
     pub fn key(&mut self) -> Result<&'a [u8], CommandError> {
         self.bytes()
     }
 
-    /// The next word as an integer.
+    /// Consumes the next argument as an integer.
     ///
     /// # Errors
-    /// `Syntax` if there is none, `NotInteger` if it is none.
+    /// Returns `Syntax` if it is missing, and `NotInteger` if it is not an integer.
     pub fn integer(&mut self) -> Result<i64, CommandError> {
         let Some(number) = values::string::parse_i64(self.bytes()?) else {
             return Err(CommandError::NotInteger);
@@ -201,10 +201,10 @@ impl<'a> Args<'a> {
         Ok(number)
     }
 
-    /// Ends parsing.
+    /// Finishes parsing.
     ///
     /// # Errors
-    /// `Syntax` if words are left.
+    /// Returns `Syntax` if arguments remain.
     pub fn end(&self) -> Result<(), CommandError> {
         if self.left() == 0 { Ok(()) } else { Err(CommandError::Syntax) }
     }

@@ -1,47 +1,47 @@
-//! The reply barrier: no reply leaves before what it promises is where it was promised to be.
+//! The reply barrier: holds each reply until the writes that it acknowledges are replicated or persisted.
 //!
-//! A reply bears a *tag*, an offset in the log: the end of the connection's last write, or, while reads
-//! must be as durable as writes, of everything that was written when it was made. It may leave when
-//! every *watermark* has passed the tag. Each has one publisher: how far the log has been handed to a
-//! replica that keeps up (docs/design.md), and how far it has come in the append-only file, written or
-//! synced as `appendfsync` wants it; of the latter it goes back to the beginning when the history is replaced.
-//! A watermark that does not count stands at the greatest offset.
+//! Each reply has a *tag*, which is an offset in the replication log. It is the end of the connection's last write or,
+//! while reads must be as durable as writes, the end of the log when the reply was created. The reply may be sent once
+//! every *watermark* has passed its tag. Each watermark has one publisher. One is the offset sent to a replica that is
+//! keeping up (docs/design.md). The other is the offset written or synced to the append-only file, depending on
+//! `appendfsync`; it is reset to 0 when the replication history is replaced. An inactive watermark has the maximum
+//! offset.
 //!
-//! A replica promises nothing about the writes that it applies, but a demoted primary still owes the promises that it
-//! made before. Tags are therefore capped at the *ceiling*, the end of the log at the demotion. A full sync discards that
-//! part of the log and starts a new *generation*: replies that are still held then must never be sent.
+//! A replica guarantees nothing about the writes that it applies, but a demoted primary must still honor its earlier
+//! guarantees. Tags are therefore capped at the *ceiling*, the end of the log at the demotion. A full sync discards
+//! that part of the log and starts a new *generation*: replies that are still held then must never be sent.
 //!
-//! While no watermark counts, asking costs two loads.
+//! While no watermark is active, a check costs two loads.
 
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A watermark that holds nothing back.
+/// The value of an inactive watermark.
 const LIFTED: u64 = u64::MAX;
 
-/// What a reply may have to wait for.
+/// A log position that a reply may have to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watermark {
-    /// A replica that keeps up has been handed the log.
+    /// The offset sent to a replica that is keeping up.
     Handed,
-    /// The log is in the append-only file.
+    /// The offset stored in the append-only file.
     Appended,
 }
 
-/// How many there are.
+/// The number of watermarks.
 const WATERMARKS: usize = 2;
 
 /// The barrier of one node.
 #[derive(Debug)]
 pub struct Barrier {
     marks: Mutex<[u64; WATERMARKS]>,
-    /// The least of the watermarks.
+    /// The lowest watermark.
     floor: AtomicU64,
-    /// Monotonic milliseconds from which on no reply to a write leaves.
+    /// The monotonic time, in milliseconds, from which all replies to writes are held.
     overdue_ms: AtomicU64,
     orders_reads: AtomicBool,
-    /// The least tag of replies that loops hold since they were last woken.
+    /// The lowest tag that event loops have held since they were last woken.
     held: AtomicU64,
     /// On a replica, the end of the writes that it accepted as a primary.
     ceiling: AtomicU64,
@@ -64,7 +64,7 @@ impl Default for Barrier {
 }
 
 impl Barrier {
-    /// Whether a reply of `tag` must wait at the monotonic time `now`. Two loads.
+    /// Returns whether a reply with `tag` must be held at the monotonic time `now`. Costs two loads.
     #[inline]
     pub fn must_hold(&self, tag: Offset, now: Millis) -> bool {
         self.is_ahead(tag.0, now) && self.is_ahead_below_ceiling(tag, now)
@@ -100,40 +100,40 @@ impl Barrier {
         }
     }
 
-    /// A loop holds replies, the least of whose tags is `tag`; it is woken when that may go. True if it
-    /// may already.
+    /// Registers that an event loop holds replies whose lowest tag is `tag`. The loop is woken when that tag is
+    /// released. Returns true if it is already released.
     pub fn hold(&self, tag: Offset, now: Millis) -> bool {
         self.held.fetch_min(tag.0.min(self.ceiling.load(Ordering::SeqCst)), Ordering::SeqCst);
         !self.must_hold(tag, now)
     }
 
-    /// Whether loops hold replies that may go as far as the watermarks say; each is to be woken, and
-    /// says anew what it holds.
-    fn lets_go(&self) -> bool {
+    /// Returns whether the watermarks release any held replies. If so, the caller must wake every event loop, and each
+    /// loop registers its remaining replies again.
+    fn releases_replies(&self) -> bool {
         self.held.load(Ordering::SeqCst) <= self.floor.load(Ordering::SeqCst)
             && self.held.swap(LIFTED, Ordering::SeqCst) != LIFTED
     }
 
-    /// Whether replies to reads bear the end of the log as their tag.
+    /// Returns whether replies to reads are tagged with the end of the log.
     #[inline]
     pub fn orders_reads(&self) -> bool {
         self.orders_reads.load(Ordering::Relaxed)
     }
 
-    /// Sets whether reads wait like writes. True if they did until now: loops hold some, and should be woken.
+    /// Sets whether reads wait like writes. Returns true if this disables waiting, so the event loops should be woken.
     pub fn set_orders_reads(&self, orders: bool) -> bool {
         self.orders_reads.swap(orders, Ordering::SeqCst) && !orders
     }
 
-    /// Sets the monotonic time from which on no reply to a write leaves, whatever its tag; `None` for
-    /// never. True if loops hold replies and should be woken.
+    /// Sets the monotonic time from which all replies to writes are held, regardless of their tags; `None` means never.
+    /// Returns true if the event loops should be woken.
     pub fn publish_overdue(&self, at: Option<Millis>) -> bool {
         let at = at.map_or(LIFTED, |at| at.0);
-        self.overdue_ms.swap(at, Ordering::SeqCst) < at && self.lets_go()
+        self.overdue_ms.swap(at, Ordering::SeqCst) < at && self.releases_replies()
     }
 
-    /// A watermark has come to `at`; `None` if it holds nothing back. True if loops hold replies that may
-    /// go, and should be woken.
+    /// Moves a watermark to `at`, or deactivates it with `None`. Returns true if this releases replies, so the event
+    /// loops should be woken.
     pub fn publish(&self, which: Watermark, at: Option<Offset>) -> bool {
         let mut marks = self.marks.lock();
         let place = match which {
@@ -144,7 +144,7 @@ impl Barrier {
         let floor = marks.iter().copied().min().unwrap_or(LIFTED);
         self.floor.store(floor, Ordering::SeqCst);
         drop(marks);
-        self.lets_go()
+        self.releases_replies()
     }
 }
 
@@ -157,24 +157,36 @@ mod tests {
     #[test]
     fn replies_wait_for_a_replica_that_keeps_up() {
         let barrier = Barrier::default();
-        assert!(!barrier.must_hold(Offset(10), NOW), "nobody keeps up");
-        assert!(!barrier.publish(Watermark::Handed, Some(Offset(9))), "nobody holds replies");
+        assert!(!barrier.must_hold(Offset(10), NOW), "no replica is keeping up");
+        assert!(
+            !barrier.publish(Watermark::Handed, Some(Offset(9))),
+            "no event loop holds replies"
+        );
         assert!(barrier.must_hold(Offset(10), NOW) && !barrier.must_hold(Offset(9), NOW));
         assert!(!barrier.hold(Offset(10), NOW));
         assert!(barrier.publish(Watermark::Handed, Some(Offset(10))), "the holder is woken");
-        assert!(barrier.hold(Offset(10), NOW), "it came between the look and the hold");
+        assert!(
+            barrier.hold(Offset(10), NOW),
+            "the watermark advanced between the check and the hold"
+        );
         barrier.publish(Watermark::Handed, Some(Offset(5)));
         barrier.publish(Watermark::Handed, None);
-        assert!(!barrier.must_hold(Offset(10), NOW), "the last that kept up has gone");
+        assert!(
+            !barrier.must_hold(Offset(10), NOW),
+            "the last replica that kept up has disconnected"
+        );
         barrier.publish(Watermark::Handed, Some(Offset(5)));
         assert!(!barrier.hold(Offset(10), NOW) && !barrier.hold(Offset(12), NOW));
-        assert!(!barrier.publish(Watermark::Handed, Some(Offset(9))), "nothing may go yet");
-        assert!(barrier.publish(Watermark::Handed, Some(Offset(11))), "the least may go");
-        assert!(!barrier.publish(Watermark::Handed, Some(Offset(12))), "nobody has said so again");
+        assert!(!barrier.publish(Watermark::Handed, Some(Offset(9))), "no reply is released yet");
+        assert!(barrier.publish(Watermark::Handed, Some(Offset(11))), "the lowest tag is released");
+        assert!(
+            !barrier.publish(Watermark::Handed, Some(Offset(12))),
+            "no event loop has registered again"
+        );
     }
 
     #[test]
-    fn the_slowest_watermark_rules() {
+    fn the_lowest_watermark_applies() {
         let barrier = Barrier::default();
         barrier.publish(Watermark::Handed, Some(Offset(10)));
         barrier.publish(Watermark::Appended, Some(Offset(7)));
@@ -201,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn when_a_sync_is_overdue_nothing_leaves() {
+    fn overdue_fsync_holds_all_replies() {
         let barrier = Barrier::default();
         assert!(!barrier.publish_overdue(Some(Millis(100))));
         assert!(!barrier.must_hold(Offset(1), Millis(99)));

@@ -1,14 +1,13 @@
-//! Connections that wait for a key: who waits for which, in order, and what is done for them.
+//! Clients that are blocked on keys, in FIFO order per key.
 //!
-//! A waiter is registered under the locks of the keys it waits for. Whoever changes such a key declares
-//! it, finds the waiters when its own command or transaction has been carried out, its locks still
-//! held, and runs their requests for them in the order in which they came: so the reply to BLPOP is on
-//! its way before the reply to the RPUSH that fed it. What a served request changes may feed others
-//! (BLMOVE); that goes on until nothing is ready.
+//! A waiter is registered under the locks of its keys. A command that changes such a key declares the change. After the
+//! command or transaction finishes, and with its locks still held, its thread runs the waiters' requests in arrival
+//! order. The reply to `BLPOP` is therefore queued before the reply to the `RPUSH` that unblocked it. A served request
+//! may unblock others (`BLMOVE`), so this repeats until no key is ready.
 //!
-//! Invariant: a waiter has one claim. Whoever takes it - a writer, the timeout, CLIENT UNBLOCK, the end
-//! of the connection, a change of role - answers; all others leave it alone. Who has served it in vain gives
-//! the claim back, unless the connection has ended meanwhile.
+//! Invariant: a waiter has a single claim. Only its holder replies: a writer, the timeout, `CLIENT UNBLOCK`, a
+//! disconnect or a role change. A holder that could not serve the waiter releases the claim, unless the connection has
+//! closed in the meantime.
 
 use crate::args::{OwnedRequest, Request};
 use crate::client::ClientInfo;
@@ -21,70 +20,70 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use values::Kind;
 
-/// A key of a database.
+/// A database index and a key.
 pub(crate) type DbKey = (u32, Box<[u8]>);
 
-/// What a blocked client gets when its time is up.
+/// The reply that a blocked client receives on timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Nothing {
+pub enum TimeoutReply {
     /// A null array.
     NullArray,
     /// A null bulk string.
     Null,
 }
 
-/// One connection's wait.
+/// The state of one blocked connection.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct Waiter {
     /// Bits: [`CLAIMED`], [`ABANDONED`].
     state: AtomicU8,
-    /// Who waits.
+    /// The blocked client.
     pub client: Arc<ClientInfo>,
-    /// Its database.
+    /// The client's selected database.
     pub db: u32,
-    /// Its protocol.
+    /// The client's protocol version.
     pub protocol: Protocol,
-    /// The place of its command in the table.
+    /// The index of the command in the command table.
     pub command: usize,
-    /// What is run when a key is ready.
+    /// The request to run when a key is ready.
     pub request: OwnedRequest,
-    /// The keys it waits for.
+    /// The keys that the client is blocked on.
     pub keys: Vec<Box<[u8]>>,
-    /// Monotonic time at which it is answered anyway.
+    /// The monotonic time at which the wait times out.
     pub deadline: Option<Millis>,
-    /// That answer.
-    pub nothing: Nothing,
-    /// What a key must hold to end the wait; `None` is anything.
+    /// The reply on timeout.
+    pub on_timeout: TimeoutReply,
+    /// The value type that ends the wait; `None` accepts any type.
     kind: Option<Kind>,
-    /// It is to be run as well when its key goes.
-    pub minds_absence: bool,
-    /// Monotonic time at which it is to be run without any change; `NEVER`.
+    /// The request also runs when one of its keys is deleted.
+    pub wakes_on_delete: bool,
+    /// The monotonic time at which the request is retried even without a change, or `NEVER`.
     again_at: AtomicU64,
-    /// Its command has run, and only the answer is to come.
+    /// The command has already run, and only its reply is pending.
     pub(crate) has_run: bool,
 }
 
-/// Somebody answers a waiter.
+/// The waiter is claimed: a thread is producing its reply.
 const CLAIMED: u8 = 1;
-/// Its connection has ended.
+/// The waiter's connection has closed.
 const ABANDONED: u8 = 2;
 
-/// No time comes at which a waiter is to be run without a change.
+/// The waiter has no timed retry.
 const NEVER: u64 = u64::MAX;
 
-impl Waiting {
-    /// The wait of `client`, who runs the command at that place of the table.
+impl Waiter {
+    /// Creates the waiter for `client`. `command` is an index into the command table.
     pub(crate) fn new(
         (client, db, protocol): (&Arc<ClientInfo>, u32, Protocol),
         command: usize,
         request: Request<'_>,
         wait: Wait<'_>,
-    ) -> Waiting {
-        // One may be named twice, and there may be very many.
+    ) -> Waiter {
+        // Keys may be repeated, and there may be very many.
         let mut seen = ahash::HashSet::default();
         let keys =
             wait.keys.iter().filter(|&&key| seen.insert(key)).map(|&key| key.into()).collect();
-        Waiting {
+        Waiter {
             state: AtomicU8::new(0),
             client: Arc::clone(client),
             db,
@@ -93,22 +92,22 @@ impl Waiting {
             keys,
             request: wait.request.unwrap_or_else(|| OwnedRequest::copy_of(request)),
             deadline: wait.timeout.map(|timeout| base::clock::monotonic() + timeout),
-            nothing: wait.nothing,
+            on_timeout: wait.on_timeout,
             kind: wait.kind,
-            minds_absence: wait.minds_absence,
+            wakes_on_delete: wait.wakes_on_delete,
             again_at: AtomicU64::new(again_at(wait.again_in)),
             has_run: false,
         }
     }
 
-    /// The same, of a command that has run.
-    pub(crate) fn for_answer(self) -> Waiting {
-        Waiting { has_run: true, ..self }
+    /// Marks the waiter's command as already run.
+    pub(crate) fn for_answer(self) -> Waiter {
+        Waiter { has_run: true, ..self }
     }
 
-    /// Whether the client only waits for another thread or node to execute its command, such as a script or MIGRATE.
-    /// A blocking command is excluded even if it was forwarded: it may wait forever, and must end with its connection.
-    /// `name` and `is_blocking` describe the command.
+    /// Returns whether the client only waits for another thread or node to execute its command, such as a script or
+    /// `MIGRATE`. A blocking command is excluded even if it was forwarded: it may wait forever, and must end with its
+    /// connection. `name` and `is_blocking` describe the command.
     pub fn is_executing(&self, name: &str, is_blocking: bool) -> bool {
         let has_block_option = || {
             self.request.request().words().iter().any(|word| word.eq_ignore_ascii_case(b"block"))
@@ -118,84 +117,84 @@ impl Waiting {
         self.keys.is_empty() && !(is_blocking && may_block())
     }
 
-    /// Monotonic time at which its request is to be run although nothing has changed.
+    /// Returns the monotonic time at which the request is retried even without a change.
     pub fn again_at(&self) -> Option<Millis> {
         let at = self.again_at.load(Ordering::Acquire);
         (at != NEVER).then_some(Millis(at))
     }
 
-    /// Sets that time. The caller has the claim, or runs the loop of its connection.
+    /// Schedules the timed retry. The caller must hold the claim or be the connection's event loop.
     pub(crate) fn run_again_in(&self, span: Option<Millis>) {
         self.again_at.store(again_at(span), Ordering::Release);
     }
 
-    /// Takes the claim: true for one caller only.
+    /// Acquires the claim. Returns true for only one caller.
     pub fn claim(&self) -> bool {
         self.state.fetch_or(CLAIMED, Ordering::AcqRel) & CLAIMED == 0
     }
 
-    /// Takes the claim as the connection ends. If somebody else has it, it will not be given back.
+    /// Acquires the claim because the connection is closing. If another thread holds it, that thread cannot release it.
     pub fn abandon(&self) -> bool {
         self.state.fetch_or(CLAIMED | ABANDONED, Ordering::AcqRel) & CLAIMED == 0
     }
 
-    /// Gives the claim back: it was not served after all. False if the connection has ended: the caller
-    /// keeps the claim, and removes the waiter.
+    /// Releases the claim because the waiter was not served. Returns false if the connection has closed; the caller
+    /// then still holds the claim and must remove the waiter.
     pub(crate) fn unclaim(&self) -> bool {
         self.state.compare_exchange(CLAIMED, 0, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// Whether nobody has claimed it.
+    /// Returns whether the waiter is unclaimed.
     pub fn is_waiting(&self) -> bool {
         self.state.load(Ordering::Acquire) & CLAIMED == 0
     }
 
-    /// Whether a value of `kind` is what it waits for.
+    /// Returns whether a value of type `kind` can end the wait.
     pub(crate) fn awaits(&self, kind: Kind) -> bool {
         self.kind.is_none_or(|awaited| awaited == kind)
     }
 
-    /// The reply when its time is up.
+    /// Returns the encoded timeout reply.
     pub fn timeout_reply(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Writer::new(&mut out, self.protocol);
-        match self.nothing {
-            Nothing::NullArray => reply.null_array(),
-            Nothing::Null => reply.null(),
+        match self.on_timeout {
+            TimeoutReply::NullArray => reply.null_array(),
+            TimeoutReply::Null => reply.null(),
         }
         out
     }
 }
 
-/// What a handler says when it has to wait.
+/// The parameters with which a handler blocks its client.
 #[derive(Debug)]
 pub struct Wait<'a> {
-    /// The keys it waits for.
+    /// The keys to block on.
     pub keys: &'a [&'a [u8]],
-    /// What one of them must hold; `None` is anything.
+    /// The value type that ends the wait; `None` accepts any type.
     pub kind: Option<Kind>,
-    /// For how long; `None` is for ever.
+    /// The timeout; `None` waits forever.
     pub timeout: Option<Millis>,
-    /// The answer when that is over.
-    pub nothing: Nothing,
-    /// What is run when a key is ready, if it is not the request as it came.
+    /// The reply on timeout.
+    pub on_timeout: TimeoutReply,
+    /// The request to run when a key is ready, if it differs from the original.
     pub request: Option<OwnedRequest>,
-    /// It is to be run as well when a key goes.
-    pub minds_absence: bool,
-    /// It is to be run as well when so much time has passed.
+    /// Also run the request when one of the keys is deleted.
+    pub wakes_on_delete: bool,
+    /// Also run the request after this delay.
     pub again_in: Option<Millis>,
 }
 
 impl Wait<'_> {
-    /// The wait for the end of one's own command, which another thread carries out.
+    /// Creates a wait for the client's own command, which another thread executes.
     pub(crate) fn for_itself() -> Self {
         Wait {
             keys: &[],
             kind: None,
             timeout: None,
-            nothing: Nothing::Null,
+            on_timeout: TimeoutReply::Null,
             request: None,
-            minds_absence: false,
+            wakes_on_delete: false,
             again_in: None,
         }
     }
@@ -215,20 +214,20 @@ pub struct Waiters {
 #[derive(Debug, Default)]
 struct State {
     by_key: HashMap<DbKey, Queue>,
-    by_client: HashMap<u64, (Ticket, Arc<Waiting>)>,
+    by_client: HashMap<u64, (Ticket, Arc<Waiter>)>,
     last_ticket: Ticket,
 }
 
-/// The order in which waiters came, from 1.
+/// A sequence number, starting at 1, that gives the arrival order of waiters.
 pub(crate) type Ticket = u64;
 
-/// Who waits for one key.
+/// The waiters for one key.
 #[derive(Debug, Default)]
 struct Queue {
-    /// By ascending ticket.
-    waiters: VecDeque<(Ticket, Arc<Waiting>)>,
-    /// How many of them mind its absence.
-    minding: usize,
+    /// Sorted by ascending ticket.
+    waiters: VecDeque<(Ticket, Arc<Waiter>)>,
+    /// The number of waiters that also run when the key is deleted.
+    deletion_waiters: usize,
 }
 
 impl Queue {
@@ -236,7 +235,7 @@ impl Queue {
         if let Ok(at) = self.waiters.binary_search_by_key(&ticket, |(other, _)| *other)
             && let Some((_, waiting)) = self.waiters.remove(at)
         {
-            self.minding -= usize::from(waiting.minds_absence);
+            self.deletion_waiters -= usize::from(waiting.wakes_on_delete);
         }
     }
 }
@@ -248,29 +247,29 @@ impl Default for Waiters {
 }
 
 impl Waiters {
-    /// Whether anybody waits. One load; exact for keys whose locks the caller holds.
+    /// Returns whether there are any waiters. Costs one load, and is exact for keys that the caller has locked.
     #[inline]
     pub fn any(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
     }
 
-    /// Enters `waiting` at the end of the queues of its keys, whose locks the caller holds.
-    pub(crate) fn add(&self, waiting: &Arc<Waiting>) {
+    /// Appends `waiting` to the queues of its keys. The caller must hold their locks.
+    pub(crate) fn add(&self, waiting: &Arc<Waiter>) {
         let state = &mut *self.state.lock();
         state.last_ticket += 1;
         let ticket = state.last_ticket;
         for key in &waiting.keys {
             let queue = state.by_key.entry((waiting.db, key.clone())).or_default();
             queue.waiters.push_back((ticket, Arc::clone(waiting)));
-            queue.minding += usize::from(waiting.minds_absence);
+            queue.deletion_waiters += usize::from(waiting.wakes_on_delete);
         }
         state.by_client.insert(waiting.client.id, (ticket, Arc::clone(waiting)));
         self.count.store(state.by_client.len(), Ordering::Release);
     }
 
-    /// Ends a wait that the caller has claimed. O(log N) for each key, N being those who wait for it, if it
-    /// is among the first or last of them.
-    pub fn remove(&self, waiting: &Arc<Waiting>) {
+    /// Removes a waiter that the caller has claimed. Takes O(log N) per key with N waiters, if the waiter is near
+    /// either end of the queue.
+    pub fn remove(&self, waiting: &Arc<Waiter>) {
         let state = &mut *self.state.lock();
         let Entry::Occupied(own) = state.by_client.entry(waiting.client.id) else { return };
         if !Arc::ptr_eq(&own.get().1, waiting) {
@@ -288,51 +287,54 @@ impl Waiters {
         self.count.store(state.by_client.len(), Ordering::Release);
     }
 
-    /// The first of those who wait for a key that came after whoever has the ticket `after`; 0 for the very
-    /// first.
-    pub(crate) fn next_of_key(&self, key: &DbKey, after: Ticket) -> Option<(Ticket, Arc<Waiting>)> {
+    /// Returns the first waiter for `key` whose ticket is greater than `after`. Pass 0 to start at the front.
+    pub(crate) fn next_of_key(&self, key: &DbKey, after: Ticket) -> Option<(Ticket, Arc<Waiter>)> {
         let state = self.state.lock();
         let waiters = &state.by_key.get(key)?.waiters;
         let at = waiters.partition_point(|(ticket, _)| *ticket <= after);
         waiters.get(at).cloned()
     }
 
-    /// Whether somebody who waits for a key is to be run when it is absent, too.
-    pub(crate) fn anyone_minds(&self, key: &DbKey) -> bool {
-        self.state.lock().by_key.get(key).is_some_and(|queue| queue.minding > 0)
+    /// Returns whether any waiter for `key` also runs when the key is deleted.
+    pub(crate) fn has_deletion_waiters(&self, key: &DbKey) -> bool {
+        self.state.lock().by_key.get(key).is_some_and(|queue| queue.deletion_waiters > 0)
     }
 
-    /// Who waits for a key, in order.
-    pub(crate) fn of_key(&self, key: &DbKey) -> Vec<Arc<Waiting>> {
+    /// Returns the waiters for `key` in arrival order.
+    pub(crate) fn of_key(&self, key: &DbKey) -> Vec<Arc<Waiter>> {
         let state = self.state.lock();
         let queue = state.by_key.get(key);
         queue.into_iter().flat_map(|queue| &queue.waiters).map(|(_, one)| Arc::clone(one)).collect()
     }
 
-    /// Whether anybody waits for a key.
+    /// Returns whether any client is blocked on `key`.
     pub(crate) fn has_key(&self, key: &DbKey) -> bool {
         self.state.lock().by_key.contains_key(key)
     }
 
-    /// Every key that is waited for.
+    /// Returns all keys that have waiters.
     pub(crate) fn keys(&self) -> Vec<DbKey> {
         self.state.lock().by_key.keys().cloned().collect()
     }
 
-    /// The wait of a client.
-    pub fn of_client(&self, id: u64) -> Option<Arc<Waiting>> {
+    /// Returns the waiter of a client.
+    pub fn of_client(&self, id: u64) -> Option<Arc<Waiter>> {
         self.state.lock().by_client.get(&id).map(|(_, waiting)| Arc::clone(waiting))
     }
 
-    /// All waits.
-    pub(crate) fn all(&self) -> Vec<Arc<Waiting>> {
+    /// Returns all waiters.
+    pub(crate) fn all(&self) -> Vec<Arc<Waiter>> {
         self.state.lock().by_client.values().map(|(_, waiting)| Arc::clone(waiting)).collect()
     }
 
-    /// How many clients wait, for how many keys, and for how many of those they mind the absence.
+    /// Returns the numbers of blocked clients, of keys with waiters, and of keys whose deletion wakes a waiter.
     pub fn counts(&self) -> (usize, usize, usize) {
         let state = self.state.lock();
-        let minded = |queue: &&Queue| queue.minding > 0;
-        (state.by_client.len(), state.by_key.len(), state.by_key.values().filter(minded).count())
+        let has_deletion_waiter = |queue: &&Queue| queue.deletion_waiters > 0;
+        (
+            state.by_client.len(),
+            state.by_key.len(),
+            state.by_key.values().filter(has_deletion_waiter).count(),
+        )
     }
 }

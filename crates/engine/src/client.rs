@@ -1,6 +1,6 @@
-//! What the node knows of each connection: the registry behind CLIENT LIST, INFO and KILL.
+//! The client registry behind `CLIENT LIST`, `CLIENT INFO` and `CLIENT KILL`.
 //!
-//! The loop that owns a connection writes these facts with relaxed stores; everybody may read them.
+//! The event loop that owns a connection writes its fields with relaxed stores. Any thread may read them.
 
 use crate::login::Login;
 use base::Millis;
@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
 /// The class of a connection, for output limits, CLIENT LIST TYPE and CLIENT KILL TYPE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// A client.
+    /// A normal client.
     Normal,
-    /// One that subscribes.
+    /// A Pub/Sub subscriber.
     PubSub,
     /// A replica of this node.
     Replica,
@@ -23,7 +23,7 @@ pub enum Class {
     Primary,
 }
 
-/// Names a client gives itself.
+/// Names that a client sets for itself.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     /// CLIENT SETNAME.
@@ -34,7 +34,7 @@ pub struct Names {
     pub library_version: Vec<u8>,
 }
 
-/// Facts of one connection.
+/// The shared state of one connection.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are those of CLIENT LIST")]
 pub struct ClientInfo {
@@ -42,9 +42,9 @@ pub struct ClientInfo {
     pub address: String,
     pub local_address: String,
     pub fd: i32,
-    /// The loop that owns it.
+    /// The event loop that owns the connection.
     pub loop_index: usize,
-    /// Monotonic.
+    /// Creation time on the monotonic clock.
     pub created: Millis,
     pub last_interaction: AtomicU64,
     pub db: AtomicU32,
@@ -58,40 +58,40 @@ pub struct ClientInfo {
     pub query_buffer: AtomicUsize,
     pub query_buffer_free: AtomicUsize,
     pub output_bytes: AtomicUsize,
-    /// Room of the output buffer.
+    /// Capacity of the output buffer.
     pub output_room: AtomicUsize,
     pub total_in: AtomicU64,
     pub total_out: AtomicU64,
-    /// Commands it has run.
+    /// The number of commands executed.
     pub commands: AtomicU64,
-    /// Bytes it holds in all, as last counted.
+    /// Total memory usage in bytes, as last measured.
     pub memory: AtomicUsize,
-    /// Statistics place of the last command, `usize::MAX` before the first.
+    /// The table index of the last command, or `usize::MAX` before the first.
     pub last_command: AtomicUsize,
     pub resp3: AtomicBool,
     pub blocked: AtomicBool,
     pub waits_for_copies: AtomicBool,
     pub closing: AtomicBool,
-    /// It ends once it has been served again (`forward`).
+    /// The connection is closed after it is next served (see `forward`).
     pub leaves: AtomicBool,
     pub no_evict: AtomicBool,
     pub no_touch: AtomicBool,
-    /// READONLY: it reads from replicas of a cluster.
+    /// `READONLY`: the client may read from cluster replicas.
     pub reads_replicas: AtomicBool,
-    /// A cluster would refuse the request that it runs.
+    /// The current request would be rejected in cluster mode.
     pub(crate) is_incompatible: AtomicBool,
-    /// CLIENT CAPA REDIRECT: a replica sends it to its primary.
+    /// `CLIENT CAPA REDIRECT`: a replica redirects the client to its primary.
     pub follows_primary: AtomicBool,
     pub monitors: AtomicBool,
-    /// What it wants to be told when the role moves (`maintenance::Wish`).
+    /// The maintenance notifications that the client has requested (`maintenance::Wish`).
     pub maintenance: AtomicU8,
     /// Client side caching (`tracking::flag`).
     pub tracking: AtomicU32,
-    /// Who is told instead, if not 0.
+    /// The ID of the client that receives the invalidation messages instead, or 0.
     pub redirect: AtomicU64,
     pub unix_socket: bool,
     pub is_encrypted: bool,
-    /// A link that has been handed to the replication driver as a replica.
+    /// The connection is a replica's, and has been passed to the replication driver.
     pub replica: AtomicBool,
     /// The link to this node's primary.
     pub primary: bool,
@@ -100,7 +100,7 @@ pub struct ClientInfo {
 }
 
 impl ClientInfo {
-    /// The class.
+    /// Returns the client class.
     pub fn class(&self) -> Class {
         if self.primary {
             Class::Primary
@@ -113,7 +113,7 @@ impl ClientInfo {
         }
     }
 
-    /// The limit of its output, by class.
+    /// Returns the output buffer limit for the client's class.
     pub fn output_limit(&self, limits: &[ClassLimit; 3]) -> ClassLimit {
         limits[match self.class() {
             Class::Normal => 0,
@@ -122,33 +122,33 @@ impl ClientInfo {
         }]
     }
 
-    /// Whether a bit of `tracking::flag` is set.
+    /// Returns whether a bit of `tracking::flag` is set.
     #[inline]
     pub fn tracks(&self, flag: u32) -> bool {
         self.tracking.load(Ordering::Relaxed) & flag != 0
     }
 
-    /// Whether it subscribes to anything.
+    /// Returns whether the client has any subscriptions.
     pub fn subscribes(&self) -> bool {
         let counts = [&self.channels, &self.patterns, &self.shard_channels];
         counts.iter().any(|count| count.load(Ordering::Relaxed) > 0)
     }
 }
 
-/// Where a new connection comes from.
+/// The endpoints and transport of a new connection.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
     /// `ip:port`, or the socket's path and `:0`.
     pub address: String,
-    /// Our end, in the same form.
+    /// The local endpoint, in the same format.
     pub local_address: String,
-    /// The file descriptor's number.
+    /// The file descriptor number.
     pub fd: i32,
-    /// The owning loop.
+    /// The event loop that owns the connection.
     pub loop_index: usize,
-    /// Over a unix socket.
+    /// The connection uses a Unix socket.
     pub unix_socket: bool,
-    /// Over TLS.
+    /// The connection uses TLS.
     pub is_encrypted: bool,
     /// The link to this node's primary.
     pub primary: bool,
@@ -160,13 +160,13 @@ pub struct Clients {
     by_id: Mutex<BTreeMap<u64, Arc<ClientInfo>>>,
     next_id: AtomicU64,
     count: AtomicUsize,
-    /// Bytes that all hold.
+    /// Total memory usage of all connections, in bytes.
     memory: AtomicUsize,
-    /// Connections ever accepted.
+    /// Total connections accepted.
     pub accepted: AtomicU64,
-    /// Connections refused for `maxclients`.
+    /// Connections rejected because of `maxclients`.
     pub rejected: AtomicU64,
-    /// Connections closed because all together held too much.
+    /// Connections evicted because total client memory exceeded its limit.
     pub evicted: AtomicU64,
 }
 
@@ -185,7 +185,7 @@ impl Default for Clients {
 }
 
 impl Clients {
-    /// Registers a connection, which has to log in unless it is the link to the primary.
+    /// Registers a connection. It must authenticate unless it is the link to the primary.
     pub fn add(&self, origin: Origin) -> Arc<ClientInfo> {
         let now = base::clock::monotonic();
         let info = Arc::new(ClientInfo {
@@ -239,7 +239,7 @@ impl Clients {
         info
     }
 
-    /// Says how many bytes a connection holds now.
+    /// Updates the memory usage of a connection.
     pub fn set_memory(&self, client: &ClientInfo, bytes: usize) {
         let before = client.memory.swap(bytes, Ordering::Relaxed);
         if before != bytes {
@@ -247,15 +247,15 @@ impl Clients {
         }
     }
 
-    /// Bytes that all connections hold.
+    /// Returns the total memory usage of all connections, in bytes.
     pub fn memory(&self) -> usize {
         self.memory.load(Ordering::Relaxed)
     }
 
-    /// Takes connections out, the largest first, until the rest holds no more than `limit` bytes.
-    /// Their loops have to close them. Not one that asked to be spared, nor a link of replication.
+    /// Evicts connections, largest first, until the rest use at most `limit` bytes. Their event loops must close them.
+    /// `CLIENT NO-EVICT` connections and replication links are exempt.
     pub fn evict(&self, limit: usize) -> Vec<Arc<ClientInfo>> {
-        // One thread at a time, or each would take out what is enough.
+        // Only one thread may evict at a time; otherwise each would evict the full amount.
         let mut by_id = self.by_id.lock();
         let mut all: Vec<Arc<ClientInfo>> = by_id.values().cloned().collect();
         all.retain(|client| {
@@ -279,31 +279,31 @@ impl Clients {
         evicted
     }
 
-    /// Takes out a connection that its loop is about to close: from now on nobody sees it.
-    pub fn take_out(&self, client: &ClientInfo) {
+    /// Unregisters a connection that its event loop is about to close, which hides it from other clients.
+    pub fn unregister(&self, client: &ClientInfo) {
         client.closing.store(true, Ordering::Relaxed);
         self.set_memory(client, 0);
         self.remove(client.id);
     }
 
-    /// Forgets a connection.
+    /// Removes a connection from the registry.
     pub fn remove(&self, id: u64) {
         if self.by_id.lock().remove(&id).is_some() {
             self.count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    /// The connection of that id.
+    /// Returns the connection with the given ID.
     pub fn get(&self, id: u64) -> Option<Arc<ClientInfo>> {
         self.by_id.lock().get(&id).cloned()
     }
 
-    /// All connections, by id.
+    /// Returns all connections, sorted by ID.
     pub fn all(&self) -> Vec<Arc<ClientInfo>> {
         self.by_id.lock().values().cloned().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of connections.
     pub fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }

@@ -1,14 +1,14 @@
-//! One line of CLIENT LIST, in stock's fields and order.
+//! Formats one line of `CLIENT LIST`, with the fields and order of Redis.
 
 use crate::client::{Class, ClientInfo};
 use crate::tracking::flag;
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-/// Bytes of output that stock holds beside its list of replies: they count for no output limit.
+/// The size of the fixed reply buffer in Redis. Output within it does not count toward output buffer limits.
 pub const REPLY_BUFFER_BYTES: usize = 16 << 10;
 
-/// Appends the line of `client`, whose last command was `command`, without a line end.
+/// Appends the line for `client`, whose last command was `command`, without a line terminator.
 pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
     let now = base::clock::monotonic();
     let seconds = |since: u64| now.0.saturating_sub(since) / 1000;
@@ -25,7 +25,7 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
     };
     let command = command.unwrap_or("NULL");
     let user = String::from_utf8_lossy(&client.login.name()).into_owned();
-    // What stock holds beside its list of replies, and in the list.
+    // Split the output as Redis does, into the fixed buffer and the reply list.
     let (held, more) = (output.min(REPLY_BUFFER_BYTES), output.saturating_sub(REPLY_BUFFER_BYTES));
     let listed = size(&client.output_room);
     let mut text = String::new();
@@ -66,13 +66,13 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
     out.extend_from_slice(tail.as_bytes());
 }
 
-/// Who is told of keys that change: -1 without tracking, 0 for the connection itself.
+/// Returns the recipient of invalidation messages: -1 without tracking, 0 for the connection itself.
 fn redirect(client: &ClientInfo) -> i64 {
     let to = client.redirect.load(Ordering::Relaxed);
     if client.tracks(flag::ON) { i64::try_from(to).unwrap_or(i64::MAX) } else { -1 }
 }
 
-/// The letters of `flags=`.
+/// Returns the value of `flags=`.
 pub fn flags(client: &ClientInfo) -> String {
     let class = client.class();
     let holds = |flag: &std::sync::atomic::AtomicBool| flag.load(Ordering::Relaxed);

@@ -1,10 +1,10 @@
-//! Commands and the table that finds them.
+//! Commands and the command table.
 //!
-//! A command is a row ([`spec::CommandSpec`]) and a function. The table computes once, at start, what
-//! the pipeline wants to know of each: bits for the gates, the scope, the place of its statistics.
+//! A command is a specification ([`spec::CommandSpec`]) and a handler. At startup, the table precomputes what the
+//! pipeline needs for each command: its admission check bits, its lock scope and its statistics index.
 
 use crate::args::{Args, Request};
-use crate::blocking::Waiting;
+use crate::blocking::Waiter;
 use crate::context::Context;
 use crate::database_use::DatabaseUse;
 use crate::error::CommandResult;
@@ -13,16 +13,16 @@ use crate::key_use::KeyUse;
 use ahash::AHashMap;
 use spec::{BeginSearch, CommandSpec, FindKeys, Flag, FlagSet, KeySpec};
 
-/// What runs when a command is called.
+/// The function that executes a command.
 pub type Handler = fn(&mut Context<'_>, &mut Args<'_>) -> CommandResult;
 
-/// A command: its description and its function. A container (CLIENT, CONFIG) has subcommands, each a
-/// command; its own function runs when no subcommand is named.
+/// A command specification and its handler. A container (`CLIENT`, `CONFIG`) has subcommands, which are commands too;
+/// its own handler runs when no subcommand is given.
 #[derive(Debug)]
 pub struct Command {
-    /// The row.
+    /// The specification.
     pub spec: CommandSpec,
-    /// The function.
+    /// The handler.
     pub run: Handler,
     /// Subcommands, for a container.
     pub subcommands: &'static [&'static Command],
@@ -31,61 +31,61 @@ pub struct Command {
 /// Which part of the keyspace a command locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Nothing.
+    /// No locks.
     None,
-    /// The shards of its keys.
+    /// The shards of the command's keys.
     Keys,
-    /// Everything, for an instant.
+    /// The entire keyspace, briefly.
     All,
 }
 
-/// A command as the table holds it.
+/// An entry in the command table.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
-pub struct Registered {
-    /// The row and function.
+pub struct CommandEntry {
+    /// The specification and handler.
     pub command: &'static Command,
-    /// Its place in the table, and that of its statistics.
+    /// The index in the command table and in the statistics.
     pub index: usize,
-    /// Lower case, `container|name` for a subcommand.
+    /// The lowercase name, or `container|name` for a subcommand.
     pub full_name: String,
-    /// Its flags as bits.
+    /// The command flags as a bit set.
     pub flags: FlagSet,
-    /// Words, the name included; a minimum if negative.
+    /// The number of arguments, including the name. A negative value is a minimum.
     pub arity: i64,
-    /// What it locks.
+    /// The lock scope.
     pub scope: Scope,
-    /// It may change data, though they need not mean anything else afterwards.
+    /// The command may modify stored data, even if the logical value stays the same.
     pub may_change: bool,
-    /// It has one key, always at the same place.
+    /// The command has exactly one key, at a fixed position.
     pub is_one_key: bool,
-    /// The word of its first key, 0 if that is not always the same one. Behind a word that counts keys there may be none.
+    /// The position of the first key, or 0 if it varies. If it follows a key count, the key may be absent.
     pub first_key: usize,
-    /// The gates that may refuse it.
+    /// The admission checks that apply to the command.
     pub gates: GateSet,
-    /// What it does to which keys, for users who may not use all of them.
+    /// How the command accesses its keys, for ACL key permissions.
     pub key_uses: Vec<KeyUse>,
-    /// The databases that it accesses, for users who may not use all of them.
+    /// The databases that the command accesses, for ACL database permissions.
     pub(crate) database_use: DatabaseUse,
-    /// Words that name it: 1, or 2 for a subcommand.
+    /// The number of arguments that form the name: 1, or 2 for a subcommand.
     pub name_words: usize,
     /// Subcommands by lower-case name.
-    pub subcommands: Vec<&'static Registered>,
+    pub subcommands: Vec<&'static CommandEntry>,
 }
 
-impl Registered {
-    /// Whether `words` words are enough and not too many.
+impl CommandEntry {
+    /// Returns whether `words` arguments satisfy the arity.
     pub fn fits(&self, words: usize) -> bool {
         let words = i64::try_from(words).unwrap_or(i64::MAX);
         if self.arity >= 0 { words == self.arity } else { words >= -self.arity }
     }
 
-    /// Whether nothing behind it is parsed before it has run.
+    /// Returns whether the command must run before later requests of its connection are parsed.
     pub fn ends_window(&self) -> bool {
-        self.flags.has(Flag::EndsWindow)
+        self.flags.has(Flag::EndsBatch)
     }
 
-    /// What it locks for `request`: its keys, if that is all its words let it reach.
+    /// Returns the lock scope for `request`. It is narrowed to the keys if the arguments cannot reach other keys.
     #[inline]
     pub fn scope_of(&self, request: Request<'_>) -> Scope {
         let spec = &self.command.spec;
@@ -97,7 +97,7 @@ impl Registered {
         self.scope
     }
 
-    /// The keys of `request`, in order. `None` if the words do not fit the row.
+    /// Returns the keys of `request` in order, or no keys if the arguments do not match the specification.
     pub fn keys<'a>(
         &self,
         request: Request<'a>,
@@ -106,57 +106,57 @@ impl Registered {
     }
 }
 
-/// The longest name that is looked up.
+/// The maximum length of a command name in a lookup.
 const NAME_BYTES_MAX: usize = 32;
 
-/// The longest name that fits a word.
+/// The maximum length of a name that fits in a `u64`.
 const SHORT_BYTES_MAX: usize = size_of::<u64>();
-/// Places for short names, several for each command.
-const SHORT_PLACES: usize = 1024;
-/// Places that are looked at for one name.
+/// The number of buckets for short names, several per command.
+const SHORT_BUCKETS: usize = 1024;
+/// The maximum number of buckets probed for one name.
 const SHORT_PROBES: usize = 8;
 
-/// Commands by short names: a search looks at a few places from the name's own on.
+/// A hash table of commands with short names, with bounded linear probing.
 #[derive(Clone, Debug)]
-struct ShortNames(Box<[Option<(u64, &'static Registered)>]>);
+struct ShortNames(Box<[Option<(u64, &'static CommandEntry)>]>);
 
 impl ShortNames {
     fn new() -> ShortNames {
-        ShortNames(vec![None; SHORT_PLACES].into())
+        ShortNames(vec![None; SHORT_BUCKETS].into())
     }
 
-    /// A short name in lower case as one word; no name holds a zero.
+    /// Packs a lowercased short name into a `u64`. No name contains a zero byte.
     #[inline]
     fn word_of(name: &[u8]) -> Option<u64> {
         if name.len() > SHORT_BYTES_MAX || name.last().is_none_or(|&byte| byte == 0) {
             return None;
         }
-        // In a register: a word that is read from bytes which were just copied waits for them.
+        // Build the value in a register: loading it from bytes that were just stored would stall.
         let lower = name.iter().rev().map(u8::to_ascii_lowercase);
         Some(lower.fold(0, |word, byte| word << u8::BITS | u64::from(byte)))
     }
 
     #[inline]
-    fn places(word: u64) -> impl Iterator<Item = usize> {
-        /// The highest bits of a product with it depend on all bits of the other factor.
+    fn buckets(word: u64) -> impl Iterator<Item = usize> {
+        /// Multiplier for Fibonacci hashing: the top bits of the product depend on all input bits.
         const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
-        let first = word.wrapping_mul(SPREAD) >> (u64::BITS - SHORT_PLACES.ilog2());
+        let first = word.wrapping_mul(SPREAD) >> (u64::BITS - SHORT_BUCKETS.ilog2());
         let first = usize::try_from(first).unwrap_or(0);
-        (first..first + SHORT_PROBES).map(|at| at % SHORT_PLACES)
+        (first..first + SHORT_PROBES).map(|at| at % SHORT_BUCKETS)
     }
 
     #[inline]
-    fn find(&self, name: &[u8]) -> Option<&'static Registered> {
+    fn find(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         let word = ShortNames::word_of(name)?;
-        let mut found = ShortNames::places(word).map_while(|at| self.0[at]);
+        let mut found = ShortNames::buckets(word).map_while(|at| self.0[at]);
         found.find(|(other, _)| *other == word).map(|(_, command)| command)
     }
 
-    /// Adds a command, unless its name is long or all places for it are taken.
-    fn add(&mut self, name: &[u8], command: &'static Registered) {
+    /// Adds a command, unless its name is too long or all of its buckets are occupied.
+    fn add(&mut self, name: &[u8], command: &'static CommandEntry) {
         let Some(word) = ShortNames::word_of(name) else { return };
         let is_free = |at: &usize| self.0[*at].is_none_or(|(other, _)| other == word);
-        if let Some(at) = ShortNames::places(word).find(is_free) {
+        if let Some(at) = ShortNames::buckets(word).find(is_free) {
             self.0[at] = Some((word, command));
         }
     }
@@ -166,20 +166,20 @@ impl ShortNames {
 #[derive(Clone, Debug)]
 pub struct CommandTable {
     short: ShortNames,
-    by_name: AHashMap<Box<[u8]>, &'static Registered>,
-    all: Vec<&'static Registered>,
-    ordered: Vec<&'static Registered>,
+    by_name: AHashMap<Box<[u8]>, &'static CommandEntry>,
+    all: Vec<&'static CommandEntry>,
+    ordered: Vec<&'static CommandEntry>,
 }
 
 impl CommandTable {
-    /// See [`Waiting::is_executing`].
-    pub fn is_executing(&self, waiting: &Waiting) -> bool {
+    /// See [`Waiter::is_executing`].
+    pub fn is_executing(&self, waiting: &Waiter) -> bool {
         let command = self.at(waiting.command);
         waiting.is_executing(&command.full_name, command.flags.has(Flag::Blocking))
     }
 
-    /// The table of `commands`, with some renamed (`rename-command`; an empty new name removes). The
-    /// table lives as long as the process.
+    /// Builds the table of `commands` and applies `rename-command`; an empty new name removes the command. The table
+    /// lives until the process exits.
     pub fn new(commands: &[&'static Command], renamed: &[(Vec<u8>, Vec<u8>)]) -> CommandTable {
         let mut table = CommandTable {
             short: ShortNames::new(),
@@ -205,7 +205,7 @@ impl CommandTable {
         &mut self,
         command: &'static Command,
         container: Option<&str>,
-    ) -> &'static Registered {
+    ) -> &'static CommandEntry {
         let spec = &command.spec;
         let flags = spec.flag_set();
         let full_name =
@@ -213,9 +213,12 @@ impl CommandTable {
         let name_words = if container.is_some() { 2 } else { 1 };
         let subcommands: Vec<_> =
             command.subcommands.iter().map(|sub| self.register(sub, Some(spec.name))).collect();
-        let runs_alone = subcommands.is_empty() || !spec.args.is_empty();
-        let arity =
-            if runs_alone { spec.arity(if container.is_some() { 2 } else { 1 }) } else { -2 };
+        let runs_without_subcommand = subcommands.is_empty() || !spec.args.is_empty();
+        let arity = if runs_without_subcommand {
+            spec.arity(if container.is_some() { 2 } else { 1 })
+        } else {
+            -2
+        };
         let scope = if flags.has(Flag::WholeKeyspace) {
             Scope::All
         } else if spec.keys.iter().all(KeySpec::is_no_key) {
@@ -226,7 +229,7 @@ impl CommandTable {
         let only_reads = flags.has(Flag::ReadOnly) && !flags.has(Flag::MayReplicate);
         let may_change = flags.has(Flag::Write) || scope != Scope::None && !only_reads;
         let index = self.all.len();
-        let registered: &'static Registered = Box::leak(Box::new(Registered {
+        let registered: &'static CommandEntry = Box::leak(Box::new(CommandEntry {
             command,
             index,
             flags,
@@ -251,14 +254,14 @@ impl CommandTable {
         acl::Commands::new(self.all.iter().map(|one| (&*one.full_name, &one.command.spec)))
     }
 
-    /// The command of that name in any case.
+    /// Looks up a command by name, ignoring case.
     #[inline]
-    pub fn find(&self, name: &[u8]) -> Option<&'static Registered> {
+    pub fn find(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         self.short.find(name).or_else(|| self.find_any(name))
     }
 
-    /// As [`CommandTable::find`], whatever the name's length.
-    fn find_any(&self, name: &[u8]) -> Option<&'static Registered> {
+    /// Like [`CommandTable::find`], for names of any length.
+    fn find_any(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         let mut lower = [0; NAME_BYTES_MAX];
         let lower = lower.get_mut(..name.len())?;
         lower.copy_from_slice(name);
@@ -266,9 +269,9 @@ impl CommandTable {
         self.by_name.get(&*lower).copied()
     }
 
-    /// The command that `request` names, its subcommand if it is a container that has it.
+    /// Returns the command that `request` names, or its subcommand if that exists.
     #[inline]
-    pub fn resolve(&self, request: Request<'_>) -> Option<&'static Registered> {
+    pub fn resolve(&self, request: Request<'_>) -> Option<&'static CommandEntry> {
         let found = self.find(request.word(0))?;
         if found.subcommands.is_empty() || request.len() < 2 {
             return Some(found);
@@ -281,34 +284,34 @@ impl CommandTable {
         Some(sub.copied().unwrap_or(found))
     }
 
-    /// The command of that full name: `get`, or `config|set` for a subcommand.
-    pub fn find_full(&self, name: &[u8]) -> Option<&'static Registered> {
+    /// Looks up a command by full name, such as `get` or `config|set`.
+    pub fn find_full(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         let mut words = name.splitn(2, |&byte| byte == b'|');
         let found = self.find(words.next()?)?;
         let Some(name) = words.next() else { return Some(found) };
         let is_named =
-            |sub: &&&Registered| sub.command.spec.name.as_bytes().eq_ignore_ascii_case(name);
+            |sub: &&&CommandEntry| sub.command.spec.name.as_bytes().eq_ignore_ascii_case(name);
         found.subcommands.iter().find(is_named).copied()
     }
 
-    /// Commands without subcommands, in the order of the rows.
-    pub fn commands(&self) -> &[&'static Registered] {
+    /// Returns the top-level commands in definition order.
+    pub fn commands(&self) -> &[&'static CommandEntry] {
         &self.ordered
     }
 
-    /// The command at place `index` of [`CommandTable::all`].
+    /// Returns the command at `index` in [`CommandTable::all`].
     #[inline]
-    pub(crate) fn at(&self, index: usize) -> &'static Registered {
+    pub(crate) fn at(&self, index: usize) -> &'static CommandEntry {
         self.all[index]
     }
 
-    /// Commands and subcommands, by the place of their statistics.
-    pub fn all(&self) -> &[&'static Registered] {
+    /// Returns all commands and subcommands, ordered by statistics index.
+    pub fn all(&self) -> &[&'static CommandEntry] {
         &self.all
     }
 }
 
-/// Where the first key of a command stands.
+/// Returns the position of a command's first key, or 0 if it varies.
 fn first_key(spec: &CommandSpec) -> usize {
     match spec.keys.first().map(|keys| (keys.begin, keys.find)) {
         Some((BeginSearch::Index(at), FindKeys::Count { first, .. })) => at + first,

@@ -1,5 +1,4 @@
-//! The command logs: commands that ran long, that were large, or whose replies were; newest first,
-//! bounded.
+//! The command logs: bounded lists of slow commands, large requests and large replies, newest first.
 
 use crate::args::{OwnedRequest, Request};
 use base::lock::{Mutex, Rank};
@@ -17,31 +16,31 @@ pub struct LogLimits {
     pub argument_bytes: usize,
 }
 
-/// What a command is remembered for.
+/// The reason why a command is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It ran long; counted in microseconds.
+    /// The command was slow; measured in microseconds.
     Slow,
-    /// Its words were large; counted in bytes.
+    /// The request was large; measured in bytes.
     LargeRequest,
-    /// Its reply was large; counted in bytes.
+    /// The reply was large; measured in bytes.
     LargeReply,
 }
 
-/// One command that is remembered.
+/// An entry in a command log.
 #[derive(Clone, Debug)]
 pub struct LoggedCommand {
-    /// Rises by one for each.
+    /// Increases by 1 with each entry.
     pub id: u64,
     /// Unix seconds.
     pub time_s: u64,
-    /// How long it ran, or how large it was.
+    /// The duration or size.
     pub amount: u64,
-    /// Its words, shortened.
+    /// The truncated arguments.
     pub request: OwnedRequest,
-    /// Who called it.
+    /// The client's address.
     pub address: String,
-    /// The caller's name.
+    /// The client's name.
     pub name: Vec<u8>,
 }
 
@@ -50,7 +49,7 @@ pub struct LoggedCommand {
 pub struct CommandLogs([CommandLog; 3]);
 
 impl CommandLogs {
-    /// The log of one reason.
+    /// Returns the log for `reason`.
     pub fn of(&self, reason: Reason) -> &CommandLog {
         &self.0[reason as usize]
     }
@@ -96,28 +95,28 @@ impl CommandLog {
         log.entries.truncate(limits.entries);
     }
 
-    /// The newest `count` entries.
+    /// Returns the newest `count` entries.
     pub fn newest(&self, count: usize) -> Vec<LoggedCommand> {
         self.0.lock().entries.iter().take(count).cloned().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.lock().entries.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether the log is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Forgets all.
+    /// Removes all entries.
     pub fn clear(&self) {
         self.0.lock().entries.clear();
     }
 }
 
-/// `request` with its passwords hidden, if its command may have any.
+/// Returns `request` with its passwords redacted, if the command can contain any.
 pub(crate) fn redacted(secrets: &Secrets, request: Request<'_>) -> Option<OwnedRequest> {
     let is = |at: usize, word: &str| request.word(at).eq_ignore_ascii_case(word.as_bytes());
     let hides = |at: usize| match *secrets {

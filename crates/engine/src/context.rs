@@ -1,11 +1,11 @@
-//! What a handler is given.
+//! The context passed to command handlers.
 
 use crate::args::Request;
-use crate::blocking::{Wait, Waiting};
-use crate::command::Registered;
+use crate::blocking::{Wait, Waiter};
+use crate::command::CommandEntry;
 use crate::effects::{Effects, Event};
 use crate::keys::Keys;
-use crate::migration::{Migration, Parcel, Target};
+use crate::migration::{Migration, SerializedKey, Target};
 use crate::node::Node;
 pub use crate::outcome::Outcome;
 use crate::session::{Blocked, Session};
@@ -14,39 +14,38 @@ use keyspace::Exclusive;
 use resp::reply::Writer;
 use std::sync::Arc;
 
-/// The world of one running command.
+/// The context of one running command.
 ///
-/// A handler parses its arguments, acts on `keys`, declares `effects` and writes one reply, in this
-/// order. It never locks, replicates, publishes or wakes by itself.
+/// A handler parses its arguments, operates on `keys`, declares `effects` and writes one reply, in this order. It never
+/// takes locks, replicates, publishes or wakes clients.
 pub struct Context<'a> {
     /// The node.
     pub node: &'a Node,
     /// The connection.
     pub session: &'a mut Session,
-    /// The keys it has declared, in the session's database.
+    /// The command's declared keys, in the session's database.
     pub keys: Keys<'a>,
-    /// The whole keyspace, if the command (or the transaction it runs in) has it alone.
-    pub alone: Option<&'a Exclusive<'a>>,
-    /// What it has done.
+    /// The exclusive keyspace lock, if the command or its transaction holds it.
+    pub exclusive: Option<&'a Exclusive<'a>>,
+    /// The effects that the command has declared.
     pub effects: &'a mut Effects,
-    /// Its reply.
+    /// The reply writer.
     pub reply: Writer<'a>,
-    /// Unix time at which it began.
+    /// The Unix time at which the command started.
     pub now: Millis,
-    /// Which command it is.
-    pub command: &'static Registered,
-    /// What the loop is to do with the connection afterwards.
+    /// The running command.
+    pub command: &'static CommandEntry,
+    /// The action that the event loop takes on the connection afterwards.
     pub outcome: &'a mut Outcome,
 }
 
 impl Context<'_> {
-    /// Whether the command may wait: not inside of a transaction, nor in the primary's stream.
+    /// Returns whether the command may block. It may not in a transaction or in the replication stream.
     pub fn may_block(&self) -> bool {
         !self.session.executing && !self.session.info.primary
     }
 
-    /// Declares `changes` changes of `key` that are told of as `event`, and behind it that the key has
-    /// gone, if it has.
+    /// Declares `changes` changes of `key` with the notification `event`, followed by a deletion event if `has_gone`.
     pub fn changed(&mut self, key: &[u8], event: Event, changes: usize, has_gone: bool) {
         self.effects.changed_by(self.keys.db, key, event, changes);
         if has_gone {
@@ -54,8 +53,7 @@ impl Context<'_> {
         }
     }
 
-    /// Takes `key` out, for instance because what was to be stored there is empty. False if there was
-    /// nothing.
+    /// Deletes `key`, for example because the result to store there is empty. Returns whether it existed.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         let Some(entry) = self.keys.remove(key) else { return false };
         self.node.lazyfree.entry(entry, self.node.settings.lazyfree_lazy_server_del.get());
@@ -63,7 +61,7 @@ impl Context<'_> {
         true
     }
 
-    /// Lets the connection wait for keys, whose locks the command holds; the handler writes no reply.
+    /// Blocks the connection on keys that the command has locked. The handler must not write a reply.
     pub fn block(&mut self, request: Request<'_>, wait: Wait<'_>) {
         *self.outcome = Outcome::Blocked;
         if self.session.served {
@@ -75,27 +73,34 @@ impl Context<'_> {
         self.session.blocked = Some(Blocked::Keys(waiting));
     }
 
-    /// Leaves the answer to whoever takes the claim of what is given back, and calls [`Node::answer`]. The handler writes
-    /// no reply.
-    pub fn answer_later(&mut self, request: Request<'_>) -> Arc<Waiting> {
+    /// Defers the reply to the thread that claims the returned waiter and calls [`Node::answer`]. The handler must not
+    /// write a reply.
+    pub fn answer_later(&mut self, request: Request<'_>) -> Arc<Waiter> {
         *self.outcome = Outcome::Blocked;
         let waiting = self.session.wait_for_answer(self.command.index, request);
         self.session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
         waiting
     }
 
-    /// Lets the connection wait until `parcels`, whose keys' locks the command holds, have gone to
-    /// `target`. The handler writes no reply; it runs again with what has become of them.
-    pub fn hand_off(&mut self, request: Request<'_>, target: Target, parcels: Vec<Parcel>) {
+    /// Blocks the connection until `serialized_keys` have been sent to `target`. The command must have locked their keys. The
+    /// handler must not write a reply; it runs again with the result of the transfer.
+    pub fn hand_off(
+        &mut self,
+        request: Request<'_>,
+        target: Target,
+        serialized_keys: Vec<SerializedKey>,
+    ) {
         *self.outcome = Outcome::Blocked;
         let waiting = self.session.wait(self.command.index, request, Wait::for_itself());
         if !target.copy {
-            self.node.taken.begin_move(parcels.iter().map(|parcel| &*parcel.key));
+            self.node
+                .reservations
+                .begin_move(serialized_keys.iter().map(|serialized| &*serialized.key));
         }
         self.session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
         let (began_us, as_primary) =
             (base::clock::monotonic_us(), !self.node.replication.is_replica());
-        let migration = Migration { target, parcels, waiting, began_us, as_primary };
+        let migration = Migration { target, serialized_keys, waiting, began_us, as_primary };
         self.session.leaving = Some(Box::new(migration));
     }
 }

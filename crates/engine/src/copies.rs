@@ -1,30 +1,30 @@
-//! What WAIT and WAITAOF wait for: copies of a connection's writes, at replicas or on disks.
+//! The conditions of `WAIT` and `WAITAOF`: copies of a connection's writes on replicas or on disk.
 
 use crate::append_only::AppendOnly;
 use crate::replication::Replication;
 use base::Offset;
 use resp::reply::Writer;
 
-/// What WAITAOF says where there is no file that it could wait for.
+/// The error that `WAITAOF` returns if there is no local append-only file to wait for.
 pub const NO_FILE: &str =
     "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
-/// Copies of what the log holds up to some offset.
+/// The required copies of the replication log up to an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// So many replicas hold it (WAIT).
+    /// This many replicas have acknowledged the offset (`WAIT`).
     Held(usize),
-    /// It is durable here, if `local`, and at so many replicas (WAITAOF).
+    /// The offset is durable on this node, if `local` is set, and on `replicas` replicas (`WAITAOF`).
     Durable {
-        /// Here as well.
+        /// A local copy is required.
         local: bool,
-        /// At so many others.
+        /// The number of replicas required.
         replicas: usize,
     },
 }
 
 impl Copies {
-    /// Whether there are enough of what the log holds up to `offset`.
+    /// Returns whether enough copies have reached `offset`.
     pub fn are_there(self, replication: &Replication, file: &AppendOnly, offset: Offset) -> bool {
         match self {
             Copies::Held(count) => replication.acknowledged(offset) >= count,
@@ -34,12 +34,12 @@ impl Copies {
         }
     }
 
-    /// Whether one of them is to be in a file of this node.
+    /// Returns whether a copy in this node's append-only file is required.
     pub fn need_file(self) -> bool {
         matches!(self, Copies::Durable { local: true, .. })
     }
 
-    /// Says how many there are.
+    /// Replies with the current number of copies.
     pub fn reply(
         self,
         replication: &Replication,

@@ -1,11 +1,11 @@
-//! Housekeeping of the node, ten times a second, on the first loop.
+//! Periodic node maintenance, which runs 10 times per second on the first event loop.
 
 use crate::defrag;
 use crate::node::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// One round: derived state, rates, memory.
+/// Updates derived state, rates and memory usage.
 pub fn tick(node: &Arc<Node>) {
     if node.cron_paused.load(Ordering::Relaxed) {
         return;

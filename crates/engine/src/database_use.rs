@@ -70,7 +70,7 @@ impl DatabaseUse {
             DatabaseUse::Copy => (Some(Database::Selected(selected)), 4..request.len()),
             DatabaseUse::All => (Some(Database::All(count)), 0..0),
         };
-        // The other arguments of COPY are the words DB and REPLACE, which are not numbers.
+        // The other arguments of COPY are the tokens DB and REPLACE, which are not numbers.
         let named = positions.filter_map(move |at| {
             // The command itself rejects an index that is out of range.
             let id = named_at(request, at).filter(|id| *id < count)?;

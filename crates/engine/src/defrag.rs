@@ -1,13 +1,12 @@
-//! Active defragmentation: while too much memory is held by slabs of the allocator that are nearly empty,
-//! what is left in them is moved together, so that their pages go back.
+//! Active defragmentation: when nearly empty allocator slabs hold too much memory, their remaining allocations are
+//! compacted so that the pages can be released.
 //!
-//! Housekeeping looks once a second how much of the slabs is not used. If that is more than the settings
-//! allow, it starts the thread `defrag` ([`pass`]), which goes through the shards in steps of at most about
-//! a quarter of a millisecond under one lock, and rests in between, so that it runs for the share of the
-//! time that the settings say: the more there is to gain, the more. When it has been through everything it
-//! looks again, and ends if it is good. What it moves, and how it knows what to move, stands in `structures::Mover`.
+//! The cron task measures unused slab memory once per second. If it exceeds the configured thresholds, the task starts
+//! the `defrag` thread ([`pass`]). The thread scans the shards in steps of about 250 µs under one lock, and sleeps
+//! between steps to use the configured share of CPU time, which grows with the fragmentation. After a full pass it
+//! measures again, and exits if fragmentation is low enough. `structures::Mover` decides which allocations move.
 //!
-//! Moving something is no change: walks may be under way, and nobody is told.
+//! Moving an allocation is not a modification: snapshot scans may be in progress, and no notification is sent.
 //!
 //! Source: Redis documentation, the comments of `redis.conf` on active defragmentation and INFO.
 
@@ -17,13 +16,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use structures::Hints;
 
-/// What is known of defragmentation.
+/// The state and counters of active defragmentation.
 #[derive(Debug, Default)]
 pub struct Defrag {
     hints: OnceLock<Option<Hints>>,
-    /// Percent of its time that the thread runs; zero if there is none.
+    /// The percentage of time that the thread runs, or 0 if there is no thread.
     running: AtomicU64,
-    looked_at_ms: AtomicU64,
+    checked_at_ms: AtomicU64,
     began_us: AtomicU64,
     spent_us: AtomicU64,
     hits: AtomicU64,
@@ -32,27 +31,27 @@ pub struct Defrag {
     key_misses: AtomicU64,
 }
 
-/// The figures of INFO.
+/// The defragmentation statistics for `INFO`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
-    /// Percent of a processor that moving is to take now.
+pub struct DefragStats {
+    /// The current CPU target, in percent.
     pub running: u64,
     /// Allocations that were moved.
     pub hits: u64,
-    /// Allocations that were looked at and left where they are.
+    /// Allocations that were examined but not moved.
     pub misses: u64,
-    /// Keys of which something was moved.
+    /// Keys with at least one moved allocation.
     pub key_hits: u64,
-    /// Keys of which nothing was.
+    /// Keys with no moved allocation.
     pub key_misses: u64,
-    /// Milliseconds for which there was too much fragmentation.
+    /// Total milliseconds spent above the fragmentation threshold.
     pub total_ms: u64,
-    /// Milliseconds since it became too much; zero if it is not.
+    /// Milliseconds since fragmentation exceeded the threshold, or 0 if it is below.
     pub current_ms: u64,
 }
 
 impl Defrag {
-    /// Whether the allocator tells what should be moved.
+    /// Returns whether the allocator provides defragmentation hints.
     pub fn is_possible(&self) -> bool {
         self.hints().is_some()
     }
@@ -61,8 +60,8 @@ impl Defrag {
         *self.hints.get_or_init(Hints::new)
     }
 
-    /// The figures.
-    pub fn figures(&self) -> Figures {
+    /// Returns the statistics.
+    pub fn stats(&self) -> DefragStats {
         let number = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let running = number(&self.running);
         let current_us = if running == 0 {
@@ -70,7 +69,7 @@ impl Defrag {
         } else {
             base::clock::monotonic_us().saturating_sub(number(&self.began_us))
         };
-        Figures {
+        DefragStats {
             running,
             hits: number(&self.hits),
             misses: number(&self.misses),
@@ -81,7 +80,7 @@ impl Defrag {
         }
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the counters for `CONFIG RESETSTAT`.
     pub fn reset(&self) {
         for counter in [&self.hits, &self.misses, &self.key_hits, &self.key_misses, &self.spent_us]
         {

@@ -1,21 +1,21 @@
-//! Effects: what a command has done, declared by its handler and carried out here, in one fixed order.
+//! Command effects, which a handler declares and this module performs in a fixed order.
 //!
-//! While the shard locks are still held: expired keys first, then the command's own changes, are
-//! appended to the log as one batch, framed by MULTI and EXEC if it has more than one command, as in
-//! stock; then events are published. Watched keys and snapshot walks have
-//! been served by the shard at the moment of the change. By default a changing command is logged as
-//! it came; a handler whose effect depends on time, chance or state logs something absolute instead.
+//! While the shard locks are still held, expired keys and then the command's own changes are appended to the
+//! replication log as one batch. As in Redis, a batch of several commands is wrapped in `MULTI` and `EXEC`. Events are
+//! published next. Watched keys and snapshot scans were already handled by the shard at the time of the change. By
+//! default, a write is logged verbatim; a handler whose effect depends on time, randomness or state logs a
+//! deterministic command instead.
 
-mod audience;
+mod propagation;
 
-use self::audience::Audience;
+use self::propagation::Propagation;
 use crate::args::Request;
 use crate::blocking::DbKey;
 pub use crate::event::Event;
-use crate::failure::Whole;
+use crate::failure::PanicGuard;
 use crate::node::Node;
-use crate::notes;
-use crate::tracking::Changed;
+use crate::observer_flags;
+use crate::tracking::Invalidation;
 use base::Offset;
 use oplog::{Batch, Framing};
 use scripting::Targets;
@@ -23,30 +23,30 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use values::Kind;
 
-/// Bytes of a buffer that are kept for the next command.
-const REPLACED_BYTES_KEPT: usize = 64 << 10;
-/// Commands and events for which room is kept.
-const REPLACED_COMMANDS_KEPT: usize = 1 << 10;
-const EVENTS_KEPT: usize = 1 << 10;
+/// The buffer capacity retained for the next command, in bytes.
+const REPLACED_BYTES_RETAINED: usize = 64 << 10;
+/// The capacities retained for commands and events.
+const REPLACED_COMMANDS_RETAINED: usize = 1 << 10;
+const EVENTS_RETAINED: usize = 1 << 10;
 
-/// How a changing command is logged.
+/// How a write command is logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Logging {
     #[default]
-    AsItCame,
-    Replaced,
-    Nothing,
+    Verbatim,
+    Replacement,
+    Suppressed,
 }
 
-/// Commands to be logged instead of the one that runs, encoded, in buffers that are used again.
+/// Encoded commands to log instead of the running command. The buffers are reused.
 #[derive(Debug, Default)]
-struct Replaced {
+struct Replacement {
     bytes: Vec<u8>,
-    /// The database of each, and where it ends.
+    /// The database and end position of each command.
     commands: Vec<(u32, usize)>,
 }
 
-impl Replaced {
+impl Replacement {
     fn add(&mut self, db: u32, words: &[&[u8]]) {
         resp::command_into(&mut self.bytes, words);
         self.commands.push((db, self.bytes.len()));
@@ -56,13 +56,13 @@ impl Replaced {
     fn clear(&mut self) {
         if !self.commands.is_empty() {
             self.bytes.clear();
-            self.bytes.shrink_to(REPLACED_BYTES_KEPT);
+            self.bytes.shrink_to(REPLACED_BYTES_RETAINED);
             self.commands.clear();
-            self.commands.shrink_to(REPLACED_COMMANDS_KEPT);
+            self.commands.shrink_to(REPLACED_COMMANDS_RETAINED);
         }
     }
 
-    /// The database and the bytes of the command, if there is just one.
+    /// Returns the database and bytes of the command if there is exactly one.
     fn single(&self) -> Option<(u32, &[u8])> {
         let [(db, _)] = self.commands[..] else { return None };
         Some((db, &self.bytes))
@@ -77,31 +77,31 @@ impl Replaced {
     }
 }
 
-/// The effects of the command that runs, or of the transaction it belongs to.
+/// The effects of the running command or of its transaction.
 #[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
 pub struct Effects {
     batch: Batch,
     batched: usize,
-    /// The log's end behind the command that runs, if that has needed no batch.
+    /// The end of the log after the running command, if it was appended without a batch.
     appended: Option<Offset>,
     dirty: u64,
     logging: Logging,
-    replaced: Replaced,
+    replaced: Replacement,
     listening: bool,
     events: Vec<(u32, Event, Box<[u8]>)>,
-    /// Where the events of the command that runs begin.
+    /// The index of the running command's first event.
     events_begin: usize,
     in_transaction: bool,
-    audience: Audience,
-    /// Some connection waited for a key when the command began.
-    somebody_waits: bool,
-    /// Keys that have changed while somebody waited.
+    propagation: Propagation,
+    /// A connection was blocked on a key when the command started.
+    has_waiters: bool,
+    /// Keys that changed while connections were blocked.
     ready: VecDeque<DbKey>,
     all_ready: bool,
-    /// Keys that have changed and that clients cache, not told yet.
-    cached: Vec<Changed>,
-    /// All keys have changed, not told yet.
+    /// Tracked keys whose invalidation messages are pending.
+    cached: Vec<Invalidation>,
+    /// An invalidation of all keys is pending.
     all_cached: bool,
 }
 
@@ -113,33 +113,33 @@ impl Effects {
         self.notify(db, key, event);
     }
 
-    /// Declares `changes` changes of `key` that are told of as one.
+    /// Declares `changes` changes of `key` with a single event.
     pub fn changed_by(&mut self, db: u32, key: &[u8], event: Event, changes: usize) {
         self.dirty += changes as u64;
         self.waited_for(db, key);
         self.notify(db, key, event);
     }
 
-    /// Declares that the bytes at `key` have changed though its meaning has not: no event tells of it.
+    /// Declares that a value's bytes changed but its meaning did not. No event is published.
     pub fn changed_silently(&mut self) {
         self.dirty += 1;
     }
 
-    /// Notes that those who wait for `key` are to be looked after.
+    /// Marks `key` as ready, so that its waiters are served.
     #[inline]
     pub fn waited_for(&mut self, db: u32, key: &[u8]) {
-        if self.somebody_waits {
+        if self.has_waiters {
             self.ready.push_back((db, key.into()));
         }
     }
 
-    /// Whether keys that are waited for may have changed.
+    /// Returns whether keys with waiters may have changed.
     #[inline]
     pub(crate) fn has_ready(&self) -> bool {
         self.all_ready || !self.ready.is_empty()
     }
 
-    /// The next key that has changed and is waited for.
+    /// Returns the next changed key that has waiters.
     pub(crate) fn next_ready(&mut self, node: &Node) -> Option<DbKey> {
         if std::mem::take(&mut self.all_ready) {
             self.ready.extend(node.waiters.keys());
@@ -152,7 +152,7 @@ impl Effects {
         None
     }
 
-    /// Declares an event that is no change of its own.
+    /// Declares an event without counting a change.
     #[inline]
     pub fn notify(&mut self, db: u32, key: &[u8], event: Event) {
         self.waited_for(db, key);
@@ -161,44 +161,44 @@ impl Effects {
         }
     }
 
-    /// Whether the log lacks changes of commands that have run: those of a transaction that goes on.
+    /// Returns whether the current transaction has changes that are not in the log yet.
     #[inline]
-    pub(crate) fn owe_changes(&self) -> bool {
+    pub(crate) fn has_unlogged_changes(&self) -> bool {
         self.batched > 0
     }
 
-    /// Declares a change that concerns no single key (FLUSHDB, SWAPDB).
+    /// Declares a change that affects a whole database (`FLUSHDB`, `SWAPDB`).
     pub fn changed_database(&mut self, changes: u64) {
         self.dirty += changes.max(1);
-        self.all_ready |= self.somebody_waits;
+        self.all_ready |= self.has_waiters;
         self.all_cached = true;
     }
 
-    /// Lets everybody who waits for a key be looked after.
+    /// Marks all keys with waiters as ready.
     pub(crate) fn everything_ready(&mut self) {
         self.all_ready = true;
     }
 
-    /// Logs `words` instead of the command as it came. May be called more than once. They join the
-    /// batch when the command ends, behind the keys that it found expired.
+    /// Logs `words` instead of the original command. May be called more than once. The replacements join the batch when
+    /// the command finishes, after the keys that it found expired.
     pub fn log_instead(&mut self, db: u32, words: &[&[u8]]) {
-        self.logging = Logging::Replaced;
+        self.logging = Logging::Replacement;
         self.replaced.add(db, words);
     }
 
     /// Logs nothing.
     pub fn log_nothing(&mut self) {
-        self.logging = Logging::Nothing;
+        self.logging = Logging::Suppressed;
         self.replaced.clear();
     }
 
-    /// Logs the command as it came although no key has changed (PUBLISH).
+    /// Logs the command verbatim even though no key changed (`PUBLISH`).
     pub fn log_anyway(&mut self, db: u32, request: Request<'_>) {
-        self.logging = Logging::Replaced;
+        self.logging = Logging::Replacement;
         self.replaced.add(db, &request.words());
     }
 
-    /// How many changes were declared since [`Effects::begin`].
+    /// Returns the number of changes declared since [`Effects::begin`].
     pub fn dirty(&self) -> u64 {
         self.dirty
     }
@@ -208,76 +208,76 @@ impl Effects {
         self.batched += 1;
     }
 
-    /// Carries out what the transaction has declared so far, before the node's role changes in the
-    /// middle of it: it was done under the old role, and belongs into the old history.
+    /// Performs the effects declared so far, before the node's role changes in the middle of a transaction. They
+    /// happened under the old role and belong to the old replication history.
     pub fn carry_out(&mut self, node: &Node) {
         self.perform(node);
     }
 
-    /// Begins a command.
+    /// Starts a command.
     #[inline]
     pub(crate) fn begin(&mut self, node: &Node) {
         self.dirty = 0;
-        self.logging = Logging::AsItCame;
+        self.logging = Logging::Verbatim;
         self.replaced.clear();
         self.listening = node.notifies();
-        self.somebody_waits = node.waiters.any();
+        self.has_waiters = node.waiters.any();
         self.events_begin = self.events.len();
     }
 
-    /// Begins a transaction: all its effects become one batch.
+    /// Starts a transaction, whose effects form one batch.
     pub(crate) fn begin_transaction(&mut self) {
         self.in_transaction = true;
     }
 
-    /// Forgets what was declared since the last [`Effects::perform`]. Clients that cache what had changed
-    /// are told all the same, since nobody remembers any more that they do.
-    pub(crate) fn take_back(&mut self, node: &Node) {
+    /// Discards the effects declared since the last [`Effects::perform`]. Invalidation messages are still sent, because
+    /// their keys have already been removed from the tracking table.
+    pub(crate) fn roll_back(&mut self, node: &Node) {
         self.batch.begin();
         self.batched = 0;
         self.in_transaction = false;
-        self.audience = Audience::default();
+        self.propagation = Propagation::default();
         self.events.clear();
         self.ready.clear();
         self.all_ready = false;
-        self.tell_caches(node);
+        self.send_invalidations(node);
     }
 
-    /// Keys were missed or made while the command ran: each before whatever else the command did to it.
+    /// Inserts key-miss and new-key events, each before the command's other events for the same key.
     #[cold]
     pub(crate) fn noted(&mut self, noted: Vec<(u32, Event, Box<[u8]>)>) {
         let begin = self.events_begin.min(self.events.len());
-        let told = self.events.split_off(begin);
-        // The place of the first event of each key; there may be very many.
+        let declared = self.events.split_off(begin);
+        // Index the first event of each key, because there may be very many.
         let mut firsts = ahash::HashMap::default();
-        for (at, (db, _, key)) in told.iter().enumerate() {
+        for (at, (db, _, key)) in declared.iter().enumerate() {
             firsts.entry((*db, &**key)).or_insert(at);
         }
-        let mut next = told.len();
-        let place = |one: (u32, Event, Box<[u8]>)| {
-            // Of a key that nothing else was done to: before what was noted behind it.
+        let mut next = declared.len();
+        let position_of = |one: (u32, Event, Box<[u8]>)| {
+            // A key without other events goes before the next recorded event.
             let mut at = firsts.get(&(one.0, &*one.2)).copied().unwrap_or(next);
-            // RENAME makes the new key before it tells of the old one.
-            if at > 0 && told[at - 1].1 == Event::RenameFrom {
+            // RENAME creates the new key before it reports the old one.
+            if at > 0 && declared[at - 1].1 == Event::RenameFrom {
                 at -= 1;
             }
             next = at;
             (at, one)
         };
-        let mut places: Vec<_> = noted.into_iter().rev().map(place).collect();
-        places.reverse();
-        places.sort_by_key(|(at, _)| *at);
-        let mut places = places.into_iter().peekable();
-        for (at, event) in told.into_iter().enumerate() {
-            while let Some((_, noted)) = places.next_if(|(before, _)| *before <= at) {
+        let mut positions: Vec<_> = noted.into_iter().rev().map(position_of).collect();
+        positions.reverse();
+        positions.sort_by_key(|(at, _)| *at);
+        let mut positions = positions.into_iter().peekable();
+        for (at, event) in declared.into_iter().enumerate() {
+            while let Some((_, noted)) = positions.next_if(|(before, _)| *before <= at) {
                 self.events.push(noted);
             }
             self.events.push(event);
         }
-        self.events.extend(places.map(|(_, noted)| noted));
+        self.events.extend(positions.map(|(_, noted)| noted));
     }
 
-    /// A key was found expired and has been taken out: before whatever the command that found it did.
+    /// Records the removal of an expired key, ordered before the effects of the command that found it.
     pub(crate) fn expired(&mut self, node: &Node, db: u32, key: &[u8]) {
         node.stats.expired_keys.fetch_add(1, Ordering::Relaxed);
         node.changes.fetch_add(1, Ordering::Relaxed);
@@ -285,8 +285,8 @@ impl Effects {
         self.delete(node, db, &[verb, key], Event::Expired);
     }
 
-    /// Fields of a hash or members of a set or sorted set were found expired and have been taken out, and
-    /// the key with them if it was `emptied`: before whatever the command that found them did.
+    /// Records the removal of expired hash fields or set or sorted set members, and of the key if it was `emptied`. The
+    /// removal is ordered before the effects of the command that found them.
     pub fn fields_expired(
         &mut self,
         node: &Node,
@@ -304,8 +304,8 @@ impl Effects {
         let mut words: Vec<&[u8]> = vec![verb, key];
         words.extend(fields.iter().map(Vec::as_slice));
         self.push(db, &words);
-        self.gone_by_itself(node, db, key);
-        if node.notes.wanted() & notes::CHANGES != 0 {
+        self.mark_ready_after_removal(node, db, key);
+        if node.observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
         if node.notifies() {
@@ -318,18 +318,17 @@ impl Effects {
         }
     }
 
-    /// As [`Effects::waited_for`], under the lock of a shard that was taken behind `begin`: somebody may have
-    /// come to wait meanwhile.
-    fn gone_by_itself(&mut self, node: &Node, db: u32, key: &[u8]) {
-        self.somebody_waits |= node.waiters.any();
+    /// Like [`Effects::waited_for`], for a shard that was locked after `begin`: a client may have blocked in between.
+    fn mark_ready_after_removal(&mut self, node: &Node, db: u32, key: &[u8]) {
+        self.has_waiters |= node.waiters.any();
         self.waited_for(db, key);
     }
 
-    /// The server itself has deleted a key: logged as `words`, which end with it.
+    /// Records a deletion by the server itself. It is logged as `words`, whose last element is the key.
     pub(crate) fn delete(&mut self, node: &Node, db: u32, words: &[&[u8]; 2], event: Event) {
         self.push(db, words);
-        self.gone_by_itself(node, db, words[1]);
-        if node.notes.wanted() & notes::CHANGES != 0 {
+        self.mark_ready_after_removal(node, db, words[1]);
+        if node.observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, words[1].into(), 0);
         }
         if node.notifies() {
@@ -339,24 +338,24 @@ impl Effects {
         }
     }
 
-    /// Keys of a slot that has come are where clients find them from now on.
+    /// Records that a key of an imported slot moved from the staging database to its final database.
     pub(crate) fn brought(&mut self, node: &Node, (from, to): (u32, u32), key: &[u8]) {
         self.push(from, &[b"MOVE", key, itoa::Buffer::new().format(to).as_bytes()]);
-        if node.notes.wanted() & notes::CHANGES != 0 {
+        if node.observers.enabled() & observer_flags::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }
     }
 
-    /// `by` has changed `key`, whose shard's lock is held; clients may cache it.
+    /// Queues the invalidation of `key`, which client `by` changed. The key's shard must be locked.
     pub(crate) fn changed_cached(&mut self, node: &Node, key: Box<[u8]>, by: u64) {
         self.cached.extend(node.tracking.change(key, by));
     }
 
-    /// Tells of keys that clients cache, while the locks are still held.
+    /// Sends the pending invalidation messages while the locks are still held.
     #[inline]
-    pub(crate) fn tell_caches(&mut self, node: &Node) {
+    pub(crate) fn send_invalidations(&mut self, node: &Node) {
         if !self.cached.is_empty() {
-            node.tracking.tell(&node.clients, &node.loops, &self.cached);
+            node.tracking.invalidate(&node.clients, &node.loops, &self.cached);
             self.cached.clear();
         }
         if std::mem::take(&mut self.all_cached) {
@@ -364,14 +363,14 @@ impl Effects {
         }
     }
 
-    /// Ends a command that has run: its own change joins the batch. Most are all that there is to log, and encoded
-    /// already: they go straight to the log.
+    /// Finishes a command and adds its change to the batch. In the common case of a single, already encoded command,
+    /// appends it directly to the log.
     #[inline]
     pub(crate) fn end(&mut self, node: &Node, db: u32, request: Request<'_>) {
         if self.dirty > 0 {
             node.changes.fetch_add(self.dirty, Ordering::Relaxed);
-            if node.notes.wanted() & notes::PANICS != 0 {
-                node.panic_if_asked(request);
+            if node.observers.enabled() & observer_flags::PANICS != 0 {
+                node.panic_if_requested(request);
             }
         }
         if self.in_transaction {
@@ -381,8 +380,8 @@ impl Effects {
             return;
         }
         let encoded = match self.logging {
-            Logging::AsItCame if self.dirty > 0 => request.canonical().map(|bytes| (db, bytes)),
-            Logging::Replaced => self.replaced.single(),
+            Logging::Verbatim if self.dirty > 0 => request.canonical().map(|bytes| (db, bytes)),
+            Logging::Replacement => self.replaced.single(),
             _ => return,
         };
         match encoded.filter(|_| self.batched == 0) {
@@ -391,11 +390,11 @@ impl Effects {
         }
     }
 
-    /// Adds the change of the command that has run to the batch.
+    /// Adds the finished command's change to the batch.
     fn join(&mut self, db: u32, request: Request<'_>) {
         match self.logging {
-            Logging::AsItCame if self.dirty > 0 => self.push(db, &request.words()),
-            Logging::Replaced => {
+            Logging::Verbatim if self.dirty > 0 => self.push(db, &request.words()),
+            Logging::Replacement => {
                 self.batched += self.replaced.commands.len();
                 self.replaced.join(&mut self.batch);
             }
@@ -403,63 +402,64 @@ impl Effects {
         }
     }
 
-    /// Ends a command of a transaction or program, of which not everybody may learn.
+    /// Finishes a command of a transaction or script, whose propagation targets may be restricted.
     fn join_transaction(&mut self, node: &Node, db: u32, request: Request<'_>) {
-        let mark = if node.originates() { self.audience.mark(&mut self.batch, db) } else { None };
+        let mark =
+            if node.originates() { self.propagation.mark(&mut self.batch, db) } else { None };
         self.join(db, request);
         if let Some(mark) = mark {
-            self.audience.part(&mut self.batch, mark);
+            self.propagation.part(&mut self.batch, mark);
             self.batched = self.batch.commands();
         }
     }
 
-    /// Chooses who learns of what the commands that follow change, until the program ends.
-    pub(crate) fn tell_only(&mut self, targets: Targets) {
-        self.audience.choose(targets);
+    /// Restricts the propagation targets of subsequent commands until the script finishes.
+    pub(crate) fn restrict_targets(&mut self, targets: Targets) {
+        self.propagation.choose(targets);
     }
 
-    /// Everybody learns of what follows.
-    pub(crate) fn tell_everybody(&mut self) {
-        self.audience.choose_everybody();
+    /// Propagates subsequent commands to all targets.
+    pub(crate) fn reset_targets(&mut self) {
+        self.propagation.choose_all();
     }
 
-    /// The bytes that are to be logged, if somebody reads the log.
+    /// Returns the number of pending log bytes, which are only buffered if the log has readers.
     pub(crate) fn logged_bytes(&self) -> usize {
         self.batch.bytes().len()
     }
 
-    /// Carries everything out: appends the batch to the log, publishes events, tells of keys that
-    /// clients cache. The locks are still held. Gives the log's end if anything was appended.
+    /// Appends the batch to the log, publishes events and sends invalidation messages. The locks must still be held.
+    /// Returns the end of the log if anything was appended.
     ///
-    /// Outside of a transaction the commands of the batch have nothing to do with each other: they are
-    /// what the server does of itself, and what a command that looks at any keys (SCAN) has met.
+    /// Outside a transaction, the commands in the batch are independent: they are the server's own deletions, or
+    /// expired keys found by a command such as `SCAN`.
     #[inline]
     pub(crate) fn perform(&mut self, node: &Node) -> Option<Offset> {
         let end = self.log_and_publish(node, self.in_transaction);
-        self.tell_caches(node);
+        self.send_invalidations(node);
         end
     }
 
-    /// As [`Effects::perform`], for a command: all that it has done happens at once for those who read
-    /// the log, framed by MULTI and EXEC if that is more than one.
+    /// Like [`Effects::perform`], but the effects are atomic for log readers: several commands are wrapped in `MULTI`
+    /// and `EXEC`.
     #[inline]
     pub(crate) fn perform_command(&mut self, node: &Node) -> Option<Offset> {
         let end = self.log_and_publish(node, true);
-        self.tell_caches(node);
+        self.send_invalidations(node);
         end
     }
 
-    /// Carries out all but what concerns clients that cache keys; what is logged is `one` whole.
+    /// Performs all effects except invalidation messages. If `one` is set, the batch is logged atomically.
     #[inline]
     pub(crate) fn log_and_publish(&mut self, node: &Node, one: bool) -> Option<Offset> {
         let mut end = self.appended.take();
         if self.batched > 0 {
-            let _whole = Whole::new(node, "the log of changes", true);
+            let _whole = PanicGuard::new(node, "appending to the replication log", true);
             let framed = one && self.batched > 1;
             if node.originates() {
                 self.batch.finish(if framed { Framing::Transaction } else { Framing::Plain });
-                end = Some(match self.audience.take_detours() {
-                    Some(detours) => node.log.append_parted(&self.batch, detours),
+                end = Some(match self.propagation.take_detours() {
+                    Some(detours) => node.log.append_with_overrides(&self.batch, detours),
                     None => node.log.append(&self.batch),
                 });
             }
@@ -477,6 +477,6 @@ impl Effects {
         for (db, event, key) in self.events.drain(..) {
             node.notify_keyspace(db, event, &key);
         }
-        self.events.shrink_to(EVENTS_KEPT);
+        self.events.shrink_to(EVENTS_RETAINED);
     }
 }

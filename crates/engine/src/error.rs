@@ -1,61 +1,61 @@
-//! Error replies: one table, since clients compare the texts.
+//! Error replies, defined in one table because clients match on their text.
 
 use thiserror::Error;
 
-/// What a handler answers.
+/// The result of a command handler.
 pub type CommandResult = Result<(), CommandError>;
 
-/// Why a command failed, with the words stock uses.
+/// A command error, with the same text as in Redis.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommandError {
     /// The key holds another type.
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    /// Words in no known order.
+    /// The arguments do not match the command's syntax.
     #[error("ERR syntax error")]
     Syntax,
-    /// An integer was wanted.
+    /// An integer was expected.
     #[error("ERR value is not an integer or out of range")]
     NotInteger,
-    /// A floating point number was wanted.
+    /// A floating-point number was expected.
     #[error("ERR value is not a valid float")]
     NotFloat,
-    /// A number outside of what the command takes.
+    /// A number is outside the accepted range.
     #[error("ERR value is out of range")]
     OutOfRange,
-    /// A number below zero.
+    /// A number is negative.
     #[error("ERR value is out of range, must be positive")]
     NotPositive,
     /// The result of an increment does not fit.
     #[error("ERR increment or decrement would overflow")]
     Overflow,
-    /// INCRBYFLOAT left the numbers.
+    /// The result of `INCRBYFLOAT` is not finite.
     #[error("ERR increment would produce NaN or Infinity")]
     NotFinite,
-    /// A string would outgrow `proto-max-bulk-len`.
+    /// A string would exceed `proto-max-bulk-len`.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong,
-    /// An offset outside of what a string may hold.
+    /// An offset exceeds the maximum string length.
     #[error("ERR offset is out of range")]
     OffsetOutOfRange,
-    /// RENAME and its kin on nothing.
+    /// The source key of `RENAME` or a related command does not exist.
     #[error("ERR no such key")]
     NoSuchKey,
     /// SELECT of a database that does not exist.
     #[error("ERR DB index is out of range")]
     DbOutOfRange,
-    /// Too few or too many words.
+    /// Too few or too many arguments.
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(String),
-    /// An expiry in the past of time or beyond its end.
+    /// An expiration time is out of range.
     #[error("ERR invalid expire time in '{0}' command")]
     InvalidExpire(String),
     /// No such command.
     #[error("ERR unknown command '{name}', with args beginning with: {args}")]
     UnknownCommand {
-        /// The word, at most 128 bytes of it.
+        /// The command name, truncated to 128 bytes.
         name: String,
-        /// The words behind it, quoted.
+        /// The remaining arguments, quoted.
         args: String,
     },
     /// No such subcommand.
@@ -67,7 +67,7 @@ pub enum CommandError {
     /// AUTH with a wrong name or password.
     #[error("WRONGPASS invalid username-password pair or user is disabled.")]
     WrongPass,
-    /// Memory is short.
+    /// Memory usage exceeds `maxmemory`.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
     /// The last save failed.
@@ -79,18 +79,18 @@ pub enum CommandError {
          RDB error."
     )]
     Misconf,
-    /// A write at a primary whose data may be half changed.
+    /// A write on a primary whose dataset may be inconsistent.
     #[error(
-        "FAILED A bug was caught in this server, and its data may be half changed. Commands that may \
-         modify the data set are disabled until a replica has taken over. Without one, restart the \
-         server to load its files, or send REPLICAOF NO ONE to go on with the data as they are. Please \
+        "FAILED An internal error occurred and the dataset may be inconsistent. Commands that may \
+         modify the data set are disabled until a replica has taken over. If there is no replica, restart the \
+         server to reload from disk, or send REPLICAOF NO ONE to continue with the current dataset. Please \
          check the Redoubt logs for details."
     )]
     Failed,
     /// `min-replicas-to-write` is not met.
     #[error("NOREPLICAS Not enough good replicas to write.")]
     NoReplicas,
-    /// A write at a replica.
+    /// A write on a read-only replica.
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
     /// A replica whose link is down and that may not serve stale data.
@@ -99,40 +99,40 @@ pub enum CommandError {
     /// The data set is being loaded.
     #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
-    /// The whole transaction is void.
+    /// The transaction was discarded.
     #[error("EXECABORT Transaction discarded because of previous errors.")]
     ExecAbort,
     /// A command that may not be queued.
     #[error("ERR Command not allowed inside a transaction")]
     NotInTransaction,
-    /// A RESP2 connection that subscribes may do little else.
+    /// The command is not allowed on a subscribed RESP2 connection.
     #[error(
         "ERR Can't execute '{0}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
          allowed in this context"
     )]
     Subscribed(String),
-    /// The request asks for more than can be answered at once.
+    /// The reply would exceed the maximum size.
     #[error("ERR the reply would be longer than 512 MB")]
     ReplyTooLong,
-    /// The reply is beyond the connection's limit of output: it is closed, and is not told why.
-    #[error("ERR the limit of the client's output is reached")]
+    /// The reply exceeds the output buffer limit. The connection is closed without receiving this error.
+    #[error("ERR client output buffer limit reached")]
     OutputLimit,
     /// A bug was caught while the command ran.
     #[error("ERR internal error: the command failed. Please check the Redoubt logs for details.")]
     Internal,
-    /// A program that runs for long has what the command needs. Which command ends it.
+    /// A long-running script has reserved what the command needs. The field names the command that can kill it.
     #[error("BUSY Redis is busy running a script. You can only call {0} KILL or SHUTDOWN NOSAVE.")]
     Busy(&'static str),
-    /// EVALSHA of a script that is not known.
+    /// `EVALSHA` of an unknown script.
     #[error("NOSCRIPT No matching script. Please use EVAL.")]
     NoScript,
-    /// A cluster serves its keys elsewhere, or nowhere.
+    /// In a cluster, another node or no node serves the keys.
     #[error("{0}")]
     Redirect(cluster::Redirect),
-    /// This is a replica, and the client knows how to go to its primary.
+    /// This node is a replica, and the client supports redirection to the primary.
     #[error("REDIRECT {}:{}", .0.host, .0.port)]
     ToPrimary(base::HostPort),
-    /// Any other text, beginning with its code.
+    /// Any other message, starting with its error code.
     #[error("{0}")]
     Text(String),
 }
@@ -153,17 +153,17 @@ impl From<values::StringError> for CommandError {
 }
 
 impl CommandError {
-    /// An error whose text begins with its code, such as `ERR ...`.
+    /// Creates an error from a message that starts with its code, such as `ERR ...`.
     pub fn text(text: impl Into<String>) -> CommandError {
         CommandError::Text(text.into())
     }
 
-    /// The whole reply.
+    /// Returns the encoded error reply.
     pub fn reply(&self) -> Vec<u8> {
         format!("-{}\r\n", self.wire()).into_bytes()
     }
 
-    /// The text as the wire carries it after `-`.
+    /// Returns the message as it is sent after `-`.
     pub fn wire(&self) -> String {
         self.to_string()
     }

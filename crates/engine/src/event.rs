@@ -1,8 +1,8 @@
-//! Keyspace events: what is told of a key that has changed.
+//! Keyspace notification events.
 
-/// What happened to a key, named as keyspace notifications name it.
+/// An event on a key, as named in keyspace notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are stock's and say all")]
+#[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
 pub enum Event {
     Append,
     CopyTo,
@@ -72,7 +72,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// The event's name, and the class letter of `notify-keyspace-events` it belongs to.
+    /// Returns the event's name and its class character in `notify-keyspace-events`.
     pub const fn name(self) -> (&'static str, u8) {
         match self {
             Event::Append => ("append", b'$'),

@@ -1,17 +1,16 @@
-//! Eviction: keys are deleted when more memory is in use than `maxmemory` allows.
+//! Eviction: deletes keys when memory usage exceeds `maxmemory`.
 //!
-//! There is no index by use. `maxmemory-samples` entries that lie anywhere are looked at for each key
-//! that is evicted, and the best of them join a small pool of the best seen so far, which is emptied
-//! from its better end. Each thread has a pool of its own. Shards are tried, never waited for; entries
-//! with an expiry are found by looking through a few buckets of shards that hold some, and through a
-//! whole shard, a piece at a time, only if that finds none.
+//! There is no index by access time. For each evicted key, `maxmemory-samples` random entries are sampled. The best
+//! ones join a small per-thread pool of candidates, and the best candidate is evicted first. Locked shards are skipped.
+//! Entries with an expiration are sampled from a few buckets of shards that contain some; only if that finds none is a
+//! whole shard scanned, incrementally.
 //!
-//! Source: Redis documentation, "Key eviction"; Salvatore Sanfilippo, "Random notes on improving the
-//! Redis LRU algorithm" (2016).
+//! Source: Redis documentation, "Key eviction"; Salvatore Sanfilippo, "Random notes on improving the Redis LRU
+//! algorithm" (2016).
 
 use crate::access::AccessClock;
 use crate::effects::{Effects, Event};
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use crate::memory::balance;
 use crate::node::Node;
 use crate::pipeline::Worker;
@@ -20,25 +19,25 @@ use conf::MaxmemoryPolicy;
 use keyspace::{Entry, SHARD_COUNT, Shard};
 use std::sync::atomic::Ordering;
 
-/// Candidates that a pool keeps.
+/// The maximum number of candidates in a pool.
 const POOL_MAX: usize = 16;
-/// Buckets of one database that are looked through for entries with an expiry.
+/// Buckets sampled per database to find entries with an expiration.
 const BUCKETS_SAMPLED: usize = 64;
-/// Buckets that are looked through when sampling finds none.
+/// Buckets scanned when sampling finds no entry.
 const BUCKETS_SEARCHED: usize = 4_096;
-/// Times the pool is filled for one key: its candidates may be gone or their shards taken.
+/// Maximum pool refills per evicted key. Candidates may have been deleted, or their shards may be busy.
 const FILLS_MAX: usize = 8;
-/// Keys evicted between two looks at the clock.
-const KEYS_PER_LOOK: usize = 16;
+/// Keys to evict between clock checks.
+const KEYS_PER_CLOCK_CHECK: usize = 16;
 
-/// What came of making room.
+/// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
-    /// There is room.
+pub enum EvictionResult {
+    /// Memory usage is within the limit.
     Enough,
-    /// There is not enough yet; it goes on later.
+    /// Memory usage is still too high; eviction continues later.
     Later,
-    /// There is none, and nothing that may be evicted.
+    /// Memory usage is too high, and no key can be evicted.
     None,
 }
 
@@ -47,27 +46,27 @@ pub enum Room {
 struct Candidate {
     score: u64,
     db: u32,
-    place: Place,
+    place: KeyLocation,
     key: Box<[u8]>,
 }
 
-/// One thread's sampling.
+/// The eviction state of one thread.
 #[derive(Debug)]
 pub(crate) struct Evictor {
     random: Random,
-    /// The better a candidate, the later it stands.
+    /// Candidates sorted by score, best last.
     pool: Vec<Candidate>,
     policy: MaxmemoryPolicy,
-    /// Where a search through a whole shard stands: shard, database, cursor.
+    /// The position of the full shard scan: shard, database and cursor.
     search: (u16, u32, u64),
 }
 
-/// Whether only keys with an expiry may be evicted.
+/// Returns whether only keys with an expiration may be evicted.
 fn is_volatile(policy: MaxmemoryPolicy) -> bool {
     policy.as_str().starts_with("volatile")
 }
 
-/// How gladly an entry is evicted.
+/// Returns the eviction score of an entry. Higher scores are evicted first.
 fn score(policy: MaxmemoryPolicy, clock: AccessClock, entry: &Entry) -> u64 {
     match policy {
         MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => clock.idle_s(entry.access()),
@@ -91,7 +90,7 @@ impl Default for Evictor {
 }
 
 impl Evictor {
-    /// Evicts one key; gives the bytes that this has freed or will, `None` if no key was found.
+    /// Evicts one key. Returns the bytes freed now or later, or `None` if no key was found.
     fn evict_one(&mut self, node: &Node, effects: &mut Effects) -> Option<u64> {
         let policy = node.settings.maxmemory_policy.get();
         if policy != self.policy {
@@ -104,7 +103,7 @@ impl Evictor {
                 return None;
             }
             while let Some(candidate) = self.pool.pop() {
-                if let Some(freed) = take_out(node, effects, policy, clock, &candidate) {
+                if let Some(freed) = evict_candidate(node, effects, policy, clock, &candidate) {
                     return Some(freed);
                 }
             }
@@ -112,7 +111,7 @@ impl Evictor {
         None
     }
 
-    /// Brings candidates into the pool; gives how many entries were looked at.
+    /// Adds candidates to the pool and returns the number of entries sampled.
     fn fill(&mut self, node: &Node, clock: AccessClock) -> usize {
         let ranked = !self.policy.as_str().ends_with("random");
         let samples = node.settings.maxmemory_samples.get().unsigned_abs();
@@ -131,7 +130,7 @@ impl Evictor {
                 }
                 holder = Some(index);
                 let start = self.random.next_u64();
-                // At random there is one sample, and it should not always be a bucket's first.
+                // A random policy takes one sample, which should not always be the first in its bucket.
                 let skip = if ranked { 0 } else { self.below(eligible.min(4)) };
                 let wanted = (samples - seen).min(eligible) + skip;
                 let found = self.gather(&shard, number, start, (BUCKETS_SAMPLED, wanted), clock);
@@ -147,7 +146,7 @@ impl Evictor {
         }
     }
 
-    /// Looks through the next piece of a shard that holds what sampling did not find.
+    /// Scans the next part of a shard whose eligible entries were missed by sampling.
     fn search(&mut self, node: &Node, index: u16, clock: AccessClock) -> usize {
         let volatile = is_volatile(self.policy);
         let Some(shard) = node.keyspace.try_lock(index) else { return 0 };
@@ -166,8 +165,8 @@ impl Evictor {
         0
     }
 
-    /// Offers eligible entries from `cursor` on to the pool, until `wanted` were found or `buckets`
-    /// looked through. Gives how many were found, and the next cursor.
+    /// Offers eligible entries to the pool, starting at `cursor`, until `wanted` entries are found or `buckets` buckets
+    /// are scanned. Returns the number found and the next cursor.
     fn gather(
         &mut self,
         shard: &Shard,
@@ -199,7 +198,7 @@ impl Evictor {
         if (full && at == 0) || self.pool.iter().any(|other| other.db == db && *other.key == *key) {
             return;
         }
-        let candidate = Candidate { score, db, place: Place::of(key), key: key.into() };
+        let candidate = Candidate { score, db, place: KeyLocation::of(key), key: key.into() };
         if full {
             self.pool.remove(0);
             self.pool.insert(at - 1, candidate);
@@ -213,9 +212,9 @@ impl Evictor {
     }
 }
 
-/// Deletes a candidate, unless it is gone, has been used since, or its shard is taken. Gives the
-/// bytes freed, those included that are freed later, and do not count until then.
-fn take_out(
+/// Deletes a candidate, unless it no longer exists, was accessed since sampling, or its shard is busy. Returns the
+/// bytes freed, including deferred frees, which no longer count toward the limit.
+fn evict_candidate(
     node: &Node,
     effects: &mut Effects,
     policy: MaxmemoryPolicy,
@@ -224,7 +223,7 @@ fn take_out(
 ) -> Option<u64> {
     let Candidate { db, place, key, .. } = candidate;
     let mut shard = node.keyspace.try_lock(place.shard())?;
-    if node.taken.holds(place.shard()) {
+    if node.reservations.holds(place.shard()) {
         return None;
     }
     let entry = shard.find(*db, place.hash, key)?;
@@ -232,22 +231,22 @@ fn take_out(
     if spared || score(policy, clock, entry) < candidate.score {
         return None;
     }
-    let (before, behind) = (balance(), node.lazyfree.pending_bytes());
-    let recorded = node.walk_queues.bytes();
+    let (before, pending_before) = (balance(), node.lazyfree.pending_bytes());
+    let recorded = node.snapshot_queues.bytes();
     let entry = shard.remove(*db, place.hash, key)?;
     node.lazyfree.entry(entry, node.settings.lazyfree_lazy_eviction.get());
     let freed = u64::try_from(before - balance()).unwrap_or(0);
-    let later = node.lazyfree.pending_bytes().saturating_sub(behind);
-    // What walks lack lives on for them. That of lists and streams waits to be freed as well.
-    let kept = node.walk_queues.bytes().saturating_sub(recorded) as u64;
+    let later = node.lazyfree.pending_bytes().saturating_sub(pending_before);
+    // Values that a snapshot scan still needs stay allocated. Lists and streams also await lazy freeing.
+    let retained = node.snapshot_queues.bytes().saturating_sub(recorded) as u64;
     effects.evicted(node, *db, key);
-    // Before the shard is let go: a key that is made anew must not be deleted in the log after.
+    // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
     effects.perform(node);
-    Some(freed + later.max(kept))
+    Some(freed + later.max(retained))
 }
 
 impl Effects {
-    /// A key was evicted.
+    /// Records the eviction of a key.
     fn evicted(&mut self, node: &Node, db: u32, key: &[u8]) {
         node.stats.evicted_keys.fetch_add(1, Ordering::Relaxed);
         node.changes.fetch_add(1, Ordering::Relaxed);
@@ -257,7 +256,7 @@ impl Effects {
     }
 }
 
-/// Microseconds that one command may spend on eviction.
+/// Returns the microseconds that one command may spend on eviction.
 fn budget_us(tenacity: i64) -> u64 {
     match tenacity {
         ..=10 => 50 * tenacity.max(0).unsigned_abs(),
@@ -267,73 +266,74 @@ fn budget_us(tenacity: i64) -> u64 {
 }
 
 impl Worker<'_> {
-    /// Makes room under the limit of memory, before a command and with no shard held.
-    pub(crate) fn make_room(&mut self) -> Room {
+    /// Evicts keys until memory usage is within the limit. Called before a command, with no shard locked.
+    pub(crate) fn enforce_maxmemory(&mut self) -> EvictionResult {
         let node = self.node();
         let limit = node.settings.maxmemory.get();
         if limit <= 0 || node.memory.publish() <= limit {
-            return Room::Enough;
+            return EvictionResult::Enough;
         }
         if !node.expires() {
-            return Room::Enough;
+            return EvictionResult::Enough;
         }
         let over = excess(node, limit);
         if over == 0 {
-            return Room::Enough;
+            return EvictionResult::Enough;
         }
         if node.settings.maxmemory_policy.get() == MaxmemoryPolicy::Noeviction {
-            return Room::None;
+            return EvictionResult::None;
         }
         let began = base::clock::monotonic_us();
         self.effects.begin(node);
         let room = self.evict(over, began);
-        self.serve_those_who_mind();
+        self.serve_removal_waiters();
         let spent = base::clock::monotonic_us().saturating_sub(began);
         node.latency.note(node.settings.latency_monitor_threshold.get(), "eviction-cycle", spent);
         room
     }
 
-    fn evict(&mut self, over: u64, began: u64) -> Room {
+    fn evict(&mut self, over: u64, began: u64) -> EvictionResult {
         let node = self.node();
         let budget = budget_us(node.settings.maxmemory_eviction_tenacity.get());
         let (mut freed, mut count) = (0, 0);
         while freed < over {
             let Some(bytes) = self.evictor.evict_one(node, &mut self.effects) else {
                 node.memory.evicting.store(false, Ordering::Relaxed);
-                return Room::None;
+                return EvictionResult::None;
             };
             freed += bytes;
             count += 1;
-            let looks = count % KEYS_PER_LOOK == 0;
-            if looks && base::clock::monotonic_us().saturating_sub(began) > budget {
+            let checks_clock = count % KEYS_PER_CLOCK_CHECK == 0;
+            if checks_clock && base::clock::monotonic_us().saturating_sub(began) > budget {
                 node.memory.evicting.store(true, Ordering::Relaxed);
-                return Room::Later;
+                return EvictionResult::Later;
             }
         }
         node.memory.evicting.store(false, Ordering::Relaxed);
-        Room::Enough
+        EvictionResult::Enough
     }
 
-    /// Goes on with an eviction that has not come to its end, inside a window. True if there is more
-    /// to do at once.
+    /// Continues an unfinished eviction, inside a request batch. Returns true if more work is ready.
     pub fn evict_step(&mut self) -> bool {
-        self.node().memory.evicting.load(Ordering::Relaxed) && self.make_room() == Room::Later
+        self.node().memory.evicting.load(Ordering::Relaxed)
+            && self.enforce_maxmemory() == EvictionResult::Later
     }
 }
 
-/// Bytes in use that are no reason to evict, or evictions would cause each other: the log and what is on
-/// its way from it to replicas, which hold the deletions; pushes that tell of them, until they were
-/// sent or have to wait in a connection's output; what a snapshot has queued, and what is out of the data
-/// set and lives until a snapshot has it.
+/// Returns the bytes that do not count toward `maxmemory`, because otherwise evictions would cause more evictions:
+///
+/// - the replication log and replica output buffers, which contain the deletions;
+/// - push messages about the deletions, until they are sent or buffered in a connection's output;
+/// - snapshot queues, and deleted values that stay allocated until a snapshot has saved them.
 pub fn not_counted(node: &Node) -> u64 {
     let log = node.log.memory() + node.replication.output_buffer_bytes();
     let pushes: usize = node.mailboxes().iter().map(|mailbox| mailbox.in_transit_bytes()).sum();
-    (log + pushes + node.walk_queues.bytes()) as u64
+    (log + pushes + node.snapshot_queues.bytes()) as u64
 }
 
-/// Bytes in use beyond the limit, without those that do not count or are about to be freed.
+/// Returns the bytes above the limit, excluding uncounted memory and pending lazy frees.
 fn excess(node: &Node, limit: i64) -> u64 {
-    // What does not count first, or what is freed in between would seem to count.
+    // Read the uncounted memory first; otherwise memory freed in between would appear to count.
     let not_counted = not_counted(node);
     let used = node.memory.recent(not_counted);
     let not_counted = not_counted + node.lazyfree.pending_bytes();

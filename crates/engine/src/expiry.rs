@@ -1,26 +1,26 @@
-//! Active expiry: expired keys, and fields of hashes, are taken out even if nobody asks for them.
+//! Active expiration: removes expired keys and hash fields even if no command accesses them.
 //!
-//! There is no second index of volatile keys. Each shard's database knows a lower bound of its next
-//! expiry; only those whose bound has passed are looked through, a few buckets to a lock, within a
-//! time budget. A full pass makes the bound exact again. Each loop looks after its own shards.
+//! There is no separate index of volatile keys. Each database of a shard stores a lower bound on its next expiration.
+//! Only databases whose bound has passed are scanned, a few buckets per lock acquisition and within a time budget. A
+//! full pass makes the bound exact again. Each event loop scans its own subset of the shards.
 
 use crate::effects::Effects;
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use crate::node::Node;
 use crate::pipeline::Worker;
 use base::Millis;
-use keyspace::{Ended, SHARD_COUNT, Shard};
+use keyspace::{ExpiredItem, SHARD_COUNT, Shard};
 use std::sync::atomic::Ordering;
 
-/// Microseconds of one step.
+/// The duration of one step, in microseconds.
 const STEP_US: u64 = 1_000;
-/// Bucket chains looked through before a shard is let go.
+/// Bucket chains to scan before unlocking a shard.
 const BUCKETS_PER_LOCK: usize = 16;
 
-/// Takes `keys` out of `shard`, all of which a command has found expired while it held only that shard.
-/// Outside of a transaction (`at_once`) their ends are logged before the shard is let go; inside, where
-/// everything is held, they join the transaction.
-pub fn take_out(
+/// Removes `keys`, which a command found expired while it had locked only `shard`. Outside a transaction (`at_once`),
+/// the deletions are logged before the shard is unlocked. Inside one, where everything is locked, they join the
+/// transaction.
+pub fn remove_expired(
     node: &Node,
     effects: &mut Effects,
     shard: &mut Shard,
@@ -29,8 +29,8 @@ pub fn take_out(
     at_once: bool,
 ) {
     for key in keys {
-        let place = Place::of(key);
-        if node.taken.holds(place.shard()) {
+        let place = KeyLocation::of(key);
+        if node.reservations.holds(place.shard()) {
             continue;
         }
         if let Some(entry) = shard.remove(db, place.hash, key) {
@@ -43,18 +43,18 @@ pub fn take_out(
     }
 }
 
-/// What came of a look at a shard.
+/// The result of scanning part of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Look {
-    /// The shard is done, or somebody had it before its turn began, or a program has taken it.
+enum ScanProgress {
+    /// The shard is finished, was locked before its scan started, or is reserved by a script.
     Done,
-    /// There is more to look through.
+    /// The shard has more buckets to scan.
     More,
-    /// Somebody has the shard in the middle of its turn, which goes on later.
-    Taken,
+    /// Another thread locked the shard in the middle of its scan, which resumes later.
+    Contended,
 }
 
-/// One loop's progress.
+/// The expiration progress of one event loop.
 #[derive(Debug)]
 pub struct Expirer {
     first: u16,
@@ -66,7 +66,7 @@ pub struct Expirer {
 }
 
 impl Expirer {
-    /// The expirer of loop `index` of `loops`.
+    /// Creates the expirer for event loop `index` of `loops`.
     pub fn new(index: usize, loops: usize) -> Expirer {
         let clamp = |n: usize| u16::try_from(n).unwrap_or(1).clamp(1, SHARD_COUNT);
         let first = u16::try_from(index).unwrap_or(0) % clamp(loops);
@@ -80,13 +80,12 @@ impl Expirer {
         }
     }
 
-    /// Works for at most about a millisecond, inside a window of `worker`. True if there is more to
-    /// do at once.
+    /// Runs for at most about 1 ms, inside a request batch of `worker`. Returns true if more work is ready.
     pub fn step(&mut self, worker: &mut Worker<'_>) -> bool {
         let node = worker.node();
         let is_active = node.active_expire.load(Ordering::Relaxed);
         if !node.expires() || !is_active {
-            // At a primary they are keys like all others.
+            // On a primary, these keys expire like all others.
             if is_active && node.replication.is_replica() {
                 let is_lazy = node.settings.lazyfree_lazy_expire.get();
                 node.own_keys.end_expired(&node.keyspace, &node.lazyfree, is_lazy);
@@ -98,19 +97,19 @@ impl Expirer {
         worker.effects.begin(node);
         let mut visited = 0;
         while visited < SHARD_COUNT {
-            match self.look(worker, now) {
-                Look::Done => {
+            match self.scan_shard(worker, now) {
+                ScanProgress::Done => {
                     visited += self.stride;
                     self.next_shard();
                 }
-                Look::More => {}
-                Look::Taken => break,
+                ScanProgress::More => {}
+                ScanProgress::Contended => break,
             }
             if base::clock::monotonic_us().saturating_sub(began) > STEP_US {
                 break;
             }
         }
-        worker.serve_those_who_mind();
+        worker.serve_removal_waiters();
         let spent = base::clock::monotonic_us().saturating_sub(began);
         node.stats.expire_cycle_us.fetch_add(spent, Ordering::Relaxed);
         node.latency.note(node.settings.latency_monitor_threshold.get(), "expire-cycle", spent);
@@ -126,24 +125,24 @@ impl Expirer {
         self.cursor = 0;
     }
 
-    /// Looks through a piece of the current shard.
-    fn look(&mut self, worker: &mut Worker<'_>, now: Millis) -> Look {
+    /// Scans part of the current shard.
+    fn scan_shard(&mut self, worker: &mut Worker<'_>, now: Millis) -> ScanProgress {
         let node = worker.node();
         let Some(mut shard) = node.keyspace.try_lock(self.shard) else {
             if self.cursor == 0 {
-                return Look::Done;
+                return ScanProgress::Done;
             }
-            // A pass that began anew whenever the shard is taken would never get through a busy one.
-            node.keyspace.want(self.shard);
-            return Look::Taken;
+            // A pass that restarted whenever the shard is locked would never finish a busy shard.
+            node.keyspace.mark_contended(self.shard);
+            return ScanProgress::Contended;
         };
-        if node.taken.holds(self.shard) {
-            return Look::Done;
+        if node.reservations.holds(self.shard) {
+            return ScanProgress::Done;
         }
-        let mut result = Look::More;
+        let mut result = ScanProgress::More;
         for _ in 0..BUCKETS_PER_LOCK {
             let Some(db) = shard.next_db(self.db).filter(|&db| !node.is_stage(db)) else {
-                result = Look::Done;
+                result = ScanProgress::Done;
                 break;
             };
             if db != self.db {
@@ -159,11 +158,11 @@ impl Expirer {
             }
             self.cursor =
                 shard.drain_expired(db, self.cursor, now, &mut self.soonest, |ended| match ended {
-                    Ended::Key(entry) => {
+                    ExpiredItem::Key(entry) => {
                         worker.effects.expired(node, db, entry.key());
                         node.lazyfree.entry(entry, node.settings.lazyfree_lazy_expire.get());
                     }
-                    Ended::Fields { key, kind, fields, emptied } => {
+                    ExpiredItem::Fields { key, kind, fields, emptied } => {
                         worker.effects.fields_expired(node, (db, key, kind), fields, emptied);
                     }
                 });
@@ -172,7 +171,7 @@ impl Expirer {
                 self.db += 1;
             }
         }
-        // Before the shard is let go: a key that is made anew must not be deleted in the log after.
+        // Log before unlocking the shard, so that the deletion cannot follow a re-creation of the key.
         worker.effects.perform(node);
         result
     }
@@ -186,15 +185,15 @@ mod tests {
     use std::sync::Arc;
     use structures::NewValue;
 
-    /// Somebody has the shard at each second look: the pass goes on where it was, and comes to its end.
+    /// The shard is locked during every second step. The pass must resume from its cursor and finish.
     #[test]
-    fn a_shard_that_is_taken_in_the_middle_is_gone_on_with() {
+    fn scan_resumes_after_the_shard_was_locked() {
         const KEYS: usize = 2_000;
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
         let shard = Keyspace::shard_of(b"{x}");
         for number in 0..KEYS {
             let key = format!("{{x}}{number}");
-            // Since one key has expired, every bucket must be looked through.
+            // One key has expired, so every bucket must be scanned.
             let at = if number == 0 { Millis(1) } else { Millis(u64::MAX - 1) };
             let entry = Entry::new(key.as_bytes(), NewValue::Int(1), Some(at));
             node.keyspace.lock(shard).insert(0, Keyspace::hash(key.as_bytes()), entry);
@@ -203,14 +202,14 @@ mod tests {
         let mut expirer = Expirer { shard, ..Expirer::new(0, 1) };
         worker.enter();
         let mut pieces = 0;
-        while expirer.look(&mut worker, Millis(2)) == Look::More {
+        while expirer.scan_shard(&mut worker, Millis(2)) == ScanProgress::More {
             pieces += 1;
             assert!(pieces <= KEYS, "the pass has no end");
-            let (cursor, taken) = (expirer.cursor, node.keyspace.lock(shard));
+            let (cursor, guard) = (expirer.cursor, node.keyspace.lock(shard));
             assert!(expirer.step(&mut worker));
-            drop(taken);
+            drop(guard);
             assert_eq!((expirer.shard, expirer.cursor), (shard, cursor));
-            assert!(node.keyspace.is_wanted(shard));
+            assert!(node.keyspace.is_contended(shard));
         }
         worker.leave();
         let shard = node.keyspace.lock(shard);

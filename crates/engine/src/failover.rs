@@ -1,7 +1,7 @@
-//! FAILOVER at a node: carries out what its machine (`psync::failover`) decides.
+//! The `FAILOVER` command on a node: performs the actions of the `psync::failover` state machine.
 //!
-//! Whoever calls this has the keyspace alone, so that nobody sees one step without the next, and a
-//! replica that has everything has it still when the role changes.
+//! Actions run under the exclusive keyspace lock. No client sees an intermediate step, and a replica that has caught up
+//! is still caught up when the role changes.
 
 use crate::maintenance::Notice;
 use crate::node::Node;
@@ -10,62 +10,66 @@ use crate::replication::{ReplicaRow, State};
 use base::{HELLO_CHANNEL, Millis};
 use keyspace::Exclusive;
 use psync::Failover;
-use psync::failover::{Action, Candidate, Order, Refused, Step};
+use psync::failover::{Action, Candidate, FailoverError, FailoverRequest, PromotionStatus};
 
-/// How long writes are sent on unless a sentinel says whom to follow, which is when clients find the new primary.
+/// How long writes are forwarded if no sentinel confirms the new primary, which is when clients can discover it.
 const SETTLING_MAX: Millis = Millis(2_500);
-/// How much longer they are then: another sentinel may have told a client of this node a moment before.
+/// How long forwarding continues after confirmation: another sentinel may just have given a client the old address.
 pub(crate) const SETTLED_AFTER: Millis = Millis(500);
 
-/// FAILOVER.
+/// Starts a switchover (`FAILOVER`).
 ///
 /// # Errors
-/// Why it cannot be.
-pub fn begin(node: &Node, alone: &Exclusive<'_>, order: Order) -> Result<(), Refused> {
+/// Returns the reason why it cannot start.
+pub fn begin(
+    node: &Node,
+    exclusive: &Exclusive<'_>,
+    order: FailoverRequest,
+) -> Result<(), FailoverError> {
     let now = base::clock::monotonic();
     let is_replica = node.replication.is_replica();
     let begun = change(node, |failover, replicas| failover.begin(now, order, is_replica, replicas));
     if begun.is_ok() {
-        node.tell_clients(Notice::FailingOver);
+        node.notify_clients(Notice::FailingOver);
         node.pause.begin_failover();
         node.refresh();
-        node.replication.nudge();
+        node.replication.wake();
     }
-    perform(node, alone);
+    perform(node, exclusive);
     begun
 }
 
-/// FAILOVER ABORT.
+/// Aborts the switchover (`FAILOVER ABORT`).
 ///
 /// # Errors
-/// There is no failover.
-pub fn abort(node: &Node, alone: &Exclusive<'_>) -> Result<(), Refused> {
+/// Returns an error if no switchover is in progress.
+pub fn abort(node: &Node, exclusive: &Exclusive<'_>) -> Result<(), FailoverError> {
     let aborted = change(node, |failover, _| failover.abort());
-    perform(node, alone);
+    perform(node, exclusive);
     aborted
 }
 
-/// Looks whether a replica has everything by now. Called often while writes stand still; takes the keyspace alone only
-/// if there is something to do, and no long program runs.
-pub fn look(node: &Node) {
+/// Checks whether a replica has caught up. Called frequently while writes are paused. Takes the exclusive keyspace lock
+/// only if an action is due and no long-running script is active.
+pub fn poll(node: &Node) {
     let now = base::clock::monotonic();
     let is_due =
         || change(node, |failover, replicas| failover.is_due(now, node.log.end(), replicas));
     if node.pause.is_failing_over()
         && is_due()
-        && let Some(alone) = node.keyspace.gate.try_exclusive()
+        && let Some(exclusive) = node.keyspace.global_lock.try_exclusive()
     {
         let end = node.log.end();
         change(node, |failover, replicas| failover.handle_replicas(now, end, replicas));
-        perform(node, &alone);
+        perform(node, &exclusive);
     }
 }
 
-/// The link to the successor says how far it has come.
-pub fn note(node: &Node, now: Millis, step: Step) {
-    let alone = node.keyspace.gate.exclusive();
+/// Handles a progress report from the link to the failover target.
+pub fn note(node: &Node, now: Millis, step: PromotionStatus) {
+    let exclusive = node.keyspace.global_lock.exclusive();
     change(node, |failover, _| failover.handle_step(now, step));
-    perform(node, &alone);
+    perform(node, &exclusive);
 }
 
 fn change<T>(node: &Node, change: impl FnOnce(&mut Failover, &[Candidate<'_>]) -> T) -> T {
@@ -76,14 +80,14 @@ fn change<T>(node: &Node, change: impl FnOnce(&mut Failover, &[Candidate<'_>]) -
     change(failover, &candidates)
 }
 
-fn perform(node: &Node, alone: &Exclusive<'_>) {
+fn perform(node: &Node, exclusive: &Exclusive<'_>) {
     loop {
         let action = node.replication.state().failover.poll_action();
         match action {
             None => return,
             Some(Action::Log(text)) => tracing::info!("{text}"),
-            Some(Action::HandOver(successor)) => node.change_role(alone, Some(successor)),
-            Some(Action::TakeBack) => node.change_role(alone, None),
+            Some(Action::Switchover(successor)) => node.change_role(exclusive, Some(successor)),
+            Some(Action::RestorePrimaryRole) => node.change_role(exclusive, None),
             Some(Action::Resume) => {
                 let successor = node.replication.state().primary.clone();
                 if successor.is_some() && is_watched(node) {
@@ -91,10 +95,10 @@ fn perform(node: &Node, alone: &Exclusive<'_>) {
                 }
                 node.pause.end_failover();
                 node.refresh();
-                node.tell_clients(Notice::FailedOver);
+                node.notify_clients(Notice::FailedOver);
                 if let Some(successor) = successor {
-                    node.vigil.tell_successor(node.run_id, &successor);
-                    node.tell_clients(Notice::Moving(&successor));
+                    node.primary_guard.report_successor(node.run_id, &successor);
+                    node.notify_clients(Notice::Moving(&successor));
                 }
                 node.wake_loops();
             }
@@ -102,12 +106,13 @@ fn perform(node: &Node, alone: &Exclusive<'_>) {
     }
 }
 
-/// Whether there are sentinels to tell clients of the new primary: each listens for the others at each server.
+/// Returns whether sentinels monitor this node. Every sentinel subscribes to the hello channel of every server.
 fn is_watched(node: &Node) -> bool {
     node.pubsub.subscriber_count(Kind::Channel, HELLO_CHANNEL.as_bytes()) > 0
 }
 
-/// Somebody tells this node to follow whom it follows already: after FAILOVER a sentinel that knows of it.
+/// Handles a request to replicate from the current primary. After `FAILOVER`, this shows that a sentinel has seen the
+/// switchover.
 pub fn confirm(node: &Node) {
     let now = base::clock::monotonic();
     if node.pause.is_settling(now) {

@@ -1,44 +1,44 @@
-//! What follows when a panic may have left data half changed.
+//! The failed state, which a node enters when a panic may have left the dataset inconsistent.
 //!
 //! ```text
-//!                a replica -----------------------------------+
-//!              /                                              v
-//!     whole --> failed                                       asks for a full sync --> whole
-//!              \                                              ^
-//!                a primary --> hands its role to a replica ---+
-//!                     |                                       |
-//!                     +--> resigns: no replica could take it -+ sentinels elect another
+//!                  replica --------------------------------------+
+//!                /                                               v
+//!     healthy --> failed                                        requests a full sync --> healthy
+//!                \                                               ^
+//!                  primary --> switches over to a replica -------+
+//!                     |                                          |
+//!                     +--> resigns: no replica could take over --+ Sentinel promotes another node
 //!                     |
-//!                     +--> nobody has other data, or a user wants these: a history of their own --> whole
+//!                     +--> no other copy exists, or a user accepts this one: new history --> healthy
 //! ```
 //!
-//! A failed node goes on serving reads. Invariants:
-//! - [`Node::fail`] is the one way in. The ways out are data from elsewhere ([`Node::end_failure`]) and
-//!   [`crate::recovery::accept`].
-//! - As a primary it begins no change, neither of clients nor of its own accord (keys that expire).
-//! - What it holds gets no place in the history: it makes no snapshot for replicas nor for the append-only file, and
-//!   the one that it saves names no history. So whoever starts from that, or follows this node, asks for a full sync.
+//! A failed node continues to serve reads. Invariants:
+//! - [`Node::fail`] is the only way to enter the state. It ends when the dataset is replaced ([`Node::end_failure`]) or
+//!   accepted ([`crate::recovery::accept`]).
+//! - A failed primary starts no writes, neither for clients nor on its own (key expiration).
+//! - Its dataset is not part of the replication history. It creates no snapshots for replicas or the append-only file,
+//!   and a saved snapshot has no replication ID. A node that loads it, or replicates from this node, needs a full sync.
 
 use crate::args::Request;
 use crate::node::Node;
-use crate::notes;
+use crate::observer_flags;
 use base::lock::{Mutex, Rank};
 use keyspace::Exclusive;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The failure of a node, if there is one.
+/// The failure state of a node.
 #[derive(Debug)]
 pub struct Failure {
-    /// Why; of several reasons the first.
+    /// The first reason for the failure.
     reason: Mutex<Option<String>>,
-    /// There is a reason.
-    is_there: AtomicBool,
-    /// A replica was asked to take over.
+    /// The node has failed.
+    has_failed: AtomicBool,
+    /// A switchover to a replica has been attempted.
     pub(crate) has_tried: AtomicBool,
-    /// Panics that were caught in commands, also in such that only read.
+    /// Panics caught in commands, including read-only commands.
     pub panics: AtomicU64,
-    /// DEBUG PANIC-ON-CHANGE.
+    /// The key set by `DEBUG PANIC-ON-CHANGE`.
     panics_on: Mutex<Option<Vec<u8>>>,
 }
 
@@ -46,31 +46,32 @@ impl Failure {
     pub(crate) fn none() -> Failure {
         Failure {
             reason: Mutex::new(Rank::Leaf, None),
-            is_there: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
             has_tried: AtomicBool::new(false),
             panics: AtomicU64::new(0),
             panics_on: Mutex::new(Rank::Leaf, None),
         }
     }
 
-    /// Whether there is one. One load.
-    pub fn is_there(&self) -> bool {
-        self.is_there.load(Ordering::Acquire)
+    /// Returns whether the node has failed. Costs one load.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
     }
 
-    /// Why, on one line.
+    /// Returns the one-line reason for the failure.
     pub fn reason(&self) -> Option<String> {
         self.reason.lock().clone()
     }
 
-    /// Whether this node, if it is still the primary, has nobody to hand its role to.
+    /// Returns whether a switchover was attempted. If the node is still the primary, no replica could take over.
     pub(crate) fn has_resigned(&self) -> bool {
         self.has_tried.load(Ordering::Acquire)
     }
 }
 
 impl Node {
-    /// The data may be half changed, or not those of the history. Shards may be locked.
+    /// Marks the node as failed: its dataset may be inconsistent or differ from its replication history. May be called
+    /// with shards locked.
     pub fn fail(&self, reason: &str) {
         let mut known = self.failure.reason.lock();
         let is_first = known.is_none();
@@ -78,50 +79,50 @@ impl Node {
         drop(known);
         let is_replica = self.replication.is_replica();
         if is_first && !is_replica {
-            // Writes wait until it is known whether a replica can take over.
+            // Pause writes until it is clear whether a replica can take over.
             self.pause.begin_failover();
         }
-        self.failure.is_there.store(true, Ordering::Release);
+        self.failure.has_failed.store(true, Ordering::Release);
         self.refresh();
-        self.replication.nudge();
+        self.replication.wake();
         if !is_first {
             return;
         }
-        let follows = if is_replica {
-            "a full sync replaces them"
+        let consequence = if is_replica {
+            "a full sync will replace it"
         } else {
-            "no writes are taken until a replica has taken over. Without one, a restart loads the files, and REPLICAOF \
-             NO ONE goes on with the data as they are"
+            "writes are disabled until a replica has taken over. If there is no replica, restart to reload from disk, or send REPLICAOF \
+             NO ONE to continue with the current dataset"
         };
-        tracing::error!("{reason}: the data may be half changed; {follows}");
+        tracing::error!("{reason}: the dataset may be inconsistent; {consequence}");
     }
 
-    /// The data are whole: others have taken their place.
-    pub fn end_failure(&self, alone: &Exclusive<'_>) {
+    /// Clears the failure because the dataset has been replaced.
+    pub fn end_failure(&self, exclusive: &Exclusive<'_>) {
         *self.failure.reason.lock() = None;
-        self.failure.is_there.store(false, Ordering::Release);
+        self.failure.has_failed.store(false, Ordering::Release);
         self.failure.has_tried.store(false, Ordering::Release);
-        go_on(self, alone);
+        end_write_pause(self, exclusive);
     }
 
-    /// The next command that names `key` and changes something panics behind its change, before that is logged.
+    /// Makes the next write that names `key` panic after its change, before the change is logged.
     pub fn panic_on_change(&self, key: &[u8]) {
         *self.failure.panics_on.lock() = Some(key.to_owned());
-        self.notes.set(notes::PANICS, true);
+        self.observers.set(observer_flags::PANICS, true);
     }
 
     #[cold]
-    pub(crate) fn panic_if_asked(&self, request: Request<'_>) {
+    pub(crate) fn panic_if_requested(&self, request: Request<'_>) {
         let is_named = |key: &mut Vec<u8>| request.words().contains(&key.as_slice());
         if self.failure.panics_on.lock().take_if(is_named).is_some() {
-            self.notes.set(notes::PANICS, false);
+            self.observers.set(observer_flags::PANICS, false);
             panic!("DEBUG PANIC-ON-CHANGE");
         }
     }
 }
 
-/// Ends the pause with which a failure begins, unless a failover needs it. Writes are taken or refused then.
-pub(crate) fn go_on(node: &Node, _alone: &Exclusive<'_>) {
+/// Ends the write pause that a failure starts, unless a switchover needs it. Writes are then accepted or rejected.
+pub(crate) fn end_write_pause(node: &Node, _exclusive: &Exclusive<'_>) {
     if !node.replication.state().failover.is_under_way() {
         node.pause.end_failover();
     }
@@ -129,24 +130,24 @@ pub(crate) fn go_on(node: &Node, _alone: &Exclusive<'_>) {
     node.wake_loops();
 }
 
-/// Something that must not end in the middle. If a panic ends it, the node fails before the shards are unlocked, so
-/// that nobody builds on what is half done.
-pub(crate) struct Whole<'a> {
+/// A guard for an operation that must not be interrupted. On a panic, it marks the node as failed before the shards are
+/// unlocked, so that no write builds on a partial change.
+pub(crate) struct PanicGuard<'a> {
     node: &'a Node,
-    /// What it is.
+    /// The name of the operation.
     name: &'a str,
-    /// It may have begun to change data.
+    /// The operation may have started to change data.
     pub(crate) changes: Cell<bool>,
 }
 
-impl<'a> Whole<'a> {
+impl<'a> PanicGuard<'a> {
     #[inline]
-    pub(crate) fn new(node: &'a Node, name: &'a str, changes: bool) -> Whole<'a> {
-        Whole { node, name, changes: Cell::new(changes) }
+    pub(crate) fn new(node: &'a Node, name: &'a str, changes: bool) -> PanicGuard<'a> {
+        PanicGuard { node, name, changes: Cell::new(changes) }
     }
 }
 
-impl Drop for Whole<'_> {
+impl Drop for PanicGuard<'_> {
     #[inline]
     fn drop(&mut self) {
         if std::thread::panicking() && self.changes.get() {

@@ -15,7 +15,7 @@
 //! - Commands that concern the connection or this node are never forwarded. The exception is SELECT in a transaction, which is
 //!   applied to the client's session afterwards.
 
-use crate::blocking::Waiting;
+use crate::blocking::Waiter;
 use crate::login::Identity;
 use crate::session::Session;
 use resp::Value;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Forward {
     /// The blocked client, with its database and protocol.
-    pub waiting: Arc<Waiting>,
+    pub waiting: Arc<Waiter>,
     /// The client's user at the time of the request.
     pub identity: Identity,
     /// The requests to send: one, or one per slot.
@@ -51,7 +51,7 @@ pub enum Destination {
     Slot(u16),
 }
 
-/// What one node receives.
+/// The part of a request that is sent to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The node that runs the part.
@@ -80,7 +80,7 @@ pub enum Failure {
     Connection(String),
 }
 
-/// What happens to a request after [`Failure::Refused`].
+/// The handling of a request after [`Failure::Refused`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fallback {
     /// Cluster: the client receives this redirection.
@@ -112,17 +112,17 @@ impl Reply {
 }
 
 impl Forward {
-    /// Whether the request may change the database of the connection that runs it.
+    /// Returns whether the request may change the database of the connection that runs it.
     pub fn changes_database(&self) -> bool {
         !self.selects.is_empty()
     }
 
-    /// Whether the request is forwarded because of a switchover.
+    /// Returns whether the request is forwarded because of a switchover.
     pub fn is_for_switchover(&self) -> bool {
         self.fallback == Fallback::Disconnect
     }
 
-    /// The database that the last successful SELECT of a transaction chose.
+    /// Returns the database chosen by the last successful `SELECT` of a transaction.
     pub(crate) fn selected(&self, replies: &[Reply]) -> Option<u32> {
         let results = replies.first()?.value.as_array()?;
         let is_ok = |at: usize| results.get(at).is_some_and(|result| result.is_status("OK"));
@@ -131,7 +131,7 @@ impl Forward {
 }
 
 impl Join {
-    /// The client's reply, given the replies to the parts in their order.
+    /// Combines the replies to the parts, given in order, into the client's reply.
     pub(crate) fn combine(&self, mut replies: Vec<Reply>, protocol: Protocol) -> Vec<u8> {
         if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
             return replies.swap_remove(at).bytes;

@@ -1,37 +1,38 @@
-//! Function libraries: a part of the data set, kept as their code, which each thread compiles when it first runs one.
+//! Function libraries. They are part of the dataset and are stored as source code, which each thread compiles on first
+//! use.
 //!
-//! They come from clients, with a snapshot, a full sync, an append-only file or the stream of a primary, and go into
-//! every snapshot, full sync and base that this node writes. What comes with data is kept whether or not it can be run
-//! here. Of such code only the first line is read, which names the library.
+//! Libraries come from clients, snapshots, full syncs, the append-only file or the replication stream. They are written
+//! to every snapshot, full sync and AOF base. A library that arrives with a dataset is stored even if it cannot run on
+//! this node; only its first line, which names the library, is parsed.
 //!
-//! Source: Redis documentation, "Redis functions"; behaviour observed with Redis 7.0.15.
+//! Source: Redis documentation, "Redis functions"; behavior observed with Redis 7.0.15.
 
 use crate::args::Request;
 use crate::error::CommandError;
-use crate::program::{self, Program};
+use crate::script_handle::{self, ScriptHandle};
 use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
 use rdb::payload;
 use resp::reply::Writer;
-use scripting::{Flags, Host, Level, LibraryError, Targets, Words};
+use scripting::{CommandArgs, Flags, Host, Level, LibraryError, Targets};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Why the libraries are not changed.
+/// An error that prevents a change to the libraries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// One is not taken.
+    /// A library was rejected.
     #[error(transparent)]
     Library(#[from] LibraryError),
-    /// No library of that name is there.
+    /// No library has the given name.
     #[error("Library not found")]
     Unknown,
-    /// The payload of FUNCTION RESTORE is not sound.
+    /// The payload of `FUNCTION RESTORE` is invalid.
     #[error(transparent)]
     Payload(#[from] payload::RestoreError),
-    /// The words are not those of a change.
-    #[error("not a change of function libraries")]
+    /// The arguments do not describe a change to the libraries.
+    #[error("invalid FUNCTION subcommand or arguments")]
     Syntax,
 }
 
@@ -40,10 +41,10 @@ pub enum ChangeError {
 pub struct Libraries(BTreeMap<Vec<u8>, Arc<[u8]>>);
 
 impl Libraries {
-    /// Adds the library of `code`. O(length of its first line + log(libraries)).
+    /// Adds the library in `code`. Takes O(length of its first line + log(libraries)).
     ///
     /// # Errors
-    /// [`LibraryError`] if it has no name, or one that is taken unless `replace` says that this is meant.
+    /// Returns [`LibraryError`] if the library has no name, or if the name exists and `replace` is false.
     pub fn add(&mut self, code: Vec<u8>, replace: bool) -> Result<(), LibraryError> {
         let name = scripting::library_name(&code)?;
         if !replace && self.0.contains_key(&name) {
@@ -53,55 +54,57 @@ impl Libraries {
         Ok(())
     }
 
-    /// The codes, in the order of the names.
+    /// Returns the source code of each library, sorted by name.
     pub fn codes(&self) -> impl Iterator<Item = &[u8]> {
         self.0.values().map(|code| &**code)
     }
 
-    /// Runs them all in a new Lua state, in which their functions can be seen. Those that cannot be run here are left
-    /// out.
+    /// Loads all libraries into a new Lua state, which registers their functions. Libraries that fail to load are
+    /// skipped.
     ///
     /// # Errors
-    /// There is no memory for the state.
+    /// Returns an error if the Lua state cannot be allocated.
     pub fn compile(&self) -> Result<scripting::Libraries, CommandError> {
-        let mut lua = scripting::Libraries::new(program::options())?;
+        let mut lua = scripting::Libraries::new(script_handle::options())?;
         for code in self.codes() {
             if let Err(error) = lua.load(code, false, &mut LoadingHost::default()) {
-                tracing::warn!("A function library is kept and cannot be run: {error}");
+                tracing::warn!(
+                    "Failed to load a function library; it remains stored but cannot be called: {error}"
+                );
             }
         }
         Ok(lua)
     }
 
-    /// How many there are.
+    /// Returns the number of libraries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no libraries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// What functions say of themselves, by their names.
-type Declared = Arc<AHashMap<Vec<u8>, Flags>>;
+/// The declared flags of each function, by name.
+type DeclaredFlags = Arc<AHashMap<Vec<u8>, Flags>>;
 
 /// The libraries of a node.
 #[derive(Debug)]
 pub struct Functions {
     libraries: Mutex<Arc<Libraries>>,
-    /// What the functions of those declare that were last asked for it.
-    declared: Mutex<(Arc<Libraries>, Declared)>,
-    /// Where functions are to run, by their names.
-    programs: Mutex<AHashMap<Box<[u8]>, Program>>,
+    /// Cached function flags, and the libraries that they were computed from.
+    declared: Mutex<(Arc<Libraries>, DeclaredFlags)>,
+    /// The execution state of each function, by name, which determines where it runs.
+    programs: Mutex<AHashMap<Box<[u8]>, ScriptHandle>>,
 }
 
 impl Default for Functions {
     fn default() -> Functions {
         let libraries = Arc::<Libraries>::default();
         Functions {
-            declared: Mutex::new(Rank::Leaf, (Arc::clone(&libraries), Declared::default())),
+            declared: Mutex::new(Rank::Leaf, (Arc::clone(&libraries), DeclaredFlags::default())),
             programs: Mutex::new(Rank::Leaf, AHashMap::new()),
             libraries: Mutex::new(Rank::Leaf, libraries),
         }
@@ -121,25 +124,25 @@ impl From<ChangeError> for CommandError {
 }
 
 impl Functions {
-    /// The libraries as they are now.
+    /// Returns the current libraries.
     pub fn libraries(&self) -> Arc<Libraries> {
         Arc::clone(&self.libraries.lock())
     }
 
-    /// How many functions they have. Runs them once after a change.
+    /// Returns the number of functions. The first call after a change loads the libraries.
     pub fn count(&self) -> usize {
         self.declared().len()
     }
 
-    /// What the function of that name says of itself. Runs the libraries once after a change.
+    /// Returns the declared flags of a function. The first call after a change loads the libraries.
     pub(crate) fn flags(&self, name: &[u8]) -> Option<Flags> {
         self.declared().get(name).copied()
     }
 
-    fn declared(&self) -> Declared {
+    fn declared(&self) -> DeclaredFlags {
         let libraries = self.libraries();
-        let (asked, declared) = self.declared.lock().clone();
-        if Arc::ptr_eq(&asked, &libraries) {
+        let (cached_for, declared) = self.declared.lock().clone();
+        if Arc::ptr_eq(&cached_for, &libraries) {
             return declared;
         }
         let mut declared = AHashMap::new();
@@ -152,23 +155,23 @@ impl Functions {
         declared
     }
 
-    /// Puts `libraries` in place of all, as a full sync or a load does.
+    /// Replaces all libraries, for a full sync or a load.
     pub fn replace(&self, libraries: Libraries) {
         *self.libraries.lock() = Arc::new(libraries);
         self.programs.lock().clear();
     }
 
-    /// The function of that name, which is there.
-    fn program(&self, name: &[u8]) -> Program {
+    /// Returns the execution state of a function, which must exist.
+    fn program(&self, name: &[u8]) -> ScriptHandle {
         let mut programs = self.programs.lock();
-        programs.entry(name.into()).or_insert_with(|| Program::function(name)).clone()
+        programs.entry(name.into()).or_insert_with(|| ScriptHandle::function(name)).clone()
     }
 
-    /// Does what `request`, FUNCTION with LOAD, DELETE, FLUSH or RESTORE, says in a primary's stream or an
-    /// append-only file.
+    /// Applies a `FUNCTION LOAD`, `DELETE`, `FLUSH` or `RESTORE` request from the replication stream or an append-only
+    /// file.
     ///
     /// # Errors
-    /// [`ChangeError`]; nothing is changed then.
+    /// Returns [`ChangeError`] and leaves the libraries unchanged.
     pub fn apply(&self, request: Request<'_>) -> Result<(), ChangeError> {
         let mut libraries = Libraries::clone(&self.libraries());
         let is = |at: usize, word: &str| request.word(at).eq_ignore_ascii_case(word.as_bytes());
@@ -199,27 +202,27 @@ impl Functions {
 
 /// The libraries that a thread has compiled.
 #[derive(Debug)]
-pub(crate) struct Compiled {
+pub(crate) struct CompiledState {
     pub(crate) lua: scripting::Libraries,
-    /// Out of which.
+    /// The source of the compiled libraries.
     libraries: Arc<Libraries>,
-    programs: AHashMap<Box<[u8]>, Rc<Program>>,
+    programs: AHashMap<Box<[u8]>, Rc<ScriptHandle>>,
 }
 
-impl Compiled {
-    pub(crate) fn new(functions: &Functions) -> Result<Compiled, CommandError> {
+impl CompiledState {
+    pub(crate) fn new(functions: &Functions) -> Result<CompiledState, CommandError> {
         let libraries = functions.libraries();
         let lua = libraries.compile()?;
-        Ok(Compiled { lua, libraries, programs: AHashMap::new() })
+        Ok(CompiledState { lua, libraries, programs: AHashMap::new() })
     }
 
-    /// Whether these are the libraries of the node.
+    /// Returns whether the compiled libraries match the node's current ones.
     pub(crate) fn is_fresh(&self, functions: &Functions) -> bool {
         Arc::ptr_eq(&self.libraries, &functions.libraries.lock())
     }
 
-    /// The function of that name.
-    pub(crate) fn find(&mut self, functions: &Functions, name: &[u8]) -> Option<Rc<Program>> {
+    /// Returns the function with the given name.
+    pub(crate) fn find(&mut self, functions: &Functions, name: &[u8]) -> Option<Rc<ScriptHandle>> {
         if let Some(program) = self.programs.get(name) {
             return Some(Rc::clone(program));
         }
@@ -230,10 +233,10 @@ impl Compiled {
     }
 }
 
-/// How long a library may take while it is loaded, in microseconds.
+/// The time limit for loading a library, in microseconds.
 const LOADING_US_MAX: u64 = 500_000;
 
-/// The host of libraries that are loaded: they may write to the log.
+/// The script host used while a library loads. It only allows writing to the server log.
 #[derive(Debug)]
 pub struct LoadingHost {
     ends_us: u64,
@@ -246,17 +249,17 @@ impl Default for LoadingHost {
 }
 
 impl Host for LoadingHost {
-    fn call(&mut self, _words: Words<'_>, reply: &mut Writer<'_>) -> bool {
+    fn call(&mut self, _words: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
         reply.error("ERR redis.call/pcall can only be called inside a script invocation");
         false
     }
 
-    fn may_call(&mut self, _words: Words<'_>) -> Option<bool> {
+    fn may_call(&mut self, _words: CommandArgs<'_>) -> Option<bool> {
         None
     }
 
     fn log(&mut self, level: Level, text: &[u8]) {
-        program::log(level, text);
+        script_handle::log(level, text);
     }
 
     fn set_targets(&mut self, _targets: Targets) {}
@@ -271,7 +274,7 @@ mod tests {
     use super::*;
     use crate::args::OwnedRequest;
 
-    /// What FUNCTION DUMP of stock 7.0.15 gives of the library below.
+    /// The output of `FUNCTION DUMP` in Redis 7.0.15 for the library below.
     const DUMPED: &[u8] =
         b"\xf5\x40\x42#!lua name=a\nredis.register_function('f', function() return 1 \
         end)\n\x00\xe3\xd1\xb9\x83\x19\xf4\xe3\x84";
@@ -284,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_changes_them() {
+    fn replication_stream_changes_libraries() {
         let functions = Functions::default();
         let held = || -> Vec<String> {
             let libraries = functions.libraries();

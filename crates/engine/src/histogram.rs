@@ -1,32 +1,31 @@
-//! How long a command takes, as a histogram of fixed size: each thread counts into its own, readers add
-//! them up.
+//! Fixed-size histograms of command latency. Each thread records into its own, and readers add them up.
 //!
-//! The buckets are those of an HDR histogram of two significant digits over 1 ns to 1 s, which is what
-//! stock keeps, so that percentiles come out the same to the digit:
+//! The buckets are those of an HDR histogram with 2 significant digits from 1 ns to 1 s. Redis uses the same buckets,
+//! so percentiles match exactly:
 //!
 //! ```text
 //! values 0..256         one bucket each
 //! values 2^n..2^(n+1)   128 buckets, each 2^(n-7) wide (n >= 8)
 //! ```
 //!
-//! What takes longer is counted as the longest. Recording is a load and a store of two counters; the
-//! buckets of a power of two are made when the first value falls into it (1 KiB each).
+//! Longer durations are clamped to 1 s. Recording loads and stores two counters. The buckets for a power of two (1 KiB)
+//! are allocated on first use.
 
 use crate::stats::add;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The longest duration that is told apart, in nanoseconds.
+/// The maximum recorded duration, in nanoseconds.
 const LONGEST_NS: u64 = 1_000_000_000;
-/// Values below are counted one by one.
+/// Each value below this has its own bucket.
 const SINGLE: u64 = 256;
-/// Buckets of each power of two above.
+/// Buckets per power of two for larger values.
 const PER_POWER: usize = 128;
-/// Groups of so many buckets: two of the single ones, and those of 2^8 up to 2^29.
+/// The number of bucket groups: 2 for the single-value buckets, and one for each power from 2^8 to 2^29.
 const GROUPS: usize = 2 + 22;
-/// All buckets.
+/// The total number of buckets.
 const BUCKETS: usize = GROUPS * PER_POWER;
-/// The first level of a cumulative distribution, in nanoseconds; each next one is twice that.
+/// The first level of a cumulative distribution, in nanoseconds. Each further level doubles it.
 const LEVEL_NS: u64 = 1024;
 
 fn bucket_of(nanos: u64) -> usize {
@@ -35,12 +34,12 @@ fn bucket_of(nanos: u64) -> usize {
         return usize::try_from(nanos).unwrap_or(0);
     }
     let shift = nanos.ilog2() - 7;
-    // 128..256: where in its power the value stands, beyond half of the single buckets.
+    // The position within the power, in 128..256, which also skips half of the single-value buckets.
     let within = usize::try_from(nanos >> shift).unwrap_or(0);
     shift as usize * PER_POWER + within
 }
 
-/// The least value of a bucket, and the width of the bucket.
+/// Returns the lowest value and the width of a bucket.
 fn span(bucket: usize) -> (u64, u64) {
     if bucket < PER_POWER * 2 {
         return (bucket as u64, 1);
@@ -60,7 +59,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts a duration so many times. Only by the thread that owns the histogram.
+    /// Records a duration `times` times. Only the owning thread may call this.
     #[inline]
     pub fn record(&self, micros: u64, times: u64) {
         let bucket = bucket_of(micros.saturating_mul(1000));
@@ -73,14 +72,14 @@ impl Histogram {
         }
     }
 
-    /// Forgets all.
+    /// Resets all counts.
     pub fn clear(&self) {
         for (_, count) in self.counts() {
             count.store(0, Ordering::Relaxed);
         }
     }
 
-    /// The counts that there are, each with its bucket.
+    /// Returns the allocated counters with their bucket indexes.
     fn counts(&self) -> impl Iterator<Item = (usize, &AtomicU64)> {
         let groups = self.groups.get().into_iter().flat_map(|groups| groups.iter().enumerate());
         groups.flat_map(|(group, counts)| {
@@ -98,7 +97,7 @@ pub struct Distribution {
 }
 
 impl Distribution {
-    /// Adds what a thread has counted.
+    /// Adds one thread's histogram.
     pub fn add(&mut self, histogram: &Histogram) {
         for (bucket, count) in histogram.counts() {
             self.counts.resize(BUCKETS, 0);
@@ -110,17 +109,17 @@ impl Distribution {
         }
     }
 
-    /// How many durations were counted.
+    /// Returns the number of recorded durations.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// The duration that `percent` of all do not exceed, in nanoseconds.
+    /// Returns the given percentile, in nanoseconds.
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "rounded to a whole count, as stock does"
+        reason = "rounded to an integer count, as in Redis"
     )]
     pub fn percentile_ns(&self, percent: f64) -> u64 {
         let wanted = ((percent.clamp(0.0, 100.0) / 100.0) * self.total as f64 + 0.5) as u64;
@@ -133,8 +132,8 @@ impl Distribution {
         if percent == 0.0 { least } else { least + width - 1 }
     }
 
-    /// How many durations are at most so many microseconds: a pair for each power of two at which that
-    /// rises.
+    /// Returns the cumulative distribution as pairs of microseconds and count, one for each power of two at which the
+    /// count increases.
     pub fn cumulative(&self) -> Vec<(u64, u64)> {
         let (mut pairs, mut seen, mut from, mut level) = (Vec::new(), 0, 0, LEVEL_NS);
         while seen < self.total {
@@ -157,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_those_of_the_documentation() {
+    fn levels_match_the_documentation() {
         let histogram = Histogram::default();
         for micros in [0, 1, 5, 7, 30, 60, 61, 130, 200, 2_000_000] {
             histogram.record(micros, 1);
@@ -193,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_lies_in_its_bucket() {
+    fn value_is_within_its_bucket() {
         let mut nanos = 1;
         while nanos <= LONGEST_NS {
             let bucket = bucket_of(nanos);

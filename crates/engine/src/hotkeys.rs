@@ -1,9 +1,8 @@
-//! Hot keys: which keys take most processor time and network bytes, while somebody wants to know.
+//! Hot key tracking: finds the keys that use the most CPU time and network bytes.
 //!
-//! Each sampled command adds its share to each of its keys. A table holds at most twice [`KEPT_MIN`] keys
-//! (or sixteen times those asked for): when it is full the smaller half is dropped. A key that is hot comes
-//! back at once; what it had is lost, so that figures are lower bounds. While nobody tracks, a command
-//! costs one load.
+//! Each sampled command adds its share to each of its keys. A table retains at least [`RETAINED_MIN`] keys, or 16 per
+//! requested key, and grows to twice that before its smaller half is dropped. A dropped hot key returns quickly but
+//! loses its count, so the results are lower bounds. While tracking is off, the cost is one load per command.
 
 use base::Millis;
 use base::lock::{Mutex, Rank};
@@ -11,71 +10,71 @@ use base::random::Random;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Keys that survive when a table is full.
-const KEPT_MIN: usize = 1024;
-/// Keys kept for each that is asked for.
-const KEPT_PER_KEY: usize = 16;
+/// The minimum number of keys retained when a full table is trimmed.
+const RETAINED_MIN: usize = 1024;
+/// Keys retained per requested key.
+const RETAINED_PER_KEY: usize = 16;
 /// Longer keys are not tracked.
 const KEY_BYTES_MAX: usize = 4096;
 
-/// What is to be tracked.
+/// Tracking options.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Processor time.
+    /// Track CPU time.
     pub cpu: bool,
-    /// Network bytes.
+    /// Track network bytes.
     pub net: bool,
-    /// Keys shown of each.
+    /// The number of keys to report per metric.
     pub count: usize,
-    /// Ends by itself after so long.
+    /// Stop automatically after this duration.
     pub duration: Option<Millis>,
-    /// One command of so many is looked at.
+    /// Sample 1 in this many commands.
     pub sample_ratio: u64,
 }
 
-/// Milliseconds of user and of system time that the process has taken, from `/proc` (see proc(5)): the
-/// 12th and 13th field behind the name, in ticks of 10 ms.
+/// Returns the user and system CPU time of the process in milliseconds. They are the 12th and 13th fields after the
+/// name in `/proc/self/stat`, in ticks of 10 ms (see proc(5)).
 fn process_ms() -> [u64; 2] {
     const MS_PER_TICK: u64 = 10;
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let behind_name = text.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    let mut fields = behind_name.split(' ').skip(11);
+    let after_name = text.rsplit_once(") ").map_or("", |(_, rest)| rest);
+    let mut fields = after_name.split(' ').skip(11);
     let mut next = || fields.next().and_then(|ticks| ticks.parse::<u64>().ok()).unwrap_or(0);
     [next() * MS_PER_TICK, next() * MS_PER_TICK]
 }
 
-/// Keys and what they have taken.
+/// Accumulated usage per key.
 #[derive(Debug)]
 struct Table {
-    kept: usize,
-    taken: HashMap<Box<[u8]>, u64>,
+    retained: usize,
+    usage: HashMap<Box<[u8]>, u64>,
 }
 
 impl Table {
     fn new(count: usize) -> Table {
-        let kept = count.saturating_mul(KEPT_PER_KEY).max(KEPT_MIN);
-        Table { kept, taken: HashMap::new() }
+        let retained = count.saturating_mul(RETAINED_PER_KEY).max(RETAINED_MIN);
+        Table { retained, usage: HashMap::new() }
     }
 
     fn add(&mut self, key: &[u8], amount: u64) {
         if amount == 0 || key.len() > KEY_BYTES_MAX {
             return;
         }
-        if let Some(taken) = self.taken.get_mut(key) {
-            *taken += amount;
+        if let Some(usage) = self.usage.get_mut(key) {
+            *usage += amount;
             return;
         }
-        if self.taken.len() >= self.kept * 2 {
-            let mut amounts: Vec<u64> = self.taken.values().copied().collect();
-            let (_, least, _) = amounts.select_nth_unstable(self.kept);
+        if self.usage.len() >= self.retained * 2 {
+            let mut amounts: Vec<u64> = self.usage.values().copied().collect();
+            let (_, least, _) = amounts.select_nth_unstable(self.retained);
             let least = *least;
-            self.taken.retain(|_, taken| *taken > least);
+            self.usage.retain(|_, usage| *usage > least);
         }
-        self.taken.insert(key.into(), amount);
+        self.usage.insert(key.into(), amount);
     }
 
     fn largest(&self, count: usize) -> Vec<(Box<[u8]>, u64)> {
-        let mut all: Vec<_> = self.taken.iter().map(|(key, taken)| (key.clone(), *taken)).collect();
+        let mut all: Vec<_> = self.usage.iter().map(|(key, usage)| (key.clone(), *usage)).collect();
         all.sort_unstable_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
         all.truncate(count);
         all
@@ -88,7 +87,7 @@ struct Tracking {
     began_unix: Millis,
     began: Millis,
     ended: Option<Millis>,
-    /// User and system time of the process at the beginning, and at the end if that is past.
+    /// The user and system time of the process at the start and, once finished, at the end.
     process_ms: ([u64; 2], Option<[u64; 2]>),
     cpu: Option<Table>,
     net: Option<Table>,
@@ -98,13 +97,13 @@ struct Tracking {
 }
 
 impl Tracking {
-    /// When it has ended or will.
+    /// Returns the actual or planned end time.
     fn end(&self) -> Option<Millis> {
         let planned = self.options.duration.map(|duration| self.began + duration);
         self.ended.or(planned)
     }
 
-    /// Notes that it has ended, if it has.
+    /// Records the final CPU time if tracking has finished, and returns whether it has.
     fn close(&mut self, now: Millis) -> bool {
         let over = self.is_over(now);
         if over && self.process_ms.1.is_none() {
@@ -118,30 +117,30 @@ impl Tracking {
     }
 }
 
-/// What was found.
+/// The results of tracking.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Tracking goes on.
+    /// Tracking is still running.
     pub active: bool,
-    /// What was asked for.
+    /// The requested options.
     pub options: Options,
-    /// Unix time of the beginning.
+    /// The Unix start time.
     pub began: Millis,
-    /// How long was tracked.
+    /// The duration of tracking.
     pub lasted: Millis,
-    /// Microseconds of all commands.
+    /// Total execution time of all commands, in microseconds.
     pub micros: u64,
-    /// Bytes of all commands and replies.
+    /// Total bytes of all requests and replies.
     pub bytes: u64,
-    /// Milliseconds of user and of system time that the process took.
+    /// User and system CPU time of the process, in milliseconds.
     pub process_ms: [u64; 2],
-    /// The keys that took most processor time, in microseconds.
+    /// The keys with the most CPU time, in microseconds.
     pub by_cpu: Vec<(Box<[u8]>, u64)>,
-    /// The keys with most bytes.
+    /// The keys with the most network bytes.
     pub by_net: Vec<(Box<[u8]>, u64)>,
 }
 
-/// The tracking of a node.
+/// The hot key tracker of a node.
 #[derive(Debug)]
 pub struct HotKeys {
     active: AtomicBool,
@@ -155,13 +154,13 @@ impl Default for HotKeys {
 }
 
 impl HotKeys {
-    /// Whether commands are to be counted. One load.
+    /// Returns whether tracking is active. Costs one load.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// Begins; false if it is under way already.
+    /// Starts tracking. Returns false if it is already running.
     pub fn start(&self, options: Options) -> bool {
         let mut tracking = self.tracking.lock();
         let now = base::clock::monotonic();
@@ -184,7 +183,7 @@ impl HotKeys {
         true
     }
 
-    /// Ends, and keeps what was found; false if nothing is tracked.
+    /// Stops tracking and retains the results. Returns false if it is not running.
     pub fn stop(&self) -> bool {
         let mut tracking = self.tracking.lock();
         let now = base::clock::monotonic();
@@ -197,7 +196,7 @@ impl HotKeys {
         true
     }
 
-    /// Forgets what was found; false if it is still being looked for.
+    /// Discards the results. Returns false if tracking is still running.
     pub fn reset(&self) -> bool {
         let mut tracking = self.tracking.lock();
         let now = base::clock::monotonic();
@@ -208,7 +207,7 @@ impl HotKeys {
         true
     }
 
-    /// What was found so far, if there was anything to look for.
+    /// Returns the results so far, if tracking was started.
     pub fn report(&self) -> Option<Report> {
         let mut tracking = self.tracking.lock();
         let tracking = tracking.as_mut()?;
@@ -233,7 +232,7 @@ impl HotKeys {
         })
     }
 
-    /// Counts a command of `keys` that has run.
+    /// Records an executed command that accessed `keys`.
     #[cold]
     pub(crate) fn note<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, micros: u64, bytes: u64) {
         let mut guard = self.tracking.lock();
@@ -247,7 +246,7 @@ impl HotKeys {
         if tracking.random.below(tracking.options.sample_ratio) != 0 {
             return;
         }
-        // A command of several keys is shared among them.
+        // Split the cost evenly among the command's keys.
         let keys: Vec<&[u8]> = keys.collect();
         let shares = (keys.len() as u64).max(1);
         for key in keys {
@@ -272,7 +271,7 @@ mod tests {
             table.add(b"warm", 5);
             table.add(&round.to_be_bytes(), 1);
         }
-        assert!(table.taken.len() <= 2 * KEPT_MIN);
+        assert!(table.usage.len() <= 2 * RETAINED_MIN);
         let largest = table.largest(2);
         assert_eq!(largest[0], (Box::from(&b"hot"[..]), 200_000));
         assert_eq!(largest[1], (Box::from(&b"warm"[..]), 100_000));
@@ -281,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn tracking_begins_once_and_is_kept_until_reset() {
+    fn tracking_starts_once_and_results_remain_until_reset() {
         let hot = HotKeys::default();
         let options = Options { cpu: true, net: false, count: 3, duration: None, sample_ratio: 1 };
         assert!(!hot.stop() && hot.report().is_none() && hot.reset());
@@ -291,7 +290,7 @@ mod tests {
         assert!(hot.stop() && !hot.stop() && !hot.is_active());
         assert!(hot.report().is_some_and(|report| !report.active));
         assert!(hot.reset() && hot.report().is_none());
-        // One that ends by itself at once.
+        // A zero duration stops tracking immediately.
         assert!(hot.start(Options { duration: Some(Millis(0)), ..options }));
         assert!(!hot.stop());
         assert!(hot.start(options));

@@ -1,9 +1,7 @@
-//! Values outside the keyspace: in snapshots and DUMP payloads, in digests, and built from what a
-//! snapshot or payload says.
+//! Converts values to and from their external forms: snapshots, `DUMP` payloads and digests.
 //!
-//! Each type with elements has a file here that implements [`Image`]; strings, which have no elements,
-//! stand in this one. What comes in is foreign: it is checked, then built. What contradicts itself without
-//! leaving in doubt what is meant is mended, and said to be.
+//! Each collection type has a submodule that implements [`Image`]; strings are handled in this file. Input is untrusted
+//! and is validated before a value is built. An inconsistency with an unambiguous fix is repaired and reported.
 
 mod hash;
 mod list;
@@ -27,73 +25,73 @@ use values::{
     SortedSetLimits, Stream,
 };
 
-/// Why a foreign value is refused.
+/// The reason why a loaded value is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadValue {
     /// A collection without elements, which no key can hold.
     #[error("an empty collection")]
     Empty,
-    /// What nobody can make sense of, and why.
+    /// The value is corrupt, for the given reason.
     #[error("{0}")]
     Damaged(&'static str),
 }
 
-/// What was mended in a foreign value.
+/// An inconsistency that was repaired in a loaded value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mended {
-    /// A member or field was there twice; the first one counts, as it did for whoever wrote it.
+pub enum Repair {
+    /// A member or field appeared twice. The first one is used, as on the server that wrote it.
     #[error("duplicate elements")]
     Duplicates,
-    /// A stream's length was not that of its entries.
-    #[error("a wrong length")]
+    /// A stream's length did not match its entries.
+    #[error("an incorrect length")]
     Length,
-    /// A stream's entries did not stand by rising ids, or above its last one.
-    #[error("ids out of order")]
+    /// A stream's IDs were not ascending, or exceeded its last ID.
+    #[error("IDs out of order")]
     Order,
-    /// A group had two consumers of one name, who are one.
+    /// A group had two consumers with the same name, which were merged.
     #[error("a duplicate consumer")]
     Consumers,
-    /// What a group of consumers has not acknowledged was told differently in two places.
-    #[error("pending entries that do not agree")]
+    /// The pending entries of a group and those of its consumers did not match.
+    #[error("inconsistent pending entries")]
     Pending,
-    /// Nothing was wrong, but what a stream's producers have sent is forgotten: it is not refused if it comes
-    /// again.
-    #[error("messages of known producers, which are forgotten")]
+    /// The value was valid, but the stream's producer deduplication state was dropped, so a repeated message is
+    /// accepted again.
+    #[error("producer deduplication state, which was dropped")]
     Producers,
 }
 
-/// An entry with a foreign value.
+/// An entry built from a loaded value.
 #[derive(Debug)]
-pub struct Built {
+pub struct LoadedEntry {
     /// The entry.
     pub entry: Entry,
-    /// What was wrong with the value, if anything was.
-    pub mended: Option<Mended>,
+    /// The repair applied to the value, if any.
+    pub repaired: Option<Repair>,
 }
 
-/// A key name for a log line; a placeholder if it `is_hidden` (`hide-user-data-from-log`).
+/// Formats a key name for a log line, or a placeholder if `is_hidden` (`hide-user-data-from-log`).
 pub fn logged_key(key: &[u8], is_hidden: bool) -> std::slice::EscapeAscii<'_> {
     if is_hidden { b"*redacted*".escape_ascii() } else { key.escape_ascii() }
 }
 
-/// A value, and what was wrong with it.
-type Mending<T> = (T, Option<Mended>);
+/// A value and the repair applied to it, if any.
+type WithRepair<T> = (T, Option<Repair>);
 
-/// How large packed values may be, by the settings.
+/// The configured size limits of compact encodings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// Of lists and their nodes.
+    /// Limits for lists and their nodes.
     pub list: ListLimits,
-    /// Of sets.
+    /// Limits for sets.
     pub set: SetLimits,
-    /// Of hashes.
+    /// Limits for hashes.
     pub hash: HashLimits,
-    /// Of sorted sets.
+    /// Limits for sorted sets.
     pub sorted_set: SortedSetLimits,
 }
 
 impl Limits {
-    /// The limits that are set now.
+    /// Returns the currently configured limits.
     pub fn of(settings: &Settings) -> Limits {
         Limits {
             list: list::limits(settings),
@@ -104,19 +102,19 @@ impl Limits {
     }
 }
 
-/// A collection as it is outside.
+/// The external representations of a collection.
 trait Image: Boxed {
-    /// As it is saved. Borrowed where it can be.
+    /// Returns the form to save, borrowed where possible.
     fn saved<'a>(value: Self::Ref<'a>) -> SavedValue<'a>
     where
         Self: 'a;
-    /// What OBJECT ENCODING says.
+    /// Returns the name that `OBJECT ENCODING` reports.
     fn encoding(value: Self::Ref<'_>) -> &'static str;
-    /// Adds its elements to a digest, in stock's way.
+    /// Adds the elements to a digest, as Redis does.
     fn digest(value: Self::Ref<'_>, begun: ValueDigest) -> ValueDigest;
 }
 
-/// The value of `entry` as it is saved.
+/// Returns the value of `entry` in the form to save.
 pub fn saved(entry: &Entry) -> SavedValue<'_> {
     match kind_of(entry) {
         Kind::List => saved_as::<List>(entry),
@@ -144,7 +142,7 @@ fn saved_text(entry: &Entry) -> SavedValue<'_> {
     })
 }
 
-/// What OBJECT ENCODING says of the value of `entry`. O(1).
+/// Returns the name that `OBJECT ENCODING` reports for `entry`. O(1).
 pub fn encoding(entry: &Entry) -> &'static str {
     match kind_of(entry) {
         Kind::List => encoding_as::<List>(entry),
@@ -156,7 +154,7 @@ pub fn encoding(entry: &Entry) -> &'static str {
         Kind::String => match Text::of(entry) {
             Ok(Text::Int(_)) => encoding_name(true, 0, false),
             Ok(Text::Bytes(bytes)) => {
-                // A boxed string has been changed in place or is too long to lie beside its key.
+                // A boxed string was modified in place or is too long to be stored with its key.
                 let grown = matches!(entry.value(), ValueRef::Boxed(_));
                 encoding_name(false, bytes.len(), grown || bytes.len() > INLINE_BYTES_MAX)
             }
@@ -169,8 +167,7 @@ fn encoding_as<C: Image>(entry: &Entry) -> &'static str {
     view::<C>(entry).map_or("raw", C::encoding)
 }
 
-/// The members of a set or sorted set that expire, which its form in a snapshot does not tell.
-/// O(members), if any.
+/// Returns the expiring members of a set or sorted set, which its snapshot form omits. O(members) if there are any.
 pub fn expiring_members(entry: &Entry) -> impl Iterator<Item = (&[u8], Millis)> {
     let object = match entry.value() {
         ValueRef::Boxed(object) => Some(object),
@@ -179,7 +176,7 @@ pub fn expiring_members(entry: &Entry) -> impl Iterator<Item = (&[u8], Millis)> 
     object.into_iter().flat_map(|object| object.expiring_members())
 }
 
-/// Lets a member of a set or sorted set or a field of a hash expire; of other types nothing does.
+/// Sets the expiration of a set member, sorted set member or hash field. Does nothing for other types.
 pub fn expire_member(change: Change<'_>, member: &[u8], at: Millis) {
     match kind_of(change.entry()) {
         Kind::Set => edit(change, |set: &mut Set| set.set_expire_at(member, Some(at))),
@@ -191,7 +188,7 @@ pub fn expire_member(change: Change<'_>, member: &[u8], at: Millis) {
     }
 }
 
-/// Adds the value of `entry` to a digest begun with its kind. O(elements).
+/// Adds the value of `entry` to a digest that was initialized with its type. O(elements).
 pub fn digest(begun: ValueDigest, entry: &Entry) -> ValueDigest {
     match kind_of(entry) {
         Kind::List => digest_as::<List>(begun, entry),
@@ -208,17 +205,17 @@ fn digest_as<C: Image>(begun: ValueDigest, entry: &Entry) -> ValueDigest {
     view::<C>(entry).map_or(begun, |value| C::digest(value, begun))
 }
 
-/// An entry of `key` with a foreign value, in the form that `limits` ask for. O(elements).
+/// Builds an entry for `key` from an untrusted value, encoded according to `limits`. O(elements).
 ///
 /// # Errors
-/// [`BadValue`].
+/// Returns [`BadValue`] if the value is empty or corrupt.
 pub fn entry(
     key: &[u8],
     value: LoadedValue,
     expire_at: Option<Millis>,
     limits: &Limits,
-) -> Result<Built, BadValue> {
-    let text = |value| Ok(Built { entry: Entry::new(key, value, expire_at), mended: None });
+) -> Result<LoadedEntry, BadValue> {
+    let text = |value| Ok(LoadedEntry { entry: Entry::new(key, value, expire_at), repaired: None });
     match value {
         LoadedValue::Int(number) => text(NewValue::Int(number)),
         LoadedValue::String(bytes) if bytes.len() <= INLINE_BYTES_MAX => text(new_text(&bytes)),
@@ -258,10 +255,10 @@ pub fn entry(
 
 fn collection<C: Boxed>(
     key: &[u8],
-    value: Result<Mending<C>, BadValue>,
+    value: Result<WithRepair<C>, BadValue>,
     expire_at: Option<Millis>,
-) -> Result<Built, BadValue> {
-    value.map(|(value, mended)| Built { entry: new_entry(key, value, expire_at), mended })
+) -> Result<LoadedEntry, BadValue> {
+    value.map(|(value, repaired)| LoadedEntry { entry: new_entry(key, value, expire_at), repaired })
 }
 
 #[cfg(test)]

@@ -1,63 +1,64 @@
-//! The interpreter of a thread: Lua with the scripts, and Lua with the functions, that were run there.
+//! The interpreter of a thread: one Lua state for scripts and one for functions.
 //!
-//! Both are made when they are first needed, out of what the node knows, and anew when that was replaced.
+//! Each state is built on first use from the node's scripts or libraries, and rebuilt when those are replaced.
 
 use crate::args::Request;
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::error::CommandError;
 use crate::node::Node;
-use crate::program::Name;
-pub(crate) use crate::program::{Program, log};
+use crate::script_handle::Name;
+pub(crate) use crate::script_handle::{ScriptHandle, log};
 use crate::{functions, scripts};
 use resp::reply::Writer;
-use scripting::{Ending, Flags, Host};
+use scripting::{Completion, Flags, Host};
 use spec::Flag;
 use std::rc::Rc;
 
-/// What runs programs on one thread.
+/// Runs scripts and functions on one thread.
 #[derive(Debug, Default)]
 pub(crate) struct Interpreter {
-    scripts: Option<Box<scripts::Compiled>>,
-    functions: Option<Box<functions::Compiled>>,
+    scripts: Option<Box<scripts::CompiledState>>,
+    functions: Option<Box<functions::CompiledState>>,
 }
 
 impl Interpreter {
-    /// One whose next script, of that text, a client follows. It is stopped when it has run for so many microseconds.
-    pub(crate) fn followed(node: &Node, text: &[u8], patience_us: u64) -> Interpreter {
-        let compiled = scripts::Compiled::new(&node.scripts).and_then(|mut compiled| {
-            compiled.lua.follow(text, patience_us)?;
+    /// Creates an interpreter that debugs the script `text`. The script is stopped after running for `timeout_us`
+    /// microseconds.
+    pub(crate) fn debugger(node: &Node, text: &[u8], timeout_us: u64) -> Interpreter {
+        let compiled = scripts::CompiledState::new(&node.scripts).and_then(|mut compiled| {
+            compiled.lua.attach_debugger(text, timeout_us)?;
             Ok(compiled)
         });
-        // Whoever runs the script is told why there is no state for it.
+        // If the state could not be created, running the script reports the error.
         Interpreter { scripts: compiled.ok().map(Box::new), functions: None }
     }
 
-    /// The last that the client is told that follows a script.
-    pub(crate) fn farewell(&self) -> Vec<u8> {
-        let told = self.scripts.as_ref().and_then(|compiled| compiled.lua.farewell());
-        told.unwrap_or_else(|| b"*1\r\n+<endsession>\r\n".to_vec())
+    /// Returns the final reply of a debugging session.
+    pub(crate) fn final_debugger_reply(&self) -> Vec<u8> {
+        let reply = self.scripts.as_ref().and_then(|compiled| compiled.lua.final_debugger_reply());
+        reply.unwrap_or_else(|| b"*1\r\n+<endsession>\r\n".to_vec())
     }
 
-    /// Gives back what the node has forgotten, or knows in another way.
+    /// Frees the Lua states whose scripts or libraries were flushed or replaced.
     pub(crate) fn tidy(&mut self, node: &Node) {
         self.scripts.take_if(|compiled| !compiled.is_fresh(&node.scripts));
         self.functions.take_if(|compiled| !compiled.is_fresh(&node.functions));
     }
 
-    /// What `request` is to run; it is `now_us`, monotonic.
+    /// Returns the script or function that `request` runs. `now_us` is the monotonic time.
     pub(crate) fn find(
         &mut self,
         node: &Node,
-        command: &Registered,
+        command: &CommandEntry,
         request: Request<'_>,
         now_us: u64,
-    ) -> Result<Rc<Program>, CommandError> {
+    ) -> Result<Rc<ScriptHandle>, CommandError> {
         let word = request.word(1);
         if command.flags.has(Flag::CallsFunction) {
             let fresh = self.functions.take().filter(|compiled| compiled.is_fresh(&node.functions));
             let compiled = match fresh {
                 Some(compiled) => compiled,
-                None => Box::new(functions::Compiled::new(&node.functions)?),
+                None => Box::new(functions::CompiledState::new(&node.functions)?),
             };
             let found = self.functions.insert(compiled).find(&node.functions, word);
             return found.ok_or_else(|| CommandError::text("ERR Function not found"));
@@ -65,39 +66,39 @@ impl Interpreter {
         let fresh = self.scripts.take().filter(|compiled| compiled.is_fresh(&node.scripts));
         let compiled = match fresh {
             Some(compiled) => compiled,
-            None => Box::new(scripts::Compiled::new(&node.scripts)?),
+            None => Box::new(scripts::CompiledState::new(&node.scripts)?),
         };
         let compiled = self.scripts.insert(compiled);
-        if command.flags.has(Flag::BringsScript) {
+        if command.flags.has(Flag::IncludesScript) {
             Ok(compiled.load(&node.scripts, word, now_us)?)
         } else {
             compiled.find(&node.scripts, word, now_us).ok_or(CommandError::NoScript)
         }
     }
 
-    /// What a program says of itself, if it does. O(functions).
-    pub(crate) fn flags(&self, program: &Program) -> Option<Flags> {
+    /// Returns the flags that a script or function declares, if any. O(functions).
+    pub(crate) fn flags(&self, program: &ScriptHandle) -> Option<Flags> {
         match &program.name {
             Name::Script(sha) => self.scripts.as_ref()?.lua.flags(sha),
             Name::Function(name) => Some(self.functions.as_ref()?.lua.function(name)?.flags),
         }
     }
 
-    /// Bytes that Lua holds, for scripts and for functions.
+    /// Returns the bytes used by the Lua states for scripts and for functions.
     pub(crate) fn memory_bytes(&self) -> [usize; 2] {
         let scripts = self.scripts.as_ref().map_or(0, |compiled| compiled.lua.memory_bytes());
         let functions = self.functions.as_ref().map_or(0, |compiled| compiled.lua.memory_bytes());
         [scripts, functions]
     }
 
-    /// Runs a program that was found, and writes its reply.
+    /// Runs a script or function returned by `find`, and writes its reply.
     pub(crate) fn run(
         &mut self,
-        program: &Program,
+        program: &ScriptHandle,
         (keys, args): (&[&[u8]], &[&[u8]]),
         host: &mut dyn Host,
         out: &mut Writer<'_>,
-    ) -> Option<Ending> {
+    ) -> Option<Completion> {
         match &program.name {
             Name::Script(sha) => self.scripts.as_mut()?.lua.run(sha, keys, args, host, out),
             Name::Function(name) => self.functions.as_mut()?.lua.call(name, keys, args, host, out),

@@ -1,22 +1,22 @@
-//! What a command does to its keys: worked out once, when the table is made. Where they stand is a sum for almost all.
+//! How a command accesses its keys, precomputed with the command table. Most key positions need only arithmetic.
 
 use crate::args::Request;
 use acl::Access;
 use spec::{BeginSearch, Channels, CommandSpec, KeyFlag, KeySpec, Positions};
 
-/// The keys of one specification, and what is done to them.
+/// One key specification and the access that it requires.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyUse {
     spec: &'static KeySpec,
     access: Access,
-    /// What those requests do that the specification makes an exception of.
+    /// The access required by requests that match the specification's exception.
     otherwise: Access,
-    /// The key's place, if it is the command's only one, always stands there, and there are no channels; else 0.
+    /// The position of the key if the command has a single key at a fixed position and no channels; otherwise 0.
     sole_at: usize,
 }
 
 impl KeyUse {
-    /// The keys of a command of that row.
+    /// Returns the key uses of a command.
     pub(crate) fn of(row: &'static CommandSpec) -> Vec<KeyUse> {
         let specs = row.keys.iter().filter(|spec| !spec.is_no_key());
         let key_use = |spec: &'static KeySpec| {
@@ -31,21 +31,21 @@ impl KeyUse {
         specs.map(key_use).collect()
     }
 
-    /// Their only one, if its place needs no search.
+    /// Returns the command's only key, if its position is fixed.
     #[inline]
     pub(crate) fn sole_key<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], Access)> {
         let is_there = (1..request.len()).contains(&self.sole_at);
         is_there.then(|| (request.word(self.sole_at), self.access_of(request)))
     }
 
-    /// Where they stand, and what is done to them; `None` if the words do not fit the row.
+    /// Returns the key positions and the required access, or `None` if the arguments do not match the specification.
     #[inline]
     pub(crate) fn find(&self, request: Request<'_>) -> Option<(Positions, Access)> {
         let found = self.spec.positions(request.len(), |at| request.word(at))?;
         Some((found, self.access_of(request)))
     }
 
-    /// What `request` does to these keys.
+    /// Returns the access that `request` requires for these keys.
     #[inline]
     fn access_of(&self, request: Request<'_>) -> Access {
         let is_exception = self.spec.is_exception(request.len(), |at| request.word(at));
@@ -53,7 +53,7 @@ impl KeyUse {
     }
 }
 
-/// Where the key of a command stands that has one, always there, and no channels.
+/// Returns the key position of a command that has a single key at a fixed position and no channels.
 fn sole_at(row: &CommandSpec) -> Option<usize> {
     match row.keys {
         [KeySpec { begin: BeginSearch::Index(at), .. }]

@@ -1,25 +1,25 @@
-//! The keys a command has declared: the only way a handler reaches the keyspace.
+//! Access to a command's declared keys, which is the only way for a handler to reach the keyspace.
 //!
-//! Looking a key up treats an expired one as absent; at a primary it is taken out there and then, and
-//! its deletion is logged before the command's own effects. Asking for a key whose shard the command
-//! has not declared is a bug of its row and finds nothing.
+//! A lookup treats an expired key as absent. A primary removes the key immediately and logs the deletion before the
+//! command's own effects. A lookup in an undeclared shard finds nothing, and indicates a bug in the command's
+//! specification.
 
 mod collection;
 #[cfg(debug_assertions)]
-pub mod sought;
+pub mod lookups;
 mod string;
 
 pub(crate) use collection::edit;
-pub use collection::{Edited, new_entry, view};
+pub use collection::{EditResult, new_entry, view};
 pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 
 use crate::access::AccessClock;
 use crate::error::CommandError;
 use crate::event::Event;
+pub use crate::key_location::KeyLocation;
 use crate::node::Node;
-use crate::notes;
-pub use crate::place::Place;
+use crate::observer_flags;
 use base::Millis;
 use keyspace::{Change, Entry, LockSet, Shard};
 use std::borrow::Cow;
@@ -32,12 +32,12 @@ use values::{Kind, Object, Opaque};
 /// The type tag of strings in an entry.
 pub const TAG_STRING: u8 = 0;
 
-/// The type of an entry's value.
+/// Returns the type of an entry's value.
 pub fn kind_of(entry: &Entry) -> Kind {
     Kind::of_tag(entry.tag()).0
 }
 
-/// What nobody here understands, if that is the value of `entry`.
+/// Returns the value of `entry` if it is an opaque module value.
 pub fn opaque(entry: &Entry) -> Option<&Opaque> {
     match entry.value() {
         ValueRef::Boxed(Object::Module(value)) => Some(value),
@@ -45,7 +45,7 @@ pub fn opaque(entry: &Entry) -> Option<&Opaque> {
     }
 }
 
-/// The name that TYPE answers for an entry.
+/// Returns the name that `TYPE` reports for an entry.
 pub fn type_name(entry: &Entry) -> Cow<'static, str> {
     match opaque(entry) {
         Some(value) => value.type_name().into(),
@@ -53,13 +53,13 @@ pub fn type_name(entry: &Entry) -> Cow<'static, str> {
     }
 }
 
-/// The shards a command holds. A trait only to hide how long the locks live from handlers.
-pub(crate) trait Held {
+/// The shards that a command has locked. The trait only hides the lifetime of the locks from handlers.
+pub(crate) trait LockedShards {
     fn shard(&mut self, index: u16) -> Option<&mut Shard>;
     fn release(&mut self);
 }
 
-impl Held for LockSet<'_> {
+impl LockedShards for LockSet<'_> {
     #[inline]
     fn shard(&mut self, index: u16) -> Option<&mut Shard> {
         LockSet::shard(self, index)
@@ -73,73 +73,73 @@ impl Held for LockSet<'_> {
 /// Access to the declared keys of one database.
 pub struct Keys<'a> {
     node: &'a Node,
-    locks: &'a mut (dyn Held + 'a),
+    locks: &'a mut (dyn LockedShards + 'a),
     /// The database.
     pub db: u32,
     now: Millis,
-    /// Expired keys are taken out rather than only passed over.
+    /// Expired keys are removed instead of only skipped.
     expires: bool,
     touches: bool,
-    /// This is the primary's own stream, or a file: expired keys are found as if they were not, for it
-    /// deletes them.
+    /// Commands come from the replication stream or a file, which deletes expired keys explicitly, so lookups still
+    /// return them.
     shows_expired: bool,
-    /// What is noted ([`notes`]).
-    notes: u8,
-    first: Option<(&'a [u8], Place)>,
-    /// Set when something is taken out, which a command that only reads does as well.
+    /// The active observer flags ([`observer_flags`]).
+    observers: u8,
+    first: Option<(&'a [u8], KeyLocation)>,
+    /// Set when data is removed, which can also happen in a read-only command.
     changes: &'a Cell<bool>,
-    left: Leftover,
+    left: LookupEffects,
 }
 
-/// Members of the set or sorted set at `key` that were found expired and taken out.
+/// Expired members that were removed from the set or sorted set at `key`.
 #[derive(Debug)]
-pub(crate) struct EndedMembers {
+pub(crate) struct ExpiredMembers {
     pub(crate) db: u32,
     pub(crate) key: Box<[u8]>,
     pub(crate) kind: Kind,
     pub(crate) members: Vec<Vec<u8>>,
-    /// They were the last, and the key is gone.
+    /// No members remain, so the key was deleted.
     pub(crate) emptied: bool,
 }
 
-/// What a command leaves behind besides its declared effects.
+/// The side effects of a command's lookups, in addition to its declared effects.
 #[derive(Debug, Default)]
-pub(crate) struct Leftover {
+pub(crate) struct LookupEffects {
     /// Keys looked up and found.
     pub(crate) hits: u64,
     /// Keys looked up and not found.
     pub(crate) misses: u64,
-    /// What few commands meet.
-    pub(crate) noted: Option<Box<Noted>>,
+    /// Rare side effects, allocated on demand.
+    pub(crate) noted: Option<Box<KeyRecords>>,
 }
 
-impl Leftover {
-    /// Notes of a key that was missed that it `ends`, to be taken out, or that events tell of it.
+impl LookupEffects {
+    /// Records a miss. `removes` schedules the removal of the expired key, and `notifies` adds a key-miss event.
     #[cold]
-    fn note_miss(&mut self, db: u32, key: &[u8], ends: bool, tells: bool) {
-        if ends {
+    fn note_miss(&mut self, db: u32, key: &[u8], removes: bool, notifies: bool) {
+        if removes {
             self.noted().lapsed.push((db, key.into()));
         }
-        if tells {
+        if notifies {
             self.noted().events.push((db, Event::KeyMiss, key.into()));
         }
     }
 
     #[cold]
-    fn noted(&mut self) -> &mut Noted {
+    fn noted(&mut self) -> &mut KeyRecords {
         self.noted.get_or_insert_default()
     }
 }
 
-/// Keys that something is to be done about.
+/// Keys that need processing after the command.
 #[derive(Debug, Default)]
-pub(crate) struct Noted {
+pub(crate) struct KeyRecords {
     lapsed: Vec<(u32, Box<[u8]>)>,
-    /// Keys found expired and taken out.
+    /// Expired keys that were removed.
     pub(crate) expired: Vec<(u32, Box<[u8]>)>,
-    /// Members of sets and sorted sets found expired and taken out.
-    pub(crate) ended: Vec<EndedMembers>,
-    /// Keys that were missed or made, in this order.
+    /// Expired members that were removed from sets and sorted sets.
+    pub(crate) ended: Vec<ExpiredMembers>,
+    /// Key-miss and new-key events, in order.
     pub(crate) events: Vec<(u32, Event, Box<[u8]>)>,
     /// Keys that were changed.
     pub(crate) changed: Vec<Box<[u8]>>,
@@ -152,48 +152,60 @@ impl fmt::Debug for Keys<'_> {
 }
 
 impl<'a> Keys<'a> {
-    /// Access through `locks`; `first` is the place of the first key if it is already known.
+    /// Creates access through `locks`. `first` is the first key with its location, if already computed.
     #[inline]
     pub(crate) fn new(
         node: &'a Node,
-        locks: &'a mut (dyn Held + 'a),
+        locks: &'a mut (dyn LockedShards + 'a),
         db: u32,
         now: Millis,
-        first: Option<(&'a [u8], Place)>,
+        first: Option<(&'a [u8], KeyLocation)>,
         changes: &'a Cell<bool>,
     ) -> Keys<'a> {
         let expires = node.expires();
-        let (notes, left) = (node.notes.wanted(), Leftover::default());
+        let (observers, left) = (node.observers.enabled(), LookupEffects::default());
         let (touches, shows_expired) = (true, false);
-        Keys { node, locks, db, now, expires, touches, shows_expired, notes, first, changes, left }
+        Keys {
+            node,
+            locks,
+            db,
+            now,
+            expires,
+            touches,
+            shows_expired,
+            observers,
+            first,
+            changes,
+            left,
+        }
     }
 
-    /// Reads leave access clocks alone.
+    /// Prevents reads from updating access clocks.
     pub(crate) fn without_touching(&mut self) {
         self.touches = false;
     }
 
-    /// Keys that a command which writes finds expired are taken out although writes are paused: it is in the
-    /// log already that they end, or the log would lack it.
+    /// Removes expired keys even though writes are paused. A write command that finds them must log their deletion, or
+    /// the log would be incomplete.
     #[cold]
     pub(crate) fn ending_in_a_pause(&mut self) {
         self.expires = self.node.originates() && !self.node.loading.load(Ordering::Acquire);
     }
 
-    /// Whether keys that are found expired are taken out.
+    /// Returns whether expired keys are removed on lookup.
     #[inline]
     pub fn expires(&self) -> bool {
         self.expires
     }
 
-    /// Expired keys are found: only their primary's stream says when they end.
+    /// Makes expired keys visible, because only the replication stream deletes them.
     pub(crate) fn showing_expired(&mut self) {
         (self.shows_expired, self.expires) = (true, false);
     }
 
-    /// What is left to be done. Keys that a lookup found expired are taken out here.
+    /// Removes the expired keys found by lookups and returns the remaining side effects.
     #[inline]
-    pub(crate) fn finish(mut self) -> Leftover {
+    pub(crate) fn finish(mut self) -> LookupEffects {
         if self.left.noted.is_some() {
             for (db, key) in std::mem::take(&mut self.left.noted().lapsed) {
                 let _taken_out = self.shard(db, &key).is_some();
@@ -202,33 +214,33 @@ impl<'a> Keys<'a> {
         self.left
     }
 
-    /// Notes that `key` was missed or made, if that is wanted.
+    /// Records a key-miss or new-key event, if its flag is enabled.
     #[inline]
     fn note(&mut self, wanted: u8, db: u32, event: Event, key: &[u8]) {
-        if self.notes & wanted != 0 {
+        if self.observers & wanted != 0 {
             self.left.noted().events.push((db, event, key.into()));
         }
     }
 
-    /// Notes that `key` is changed, if that is wanted and it is there.
+    /// Records a change of `key`, if changes are tracked and the key exists.
     #[inline]
     fn note_change(&mut self, key: &[u8]) {
-        if self.notes & notes::CHANGES != 0 && self.peek(key).is_some() {
+        if self.observers & observer_flags::CHANGES != 0 && self.peek(key).is_some() {
             self.left.noted().changed.push(key.into());
         }
     }
 
     #[inline]
-    fn place(&self, key: &[u8]) -> Place {
+    fn place(&self, key: &[u8]) -> KeyLocation {
         #[cfg(debug_assertions)]
-        sought::note(key);
+        lookups::note(key);
         match self.first {
             Some((known, place)) if std::ptr::eq(known, key) => place,
-            _ => Place::of(key),
+            _ => KeyLocation::of(key),
         }
     }
 
-    /// The shard of `key`, without a key that has expired.
+    /// Returns the shard and hash of `key`. An expired key is removed first or, if that is not allowed, yields `None`.
     #[inline]
     fn shard(&mut self, db: u32, key: &[u8]) -> Option<(&mut Shard, u64)> {
         let place = self.place(key);
@@ -238,8 +250,8 @@ impl<'a> Keys<'a> {
             if self.expires {
                 self.changes.set(true);
                 if let Some(entry) = shard.remove(db, hash, key) {
-                    let behind = self.node.settings.lazyfree_lazy_expire.get();
-                    self.node.lazyfree.entry(entry, behind);
+                    let is_lazy = self.node.settings.lazyfree_lazy_expire.get();
+                    self.node.lazyfree.entry(entry, is_lazy);
                 }
                 self.left.noted().expired.push((db, key.into()));
             } else {
@@ -249,8 +261,8 @@ impl<'a> Keys<'a> {
         Some((shard, hash))
     }
 
-    /// Takes members out of a set or sorted set (`kind`) that have ended, at a node that does so; fields of
-    /// a hash are only passed over. One look, unless something in the shard has ended lately.
+    /// Removes the expired members of a set or sorted set (`kind`), if this node expires data. Expired hash fields are
+    /// only skipped. Costs one check unless something in the shard expired recently.
     #[inline]
     fn end_members(&mut self, key: &[u8], kind: Kind) {
         if !matches!(kind, Kind::Set | Kind::SortedSet) || !self.expires || self.shows_expired {
@@ -259,29 +271,28 @@ impl<'a> Keys<'a> {
         let (db, now, place) = (self.db, self.now, self.place(key));
         let Some(shard) = self.locks.shard(place.shard()) else { return };
         if shard.db(db).is_some_and(|db| db.may_have_expired(now))
-            && let Some((members, emptied)) = shard.end_members(db, place.hash, key, kind, now)
+            && let Some((members, emptied)) = shard.expire_members(db, place.hash, key, kind, now)
         {
             self.changes.set(true);
             let key = key.into();
-            self.left.noted().ended.push(EndedMembers { db, key, kind, members, emptied });
+            self.left.noted().ended.push(ExpiredMembers { db, key, kind, members, emptied });
         }
     }
 
-    /// The entry of `key`, counted as a hit or a miss, its access clock set.
+    /// Looks up `key`, counts a hit or miss, and updates the access clock.
     #[inline]
     pub fn find(&mut self, key: &[u8]) -> Option<&Entry> {
-        self.look(key, self.touches)
+        self.lookup(key, self.touches)
     }
 
-    /// The entry of `key`, counted as a hit or a miss, its access clock left alone: for commands
-    /// that ask about a key and not for its value.
+    /// Looks up `key` and counts a hit or miss without updating the access clock. For commands that read metadata.
     #[inline]
     pub fn find_untouched(&mut self, key: &[u8]) -> Option<&Entry> {
-        self.look(key, false)
+        self.lookup(key, false)
     }
 
     #[inline]
-    fn look(&mut self, key: &[u8], touches: bool) -> Option<&Entry> {
+    fn lookup(&mut self, key: &[u8], touches: bool) -> Option<&Entry> {
         let (db, clock) = (self.db, self.node.access_clock());
         let place = self.place(key);
         let found = self.locks.shard(place.shard())?.find(db, place.hash, key);
@@ -289,9 +300,10 @@ impl<'a> Keys<'a> {
         let lapsed = at.is_some_and(|at| at <= self.now) && !self.shows_expired;
         let Some(entry) = found.filter(|_| !lapsed) else {
             self.left.misses += 1;
-            let (ends, notes) = (lapsed && self.expires, self.notes & notes::MISSES != 0);
-            if ends || notes {
-                self.left.note_miss(db, key, ends, notes);
+            let (removes, observers) =
+                (lapsed && self.expires, self.observers & observer_flags::MISSES != 0);
+            if removes || observers {
+                self.left.note_miss(db, key, removes, observers);
             }
             return None;
         };
@@ -302,18 +314,18 @@ impl<'a> Keys<'a> {
         Some(entry)
     }
 
-    /// The entry of `key`, neither counted nor touched.
+    /// Looks up `key` without updating statistics or the access clock.
     pub fn peek(&mut self, key: &[u8]) -> Option<&Entry> {
         self.peek_in(self.db, key)
     }
 
-    /// The entry of `key` in another database (its shard is the same).
+    /// Looks up `key` in another database, which uses the same shard.
     pub fn peek_in(&mut self, db: u32, key: &[u8]) -> Option<&Entry> {
         let (shard, hash) = self.shard(db, key)?;
         shard.find(db, hash, key)
     }
 
-    /// The entry of `key`, to be changed.
+    /// Looks up `key` for modification.
     pub fn change(&mut self, key: &[u8]) -> Option<Change<'_>> {
         let db = self.db;
         let clock = self.node.access_clock();
@@ -324,16 +336,16 @@ impl<'a> Keys<'a> {
         Some(change)
     }
 
-    /// Puts a value at `key`, whatever was there. True if something was.
+    /// Stores a value at `key`. Returns whether it replaced an existing value.
     pub fn put(&mut self, key: &[u8], value: NewValue<'_, Object>, at: Option<Millis>) -> bool {
         self.put_entry(self.db, Entry::new(key, value, at))
     }
 
-    /// Puts a whole entry in database `db`. True if something had its key.
+    /// Stores an entry in database `db`. Returns whether it replaced an existing value.
     pub fn put_entry(&mut self, db: u32, entry: Entry) -> bool {
         let clock = self.node.access_clock();
-        let place = Place::of(entry.key());
-        if self.notes & (notes::NEW | notes::CHANGES) != 0 {
+        let place = KeyLocation::of(entry.key());
+        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, entry.key());
         }
         let Some(shard) = self.locks.shard(place.shard()) else { return false };
@@ -342,7 +354,7 @@ impl<'a> Keys<'a> {
         old.is_some_and(|old| self.overwritten(db, old))
     }
 
-    /// Frees what was overwritten; one that had expired ends as any other does. False for such a one.
+    /// Frees an overwritten entry. Returns false if it had expired, which is then handled like any expiration.
     #[inline]
     fn overwritten(&mut self, db: u32, old: Entry) -> bool {
         let held = old.expire_at().is_none_or(|at| at > self.now);
@@ -353,18 +365,18 @@ impl<'a> Keys<'a> {
         held
     }
 
-    /// Notes that something is about to be put at `key`.
+    /// Records that a value is about to be stored at `key`.
     #[cold]
     fn note_put(&mut self, db: u32, key: &[u8]) {
-        if self.notes & notes::CHANGES != 0 {
+        if self.observers & observer_flags::CHANGES != 0 {
             self.left.noted().changed.push(key.into());
         }
         if self.peek_in(db, key).is_none() {
-            self.note(notes::NEW, db, Event::New, key);
+            self.note(observer_flags::NEW, db, Event::New, key);
         }
     }
 
-    /// Takes `key` out.
+    /// Removes `key` and returns its entry.
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let db = self.db;
         self.note_change(key);
@@ -372,36 +384,36 @@ impl<'a> Keys<'a> {
         shard.remove(db, hash, key)
     }
 
-    /// Sets or removes the expiry of `key`; false if there is no such key.
+    /// Sets or clears the expiration of `key`. Returns false if the key does not exist.
     pub fn set_expire_at(&mut self, key: &[u8], at: Option<Millis>) -> bool {
         let db = self.db;
         self.note_change(key);
         self.shard(db, key).is_some_and(|(shard, hash)| shard.set_expire_at(db, hash, key, at))
     }
 
-    /// The string at `key`, if there is one.
+    /// Returns the string at `key`, if any.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type.
+    /// Returns `WrongType` if the key holds another type.
     #[inline]
     pub fn string(&mut self, key: &[u8]) -> Result<Option<Text<'_>>, CommandError> {
         self.find(key).map(Text::of).transpose()
     }
 
-    /// The string at `key`, not counted as a hit or a miss.
+    /// Returns the string at `key` without counting a hit or miss.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type.
+    /// Returns `WrongType` if the key holds another type.
     pub fn peek_string(&mut self, key: &[u8]) -> Result<Option<Text<'_>>, CommandError> {
         self.peek(key).map(Text::of).transpose()
     }
 
-    /// Puts a string at `key`, in the smallest form. True if something was there.
+    /// Stores a string at `key` in its smallest encoding. Returns whether it replaced an existing value.
     #[inline]
     pub fn put_string(&mut self, key: &[u8], text: &[u8], at: Option<Millis>) -> bool {
         let place = self.place(key);
         let (db, clock) = (self.db, self.node.access_clock());
-        if self.notes & (notes::NEW | notes::CHANGES) != 0 {
+        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
         let Some(shard) = self.locks.shard(place.shard()) else { return false };
@@ -411,18 +423,18 @@ impl<'a> Keys<'a> {
         old.is_some_and(|old| self.overwritten(db, old))
     }
 
-    /// The string at `key` to be changed, an empty one if there is none; expiry stays.
+    /// Returns the string at `key` for modification, and creates an empty one if needed. The expiration is preserved.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type.
+    /// Returns `WrongType` if the key holds another type.
     pub fn write_string(&mut self, key: &[u8]) -> Result<StringChange<'_>, CommandError> {
         let (db, clock) = (self.db, self.node.access_clock());
         let len_max = self.string_bytes_max();
         let place = self.place(key);
-        if self.notes & (notes::NEW | notes::CHANGES) != 0 {
+        if self.observers & (observer_flags::NEW | observer_flags::CHANGES) != 0 {
             self.note_put(db, key);
         }
-        // What has expired but is kept (at a replica, or during a pause) is begun anew as well.
+        // An expired key that is still stored (on a replica, or during a pause) is also recreated.
         if self.shard(db, key).is_none_or(|(shard, hash)| shard.find(db, hash, key).is_none()) {
             let entry = Entry::new(key, NewValue::Bytes(b""), None);
             entry.set_access(clock.fresh());
@@ -436,8 +448,8 @@ impl<'a> Keys<'a> {
         StringChange::new(change, len_max)
     }
 
-    /// How long a string may become: `proto-max-bulk-len` says it to clients. What the primary could hold,
-    /// or an append-only file tells, is held.
+    /// Returns the maximum string length: `proto-max-bulk-len` for clients, and unlimited for the replication stream
+    /// and the append-only file.
     pub fn string_bytes_max(&self) -> usize {
         if self.shows_expired {
             return usize::MAX;
@@ -445,33 +457,38 @@ impl<'a> Keys<'a> {
         usize::try_from(self.node.settings.proto_max_bulk_len.get()).unwrap_or(0)
     }
 
-    /// A shard that the command holds or, with the whole keyspace, may take.
+    /// Returns a shard that the command has locked or, with exclusive access, may lock.
     pub fn shard_at(&mut self, index: u16) -> Option<&mut Shard> {
         self.locks.shard(index)
     }
 
-    /// Lets shards go that were only looked through.
+    /// Unlocks shards that were only scanned.
     pub fn release(&mut self) {
         self.locks.release();
     }
 
-    /// The time by which fields of hashes count as ended: zero, so that none does, in the primary's own
-    /// stream, which says when they end.
+    /// Returns the time against which hash fields expire. It is 0 in the replication stream, which deletes expired
+    /// fields explicitly.
     #[inline]
     pub fn fields_now(&self) -> Millis {
         if self.shows_expired { Millis(0) } else { self.now }
     }
 
-    /// Unix time at which the command began.
+    /// Returns the Unix time at which the command started.
     pub fn now(&self) -> Millis {
         self.now
     }
 }
 
-/// The access word of a value that is put at `key`: uses that are counted are the key's, not the
-/// value's.
+/// Returns the access word for a value stored at `key`. The LFU counter belongs to the key and survives overwrites.
 #[inline]
-fn access_of_new(shard: &Shard, clock: AccessClock, db: u32, place: Place, key: &[u8]) -> u32 {
+fn access_of_new(
+    shard: &Shard,
+    clock: AccessClock,
+    db: u32,
+    place: KeyLocation,
+    key: &[u8],
+) -> u32 {
     let old = if clock.is_lfu() { shard.find(db, place.hash, key) } else { None };
     old.map_or_else(|| clock.fresh(), |old| clock.touched(old.access()))
 }

@@ -1,12 +1,12 @@
-//! The latency monitor: delays beyond `latency-monitor-threshold`, by the kind of event that caused them.
+//! The latency monitor: records delays above `latency-monitor-threshold` by event type.
 //!
-//! A kind keeps its last [`SAMPLES_MAX`] seconds; of several delays in one second the longest counts.
-//! Kinds are made by the server, not by clients, so that there are few.
+//! Each event retains its last [`SAMPLES_MAX`] samples, with the longest delay of each second. Only the server defines
+//! events, so their number is small.
 
 use base::lock::{Mutex, Rank};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Samples kept of a kind.
+/// Samples retained per event.
 const SAMPLES_MAX: usize = 160;
 
 /// One second with a delay.
@@ -14,20 +14,20 @@ const SAMPLES_MAX: usize = 160;
 pub struct Sample {
     /// Unix seconds.
     pub time_s: u64,
-    /// The longest delay in it.
+    /// The longest delay in that second.
     pub latency_ms: u64,
 }
 
-/// What is known of one kind of event.
+/// The latency history of one event.
 #[derive(Clone, Debug, Default)]
 pub struct Series {
-    /// Oldest first; none is empty while the series is kept.
+    /// The samples, oldest first. Never empty.
     pub samples: VecDeque<Sample>,
     /// The longest delay since the last reset.
     pub max_ms: u64,
 }
 
-/// All kinds of events that were slow.
+/// The latency history of all events.
 #[derive(Debug)]
 pub struct Latency(Mutex<BTreeMap<&'static str, Series>>);
 
@@ -38,7 +38,7 @@ impl Default for Latency {
 }
 
 impl Latency {
-    /// Notes a delay if it reaches `threshold_ms`; zero switches the monitor off.
+    /// Records a delay if it reaches `threshold_ms`. A threshold of 0 disables the monitor.
     #[inline]
     pub fn note(&self, threshold_ms: i64, event: &'static str, spent_us: u64) {
         let spent_ms = spent_us / 1000;
@@ -63,26 +63,26 @@ impl Latency {
         }
     }
 
-    /// All kinds by name.
+    /// Returns all events, sorted by name.
     pub fn all(&self) -> Vec<(&'static str, Series)> {
         self.0.lock().iter().map(|(event, series)| (*event, series.clone())).collect()
     }
 
-    /// One kind, named without regard to case.
+    /// Looks up an event by name, ignoring case.
     pub fn find(&self, event: &[u8]) -> Option<(&'static str, Series)> {
         let all = self.0.lock();
         let mut found = all.iter().filter(|(name, _)| name.as_bytes().eq_ignore_ascii_case(event));
         found.next().map(|(name, series)| (*name, series.clone()))
     }
 
-    /// Forgets a kind. True if there was one.
+    /// Removes an event's history. Returns whether it existed.
     pub fn forget(&self, event: &[u8]) -> bool {
         let mut all = self.0.lock();
         let name = all.keys().find(|name| name.as_bytes().eq_ignore_ascii_case(event)).copied();
         name.is_some_and(|name| all.remove(name).is_some())
     }
 
-    /// Forgets all kinds; tells how many there were.
+    /// Removes all history and returns the number of events removed.
     pub fn clear(&self) -> usize {
         std::mem::take(&mut *self.0.lock()).len()
     }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_threshold_of_zero_notes_nothing() {
+    fn zero_threshold_records_nothing() {
         let latency = Latency::default();
         latency.note(0, "command", 5_000_000);
         latency.note(100, "command", 99_999);

@@ -1,8 +1,7 @@
-//! Freeing behind a command's back: values and databases that take long to free go to one thread.
+//! Lazy freeing: large values and databases are freed on a background thread.
 //!
-//! The thread begins with the first thing that is given to it and ends with the node. What waits is
-//! counted as freed by eviction, and shown by INFO. A queue of [`PENDING_MAX`] objects is full: what
-//! comes then is freed where it is.
+//! The thread starts on first use and exits with the node. Eviction counts pending objects as freed, and `INFO` reports
+//! them. Once [`PENDING_MAX`] objects are pending, further ones are freed synchronously.
 
 use crate::placement::place;
 use conf::Settings;
@@ -14,14 +13,14 @@ use std::sync::{Arc, OnceLock};
 use structures::ValueRef;
 use values::Object;
 
-/// Values with fewer pieces than this are freed at once: handing them over would take as long.
+/// Values with fewer allocations are freed synchronously, because queueing them would take as long.
 const PIECES_MIN: usize = 64;
-/// Objects that may wait; a database counts its keys.
+/// The maximum number of pending objects. A database counts as its number of keys.
 const PENDING_MAX: u64 = 1 << 32;
 
-/// What is to be freed.
+/// An object to free.
 #[derive(Debug)]
-enum Trash {
+enum Garbage {
     Value(Box<Object>),
     Databases(Vec<Db>),
 }
@@ -34,12 +33,12 @@ struct Counters {
 }
 
 struct Item {
-    trash: Trash,
+    garbage: Garbage,
     objects: u64,
     bytes: u64,
 }
 
-/// The way to the thread that frees.
+/// The handle to the lazy free thread.
 pub struct LazyFree {
     settings: Arc<Settings>,
     counters: Arc<Counters>,
@@ -52,21 +51,21 @@ impl fmt::Debug for LazyFree {
     }
 }
 
-/// Bytes for which a value of many elements is taken to have one allocation.
+/// The assumed bytes per allocation in a large collection.
 const BYTES_PER_PIECE: usize = 64;
 
-/// How many allocations are freed with a value, about. A string is one, however long; what walks still
-/// save goes to them.
+/// Estimates the allocations freed with a value. A string counts as 1. A value that a snapshot scan is still saving
+/// counts as 0, because it passes to the scan.
 fn pieces(object: &Object) -> usize {
     match object {
         Object::Text(_) => 1,
-        walked if walked.fragmented().is_some_and(|one| !one.sides().is_empty()) => 0,
+        walked if walked.fragmented().is_some_and(|one| !one.sinks().is_empty()) => 0,
         collection => collection.heap_bytes() / BYTES_PER_PIECE,
     }
 }
 
 impl LazyFree {
-    /// Nothing waits; the thread runs where `bio-cpulist` says.
+    /// Creates an empty queue. The thread will run on the CPUs in `bio-cpulist`.
     pub(crate) fn new(settings: &Arc<Settings>) -> LazyFree {
         LazyFree {
             settings: Arc::clone(settings),
@@ -75,60 +74,60 @@ impl LazyFree {
         }
     }
 
-    /// Objects that wait to be freed.
+    /// Returns the number of objects waiting to be freed.
     pub fn pending(&self) -> u64 {
         self.counters.pending.load(Ordering::Acquire)
     }
 
-    /// Bytes that wait to be freed, about.
+    /// Returns the approximate bytes waiting to be freed.
     pub fn pending_bytes(&self) -> u64 {
         self.counters.pending_bytes.load(Ordering::Relaxed)
     }
 
-    /// Objects that were freed behind.
+    /// Returns the number of objects freed in the background.
     pub fn freed(&self) -> u64 {
         self.counters.freed.load(Ordering::Relaxed)
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the counter for `CONFIG RESETSTAT`.
     pub fn reset(&self) {
         self.counters.freed.store(0, Ordering::Relaxed);
     }
 
-    /// Frees an entry: behind, if that was asked for and its value has many pieces.
+    /// Frees an entry, in the background if `is_lazy` is set and the value has many allocations.
     #[inline]
-    pub fn entry(&self, mut entry: Entry, behind: bool) {
-        if behind
+    pub fn entry(&self, mut entry: Entry, is_lazy: bool) {
+        if is_lazy
             && let ValueRef::Boxed(object) = entry.value()
             && pieces(object) > PIECES_MIN
         {
             let bytes = object.memory_bytes() as u64;
             if let Some(boxed) = entry.take_boxed() {
-                self.give(Trash::Value(boxed), 1, bytes);
+                self.enqueue(Garbage::Value(boxed), 1, bytes);
             }
         }
     }
 
-    /// Frees whole databases behind.
+    /// Frees databases in the background.
     pub fn databases(&self, dbs: Vec<Db>) {
         let keys = dbs.iter().map(|db| db.len() as u64).sum();
-        self.give(Trash::Databases(dbs), keys, 0);
+        self.enqueue(Garbage::Databases(dbs), keys, 0);
     }
 
-    fn give(&self, trash: Trash, objects: u64, bytes: u64) {
+    fn enqueue(&self, garbage: Garbage, objects: u64, bytes: u64) {
         if self.pending() >= PENDING_MAX {
-            drop(trash);
+            drop(garbage);
             return;
         }
         self.counters.pending.fetch_add(objects, Ordering::Relaxed);
         self.counters.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let item = Item { trash, objects, bytes };
+        let item = Item { garbage, objects, bytes };
         let unsent = match self.queue.get_or_init(|| self.spawn()) {
             Some(queue) => queue.send(item).err().map(|error| error.0),
             None => Some(item),
         };
         if let Some(item) = unsent {
-            // Without a thread it is freed here.
+            // Without a thread, free synchronously.
             free(item, &self.counters);
         }
     }
@@ -144,7 +143,9 @@ impl LazyFree {
         match thread.spawn(body) {
             Ok(_detached) => Some(sender),
             Err(error) => {
-                tracing::warn!("There is no thread to free values: {error}");
+                tracing::warn!(
+                    "Failed to start the lazy free thread; freeing values synchronously: {error}"
+                );
                 None
             }
         }
@@ -158,11 +159,11 @@ fn run(queue: &Receiver<Item>, counters: &Counters) {
 }
 
 fn free(item: Item, counters: &Counters) {
-    match item.trash {
-        Trash::Value(object) => drop(object),
-        Trash::Databases(dbs) => drop(dbs),
+    match item.garbage {
+        Garbage::Value(object) => drop(object),
+        Garbage::Databases(dbs) => drop(dbs),
     }
-    // Whoever sees that nothing waits any more sees all of it among what was freed.
+    // Update `freed` first, so that a reader that sees nothing pending also sees the final count.
     counters.freed.fetch_add(item.objects, Ordering::Relaxed);
     counters.pending_bytes.fetch_sub(item.bytes, Ordering::Relaxed);
     counters.pending.fetch_sub(item.objects, Ordering::Release);

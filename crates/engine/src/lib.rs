@@ -1,13 +1,13 @@
-//! The engine: what happens between a parsed request and its reply.
+//! The engine: executes a parsed request and produces its reply.
 //!
-//! A request passes lookup, gates, key routing, shard locks, handler, effects and unlock, in this
-//! order, on the thread that read it ([`pipeline`]). The node is a value ([`Node`]) that is passed,
-//! never a global; what belongs to one connection is its [`Session`]. There are no sockets here:
-//! loops (crate `net`) bring requests and carry replies, and what the engine wants of the program
-//! around it goes through [`Services`].
+//! A request passes through lookup, admission checks, key routing, shard locks, the handler, effects and unlocking, in
+//! this order, on the thread that read it ([`pipeline`]). The [`Node`] is passed as an argument and is never a global;
+//! per-connection state is in its [`Session`]. The engine uses no sockets: event loops (crate `net`) deliver requests
+//! and replies, and the engine calls the surrounding server through [`Services`].
 
 pub mod access;
 pub mod accounts;
+pub mod acl_request;
 pub mod append_only;
 pub mod args;
 pub mod barrier;
@@ -20,32 +20,31 @@ pub mod context;
 pub mod copies;
 pub mod cron;
 mod database_use;
+pub mod debug_session;
 pub mod defrag;
 pub mod effects;
-mod ending;
 pub mod error;
 pub mod event;
 pub mod evict;
 pub mod expiry;
 pub mod failover;
 pub mod failure;
-pub mod follow;
 pub mod forward;
 mod forwardable;
 pub mod functions;
 pub mod gates;
-pub mod growth;
 pub mod histogram;
 pub mod hotkeys;
 pub mod image;
 mod interpreter;
+pub mod key_location;
 mod key_use;
 pub mod keys;
 pub mod latency;
 pub mod lazyfree;
 pub mod loading;
 pub mod login;
-pub mod long_programs;
+pub mod long_scripts;
 pub mod loops;
 pub mod mailbox;
 pub mod maintenance;
@@ -53,36 +52,36 @@ pub mod memory;
 pub mod migration;
 pub mod monitor;
 pub mod node;
-pub mod notes;
-mod nudge;
+pub mod observer_flags;
 pub mod outcome;
 mod own_keys;
 pub mod pause;
 pub mod pipeline;
-pub mod place;
 pub mod placement;
-mod program;
 pub mod pubsub;
 pub mod rate;
 pub mod recovery;
 pub mod replication;
+pub mod reply_size;
+pub mod reservations;
 pub mod role;
 pub mod saves;
+mod script_handle;
 pub mod scripts;
 pub mod services;
 pub mod session;
+mod session_cleanup;
 pub mod slots;
+pub mod snapshot_queues;
+pub mod stale_primary;
 pub mod stats;
-pub mod taken;
 pub mod tracking;
 pub mod transaction;
 pub mod users;
-pub mod vigil;
-pub mod walk_queues;
-pub mod wanted;
+mod waker;
 
 pub use args::{Args, Request};
-pub use command::{Command, CommandTable, Registered};
+pub use command::{Command, CommandEntry, CommandTable};
 pub use context::Context;
 pub use error::{CommandError, CommandResult};
 pub use keys::Keys;

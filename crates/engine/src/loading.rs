@@ -1,26 +1,26 @@
-//! How far the load of a start has come: for INFO, and as a line in the log now and then.
+//! The progress of loading the dataset at startup, for `INFO` and periodic log lines.
 
 use base::Millis;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Between two lines.
-const SAY_EVERY: Millis = Millis(5_000);
+/// The interval between log lines.
+const LOG_INTERVAL: Millis = Millis(5_000);
 
-/// A load under way.
+/// The state of a load in progress.
 #[derive(Debug, Default)]
 pub struct Loading {
-    /// Unix seconds at which it began.
+    /// The start time in Unix seconds.
     began_s: AtomicU64,
     total_bytes: AtomicU64,
     loaded_bytes: AtomicU64,
-    /// Monotonic milliseconds of the last line.
-    said_ms: AtomicU64,
+    /// The monotonic time of the last log line, in milliseconds.
+    logged_at_ms: AtomicU64,
 }
 
-/// What is known of a load at one instant.
+/// The progress of a load at a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadProgress {
-    /// Unix seconds at which it began.
+    /// The start time in Unix seconds.
     pub began_s: u64,
     /// Bytes of all files.
     pub total_bytes: u64,
@@ -28,33 +28,33 @@ pub struct LoadProgress {
     pub loaded_bytes: u64,
     /// Hundredths of a percent.
     pub basis_points: u64,
-    /// Seconds that are left; `None` while nobody can tell.
+    /// The estimated seconds remaining, or `None` if there is no estimate yet.
     pub eta_s: Option<u64>,
 }
 
 impl Loading {
-    /// A load of `total_bytes` begins.
+    /// Starts tracking a load of `total_bytes`.
     pub fn begin(&self, total_bytes: u64) {
         self.began_s.store(base::clock::unix().0 / 1000, Ordering::Relaxed);
         self.total_bytes.store(total_bytes, Ordering::Relaxed);
         self.loaded_bytes.store(0, Ordering::Relaxed);
-        self.said_ms.store(base::clock::monotonic().0, Ordering::Relaxed);
+        self.logged_at_ms.store(base::clock::monotonic().0, Ordering::Relaxed);
     }
 
-    /// So many bytes were read. Called by the thread that loads.
+    /// Updates the number of bytes read. Called by the loading thread.
     pub fn note(&self, loaded_bytes: u64) {
         self.loaded_bytes.store(loaded_bytes, Ordering::Relaxed);
         let now = base::clock::monotonic();
-        if now.since(Millis(self.said_ms.load(Ordering::Relaxed))) < SAY_EVERY {
+        if now.since(Millis(self.logged_at_ms.load(Ordering::Relaxed))) < LOG_INTERVAL {
             return;
         }
-        self.said_ms.store(now.0, Ordering::Relaxed);
+        self.logged_at_ms.store(now.0, Ordering::Relaxed);
         let LoadProgress { basis_points, eta_s, .. } = self.progress();
         let left = eta_s.map_or_else(String::new, |seconds| format!(", {seconds} seconds left"));
         tracing::info!("Loading: {} %{left}", basis_points / 100);
     }
 
-    /// What is known.
+    /// Returns the current progress.
     pub fn progress(&self) -> LoadProgress {
         let elapsed_s =
             (base::clock::unix().0 / 1000).saturating_sub(self.began_s.load(Ordering::Relaxed));
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_is_told_by_what_was_done() {
+    fn remaining_time_is_estimated_from_progress() {
         for ((elapsed_s, total, loaded), expected) in [
             ((10, 1000, 250), (2500, Some(30))),
             ((10, 1000, 1000), (10_000, Some(0))),

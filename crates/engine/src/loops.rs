@@ -1,10 +1,10 @@
-//! The loops of a node, as everybody else reaches them.
+//! Handles through which other threads reach the event loops of a node.
 
 use crate::client::ClientInfo;
 use crate::mailbox::{Mailbox, Message};
 use std::sync::{Arc, OnceLock};
 
-/// The loops' mailboxes, and by what the loops hear of their connections.
+/// The mailboxes of the event loops, and the name of their I/O multiplexer.
 #[derive(Debug, Default)]
 pub struct Loops {
     mailboxes: OnceLock<Vec<Arc<Mailbox>>>,
@@ -12,33 +12,33 @@ pub struct Loops {
 }
 
 impl Loops {
-    /// Says which there are. Once, at start.
+    /// Sets the mailboxes. Called once, at startup.
     pub(crate) fn set(&self, mailboxes: Vec<Arc<Mailbox>>) {
         let _first_wins = self.mailboxes.set(mailboxes);
     }
 
-    /// The mailboxes, by the number of the loop.
+    /// Returns the mailboxes, indexed by event loop.
     pub fn mailboxes(&self) -> &[Arc<Mailbox>] {
         self.mailboxes.get().map_or(&[], Vec::as_slice)
     }
 
-    /// A loop says by what it hears of its connections: all do so by the same.
+    /// Records the I/O multiplexer, which is the same for all event loops.
     pub fn note_multiplexer(&self, name: &'static str) {
         let _first_wins = self.multiplexer.set(name);
     }
 
-    /// `epoll` or `io_uring`; nothing before the loops run.
+    /// Returns `epoll` or `io_uring`, or an empty string before the event loops start.
     pub fn multiplexer(&self) -> &'static str {
         self.multiplexer.get().copied().unwrap_or_default()
     }
 
-    /// Wakes every loop to look at parked and blocked sessions again.
+    /// Wakes every event loop to recheck its parked and blocked sessions.
     pub fn wake(&self) {
         self.mailboxes().iter().for_each(|mailbox| mailbox.send(Message::Recheck));
     }
 
-    /// Sends `message` to the loop of `client`.
-    pub fn tell(&self, client: &ClientInfo, message: Message) {
+    /// Sends `message` to the event loop of `client`.
+    pub fn send(&self, client: &ClientInfo, message: Message) {
         if let Some(mailbox) = self.mailboxes().get(client.loop_index) {
             mailbox.send(message);
         }

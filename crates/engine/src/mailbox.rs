@@ -1,10 +1,9 @@
-//! A loop's mailbox: how other threads speak to the connections of a loop.
+//! The mailbox of an event loop, through which other threads reach its connections.
 //!
-//! Bounded: when it is full, pushes to subscribers are dropped and their connections closed, as a
-//! client whose output limit is reached would be; other messages always find room, for each can
-//! stand in it only once per cause.
+//! The mailbox is bounded. When it is full, pushes are dropped and their recipients are disconnected, as if they had
+//! reached their output buffer limit. Other messages are always accepted, because each cause queues at most one.
 
-use crate::blocking::Waiting;
+use crate::blocking::Waiter;
 use crate::outcome::Outcome;
 use crate::pubsub::Kind;
 use crate::session::Session;
@@ -15,28 +14,28 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// Bytes of undelivered pushes that one mailbox holds.
+/// The maximum bytes of undelivered pushes in one mailbox.
 pub const MAILBOX_BYTES_MAX: usize = 256 << 20;
 
-/// Why a connection gets a push.
+/// The reason why a connection receives a push.
 #[derive(Clone, Debug)]
 pub enum Via {
-    /// It subscribes to a channel or pattern of that name.
+    /// The connection subscribes to the channel or pattern with this name.
     Subscription(Kind, Arc<[u8]>),
-    /// It monitors.
+    /// The connection is a monitor.
     Monitor,
-    /// It caches keys that have changed; with `true` another connection does, which has named it.
+    /// Tracked keys have changed. With `true`, another connection tracks them and redirects to this one.
     Tracking(bool),
-    /// It wants to know when the role moves.
+    /// The connection has requested maintenance notifications.
     Maintenance,
 }
 
-/// A push that several connections of a loop get, encoded for both protocols.
+/// A push for several connections of one event loop, encoded for both protocols.
 #[derive(Debug)]
 pub struct Push {
-    /// Who gets it: client ids. Whoever does not want it any more gets nothing.
+    /// The client IDs of the recipients. Clients that have since unsubscribed are skipped.
     pub clients: Vec<u64>,
-    /// Why they get it.
+    /// The reason for the push.
     pub via: Via,
     /// As RESP2 (an array).
     pub resp2: Arc<[u8]>,
@@ -50,51 +49,51 @@ impl Push {
     }
 }
 
-/// What becomes of a wait.
+/// The outcome of a blocked client's wait.
 #[derive(Debug)]
 pub enum Answer {
-    /// The reply, made by whoever made the key ready.
+    /// The reply, produced by the thread that made the key ready.
     Served(Vec<u8>),
-    /// Its time is up, or CLIENT UNBLOCK said so.
+    /// The wait timed out, or was ended by `CLIENT UNBLOCK`.
     TimedOut,
     /// CLIENT UNBLOCK with ERROR.
     Unblocked,
-    /// Its user may not run the command any more: the text of the error.
+    /// The user may no longer run the command. Contains the error message.
     Refused(String),
     /// The node has become a replica: the connection is closed, after an error if `State::reports_demotion` is set.
     RoleChanged,
-    /// Another thread has run its command: the session that was lent for it, what is to become of the connection, and
-    /// the reply. With [`Outcome::Parked`] the command has not run, and the loop dispatches it again.
+    /// Another thread ran the command. Contains the borrowed session, the outcome for the connection and the reply.
+    /// With [`Outcome::Parked`] the command has not run, and the event loop dispatches it again.
     Ran(Box<Session>, Outcome, Vec<u8>),
 }
 
-/// A message to a loop.
+/// A message to an event loop.
 #[derive(Debug)]
 pub enum Message {
     /// Deliver a push.
     Push(Push),
     /// Close a connection; with `true` only after its pending replies are sent.
     Close(u64, bool),
-    /// Look at blocked and parked connections again.
+    /// Recheck blocked and parked connections.
     Recheck,
-    /// The end of a wait, whose claim the sender has taken; the log's end behind what was done for it.
-    Answer(Arc<Waiting>, Answer, Offset),
-    /// It has changed when the connection's wait is to be looked at although its key does not change.
+    /// Finish a wait that the sender has claimed. The offset is the end of the log after the served command.
+    Answer(Arc<Waiter>, Answer, Offset),
+    /// The time of the connection's timed retry has changed.
     Timed(u64),
-    /// End a client's subscription to a shard channel, and tell it so.
+    /// Unsubscribe a client from a shard channel and notify it.
     EndShardChannel(u64, Arc<[u8]>),
-    /// CLIENT UNBLOCK of a connection that waits for something else than a key; with an error.
+    /// `CLIENT UNBLOCK` for a connection that is not blocked on a key; `true` replies with an error.
     Unblock(u64, bool),
     /// Listening addresses or other settings of the loop have changed.
     Reconfigure,
-    /// Answer a connection whose SHUTDOWN has failed.
+    /// Reply to a connection whose `SHUTDOWN` has failed.
     ShutdownFailed(u64),
 }
 
-/// Messages to one loop.
+/// The message queue of one event loop.
 pub struct Mailbox {
     queue: Mutex<Queue>,
-    /// Messages ever sent.
+    /// Total messages sent.
     sent: AtomicU64,
     /// See [`Mailbox::in_transit_bytes`].
     in_transit_bytes: AtomicUsize,
@@ -105,18 +104,18 @@ pub struct Mailbox {
 #[derive(Debug, Default)]
 struct Queue {
     messages: VecDeque<Message>,
-    /// Bytes of the pushes among them.
+    /// Bytes of the queued pushes.
     push_bytes: usize,
-    /// The same with what they will take in outputs.
+    /// Bytes of the queued pushes, plus their future copies in output buffers.
     in_transit_bytes: usize,
-    /// Messages ever taken.
+    /// Total messages received.
     taken: u64,
-    /// Whom a push that found no room closes; each once.
+    /// Recipients of dropped pushes for which a close is already queued.
     closing: HashSet<u64>,
 }
 
 impl Mailbox {
-    /// A mailbox whose owner is woken by `wake`.
+    /// Creates a mailbox that wakes its owner by calling `wake`.
     pub fn new(wake: Box<dyn Fn() + Send + Sync>) -> Mailbox {
         Mailbox {
             queue: Mutex::new(Rank::Mailbox, Queue::default()),
@@ -127,7 +126,7 @@ impl Mailbox {
         }
     }
 
-    /// Sends `message` and wakes the loop. A push that finds no room closes its receivers instead.
+    /// Sends `message` and wakes the event loop. A push that does not fit disconnects its recipients instead.
     pub fn send(&self, message: Message) {
         {
             let mut queue = self.queue.lock();
@@ -156,25 +155,25 @@ impl Mailbox {
         }
     }
 
-    /// Whether something may be waiting. One load.
+    /// Returns whether messages may be pending. Costs one load.
     #[inline]
     pub fn has_mail(&self) -> bool {
         self.notified.load(Ordering::Acquire)
     }
 
-    /// How many messages were ever sent: each has the number of those before it.
+    /// Returns the total number of messages sent, which is the sequence number of the next one.
     #[inline]
     pub fn sent(&self) -> u64 {
         self.sent.load(Ordering::Acquire)
     }
 
-    /// Bytes of pushes that wait here, or were taken since [`Mailbox::settle`] was called last, and of
-    /// their copies in the outputs of those who get them.
+    /// Returns the bytes of pushes that are queued or were received since the last [`Mailbox::settle`], including their
+    /// copies in the recipients' output buffers.
     pub fn in_transit_bytes(&self) -> usize {
         self.in_transit_bytes.load(Ordering::Relaxed)
     }
 
-    /// Says that what was taken has been delivered.
+    /// Records that all received messages have been delivered.
     pub fn settle(&self) {
         if self.in_transit_bytes() > 0 {
             let queue = self.queue.lock();
@@ -182,12 +181,12 @@ impl Mailbox {
         }
     }
 
-    /// Takes every message.
+    /// Takes all queued messages.
     pub fn take(&self) -> VecDeque<Message> {
         self.take_numbered().1
     }
 
-    /// Takes every message; gives the number of the first.
+    /// Takes all queued messages, and also returns the sequence number of the first.
     pub fn take_numbered(&self) -> (u64, VecDeque<Message>) {
         self.notified.store(false, Ordering::Release);
         let mut queue = self.queue.lock();
@@ -233,13 +232,13 @@ mod tests {
             })
             .collect();
         assert_eq!((mail.len(), closed), (3, vec![1, 2]));
-        // It is empty again.
+        // The mailbox is empty again.
         mailbox.send(push(&[1], 200));
         assert!(matches!(mailbox.take().front(), Some(Message::Push(_))));
     }
 
     #[test]
-    fn its_owner_is_woken_once_until_it_looks() {
+    fn owner_is_woken_once_until_it_receives() {
         let wakes = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&wakes);
         let mailbox = Mailbox::new(Box::new(move || {

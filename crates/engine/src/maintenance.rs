@@ -1,19 +1,19 @@
-//! Clients that have asked for it (`CLIENT MAINT_NOTIFICATIONS`) are told when this node's role moves: they wait longer for
-//! replies meanwhile, and then go to the new primary by themselves.
+//! Maintenance notifications (`CLIENT MAINT_NOTIFICATIONS`), which announce a switchover to clients that request them.
+//! The clients extend their timeouts during the switchover, and then connect to the new primary.
 //!
 //! ```text
-//! FAILING_OVER id seconds           writes stand still from now on
-//! FAILED_OVER id                    they go on, or are refused
+//! FAILING_OVER id seconds           writes are paused
+//! FAILED_OVER id                    writes are accepted again, or rejected
 //! MOVING id seconds host:port       the new primary; null makes the client reconnect to its configured address
 //! ```
 //!
-//! Each is a push of RESP3. Clients know one that comes to them twice by its id.
+//! Each notification is a RESP3 push. Clients detect duplicates by ID.
 //!
 //! A client writes to the address in `MOVING` without checking which server it reaches. The push therefore contains the
 //! address only if it leads this client to the new primary ([`Route::leads_to`]).
 //!
-//! Source: Redis documentation, "Smart client handoffs"; what redis-py 8.2, go-redis 9.24, ioredis 6.2 and node-redis 6.4
-//! read.
+//! Source: Redis documentation, "Smart client handoffs"; the parsers of redis-py 8.2, go-redis 9.24, ioredis 6.2 and
+//! node-redis 6.4.
 
 use crate::client::{ClientInfo, Clients};
 use crate::loops::Loops;
@@ -25,83 +25,93 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How long clients are told that a failover may take.
+/// The announced maximum duration of a failover, in seconds.
 const FAILOVER_S: i64 = 10;
-/// How long they are told that they have until the old address serves them no more.
+/// The announced time until the old address stops serving the client, in seconds.
 const MOVE_S: i64 = 30;
 /// Client libraries that use the port in `MOVING`. redis-py takes only the host, and keeps its configured port.
 const PORT_AWARE_LIBRARIES: [&[u8]; 3] = [b"go-redis", b"ioredis", b"node-redis"];
 
-/// What a connection wants to be told.
+/// The notifications that a connection has requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
-    /// Nothing.
+pub enum NotificationMode {
+    /// No notifications.
     None,
-    /// Everything, but not where it should go.
+    /// All notifications, without the new address.
     NoEndpoint,
-    /// Everything.
+    /// All notifications, with the new address.
     Endpoint,
-    /// Everything, for a client outside the private network of the servers.
+    /// All notifications, for a client outside the private network of the servers.
     ExternalEndpoint,
 }
 
-impl Wish {
-    /// What a connection wants.
-    pub fn of(client: &ClientInfo) -> Wish {
+impl NotificationMode {
+    /// Returns the mode of a connection.
+    pub fn of(client: &ClientInfo) -> NotificationMode {
         match client.maintenance.load(Ordering::Relaxed) {
-            0 => Wish::None,
-            1 => Wish::NoEndpoint,
-            2 => Wish::Endpoint,
-            _ => Wish::ExternalEndpoint,
+            0 => NotificationMode::None,
+            1 => NotificationMode::NoEndpoint,
+            2 => NotificationMode::Endpoint,
+            _ => NotificationMode::ExternalEndpoint,
         }
     }
 
-    /// Notes what it wants from now on.
+    /// Sets the mode of a connection.
     pub fn note(self, client: &ClientInfo) {
         let word = match self {
-            Wish::None => 0,
-            Wish::NoEndpoint => 1,
-            Wish::Endpoint => 2,
-            Wish::ExternalEndpoint => 3,
+            NotificationMode::None => 0,
+            NotificationMode::NoEndpoint => 1,
+            NotificationMode::Endpoint => 2,
+            NotificationMode::ExternalEndpoint => 3,
         };
         client.maintenance.store(word, Ordering::Relaxed);
     }
 }
 
-/// What there is to be told.
+/// A maintenance event.
 #[derive(Clone, Copy, Debug)]
 pub enum Notice<'a> {
-    /// Writes stand still, since the role is about to move.
+    /// Writes are paused because a switchover is starting.
     FailingOver,
-    /// They do not any more.
+    /// Writes are no longer paused.
     FailedOver,
-    /// The role has moved there.
+    /// The primary role has moved to this address.
     Moving(&'a HostPort),
 }
 
-/// Tells clients of what happens to the node.
+/// Sends maintenance notifications to clients.
 #[derive(Debug, Default)]
 pub struct Maintenance {
     last_id: AtomicU64,
 }
 
 impl Maintenance {
-    /// Tells whoever wants to know.
-    pub fn tell(&self, clients: &Clients, loops: &Loops, settings: &Settings, notice: Notice<'_>) {
+    /// Notifies all clients that have requested notifications.
+    pub fn notify(
+        &self,
+        clients: &Clients,
+        loops: &Loops,
+        settings: &Settings,
+        notice: Notice<'_>,
+    ) {
         let id = self.next_id();
         let [with_endpoint, without_endpoint] =
             [true, false].map(|has_endpoint| Arc::<[u8]>::from(encode(notice, id, has_endpoint)));
-        for client in clients.all().iter().filter(|client| Wish::of(client) != Wish::None) {
+        for client in clients
+            .all()
+            .iter()
+            .filter(|client| NotificationMode::of(client) != NotificationMode::None)
+        {
             let has_endpoint = matches!(notice, Notice::Moving(primary)
                 if Route::of(client, settings).is_some_and(|route| route.leads_to(primary)));
             let bytes = if has_endpoint { &with_endpoint } else { &without_endpoint };
             let (resp2, resp3) = (Arc::default(), Arc::clone(bytes));
             let (clients, via) = (vec![client.id], Via::Maintenance);
-            loops.tell(client, Message::Push(Push { clients, via, resp2, resp3 }));
+            loops.send(client, Message::Push(Push { clients, via, resp2, resp3 }));
         }
     }
 
-    /// An id that no notice of this node has had, nor one of another run.
+    /// Returns a notification ID that is unique on this node, even across restarts.
     fn next_id(&self) -> i64 {
         let now = base::clock::unix().0;
         let next = |last: u64| Some(now.max(last + 1));
@@ -124,13 +134,13 @@ struct Route {
 }
 
 impl Route {
-    /// `None` if the client cannot use a replication address: it has requested none, uses an address that follows the primary, is
-    /// connected to a Unix socket, or differs from replication in its use of TLS.
+    /// Returns `None` if the client cannot use a replication address: it has requested none, uses an address that
+    /// follows the primary, is connected to a Unix socket, or differs from replication in its use of TLS.
     fn of(client: &ClientInfo, settings: &Settings) -> Option<Route> {
-        let wish = Wish::of(client);
-        // ioredis keeps the address for good, and would miss the next failover that its configured address follows.
+        let mode = NotificationMode::of(client);
+        // ioredis keeps the address permanently, and would miss the next failover that its configured address follows.
         let has_stable_address = settings.replica_forward_disconnect.get();
-        if wish == Wish::NoEndpoint
+        if mode == NotificationMode::NoEndpoint
             || has_stable_address
             || client.is_encrypted != settings.tls_replication.get()
         {
@@ -141,12 +151,12 @@ impl Route {
         Some(Route {
             local: client.local_address.parse().ok()?,
             announced_port: announced_port.filter(|&port| port != 0),
-            is_external: wish == Wish::ExternalEndpoint,
+            is_external: mode == NotificationMode::ExternalEndpoint,
             is_port_aware: PORT_AWARE_LIBRARIES.iter().any(|name| library.starts_with(name)),
         })
     }
 
-    /// Whether the client, given the address `primary`, cannot end up at an unrelated server.
+    /// Returns whether the client, given the address `primary`, cannot end up at an unrelated server.
     fn leads_to(self, primary: &HostPort) -> bool {
         let local_ip = self.local.ip().to_canonical();
         let ip = primary.host.parse().ok().map(|ip: IpAddr| ip.to_canonical());
@@ -203,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_told_to_who_wants_it() {
+    fn endpoint_is_sent_only_on_request() {
         let text = |notice, has_endpoint| {
             String::from_utf8(encode(notice, 7, has_endpoint)).expect("text")
         };
@@ -251,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn no_id_is_given_twice() {
+    fn ids_are_unique() {
         let maintenance = Maintenance::default();
         let ids: Vec<i64> = (0..1_000).map(|_| maintenance.next_id()).collect();
         assert!(ids.windows(2).all(|pair| pair[0] < pair[1]));

@@ -1,37 +1,37 @@
-//! What memory is in use, known at the price of a branch.
+//! Memory usage tracking that costs one branch per command.
 //!
-//! The allocator adds its own figures up only on demand, which takes tens of microseconds; but it
-//! counts for each thread, at no price, what that thread has taken and given back. So a figure of the
-//! node is set from the former ten times a second, and from the latter after every command while there
-//! is a limit. Threads that do not say what they take are in the figure a tenth of a second later.
+//! The allocator computes its totals only on demand, which takes tens of microseconds, but its per-thread counters of
+//! allocated and freed bytes cost nothing. The node's estimate is therefore set from the totals 10 times per second
+//! and, while a limit is set, adjusted from the thread counters after every command. Allocations by threads that do not
+//! publish their counters appear within 100 ms.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use tikv_jemalloc_ctl::thread::{ThreadLocal, allocatedp, deallocatedp};
 use tikv_jemalloc_ctl::{Access, AsName};
 
-/// Microseconds for which the allocator's sum is believed before eviction asks for another.
+/// How long eviction trusts the allocator's total before it reads a new one, in microseconds.
 const CONFIRMED_US: u64 = 1_000;
-/// So many bytes may go of what does not count, before eviction asks for another.
+/// How far uncounted memory may shrink before eviction reads a new total, in bytes.
 const NOT_COUNTED_STEP_BYTES: u64 = 256 << 10;
-/// Bytes in the caches of all threads, which the allocator counts as handed out.
+/// The statistic for bytes in all thread caches, which the allocator counts as allocated.
 const CACHED: &[u8] = b"stats.arenas.4096.tcache_bytes\0";
 
 struct Local {
-    taken: Option<ThreadLocal<u64>>,
-    given: Option<ThreadLocal<u64>>,
+    allocated_bytes: Option<ThreadLocal<u64>>,
+    freed_bytes: Option<ThreadLocal<u64>>,
     published: Cell<i64>,
 }
 
 thread_local! {
     static LOCAL: Local = Local {
-        taken: allocatedp::read().ok(),
-        given: deallocatedp::read().ok(),
+        allocated_bytes: allocatedp::read().ok(),
+        freed_bytes: deallocatedp::read().ok(),
         published: const { Cell::new(0) },
     };
 }
 
-/// Bytes that this thread has taken from the allocator, less those it has given back.
+/// Returns the bytes that this thread has allocated minus those that it has freed.
 #[inline]
 pub fn balance() -> i64 {
     LOCAL.with(Local::balance)
@@ -41,11 +41,11 @@ impl Local {
     #[inline]
     fn balance(&self) -> i64 {
         let bytes = |counter: &Option<ThreadLocal<u64>>| counter.as_ref().map_or(0, |at| at.get());
-        bytes(&self.taken).wrapping_sub(bytes(&self.given)).cast_signed()
+        bytes(&self.allocated_bytes).wrapping_sub(bytes(&self.freed_bytes)).cast_signed()
     }
 }
 
-/// Bytes that the allocator has handed out.
+/// Returns the total bytes allocated.
 pub fn used_memory() -> u64 {
     let _epoch = tikv_jemalloc_ctl::epoch::advance();
     let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
@@ -53,8 +53,8 @@ pub fn used_memory() -> u64 {
     allocated.saturating_sub(cached) as u64
 }
 
-/// Bytes of regions that nobody has in slabs of which somebody has others: what defragmentation may gain.
-/// Of the moment in which [`used_memory`] was asked last. About 50 us.
+/// Returns the bytes of free regions in partially used slabs, which defragmentation could reclaim. The value is as of
+/// the last call to [`used_memory`]. Takes about 50 µs.
 pub fn sparse_bytes() -> u64 {
     let read = |name: String| -> Option<usize> { (name + "\0").into_bytes().name().read().ok() };
     let bin = |number: u32| -> Option<usize> {
@@ -68,14 +68,14 @@ pub fn sparse_bytes() -> u64 {
     (0..bins).filter_map(bin).sum::<usize>() as u64
 }
 
-/// A number of the allocator, by the allocator's name for it, and sets it if there is a new value.
+/// Reads a numeric allocator option by name, and sets it if `new` is given. Returns the old value.
 pub fn number(name: &[u8], new: Option<i64>) -> Option<i64> {
     if name.contains(&0) {
         return None;
     }
-    let ended = [name, b"\0"].concat();
-    let name = ended.name();
-    // Numbers have the width of a machine word or half of it.
+    let terminated = [name, b"\0"].concat();
+    let name = terminated.name();
+    // Values are either a machine word or half of one.
     let word: Result<isize, _> = name.read();
     if let Ok(old) = word {
         if let Some(new) = new {
@@ -90,40 +90,39 @@ pub fn number(name: &[u8], new: Option<i64>) -> Option<i64> {
     Some(i64::from(half))
 }
 
-/// Lets threads of the allocator's own give pages back that are no longer in use (`jemalloc-bg-thread`);
-/// otherwise whichever thread frees something does it now and then, a loop in the middle of its turn.
-/// False if the allocator cannot.
+/// Enables or disables purging of unused pages by the allocator's background threads (`jemalloc-bg-thread`). Otherwise
+/// any thread that frees memory purges occasionally, which can stall an event loop. Returns false if this is
+/// unsupported.
 pub fn purge_in_background(on: bool) -> bool {
     tikv_jemalloc_ctl::background_thread::write(on).is_ok()
 }
 
-/// Gives pages that are not in use back to the system. False if the allocator cannot.
+/// Returns unused pages to the operating system. Returns false if this is unsupported.
 ///
-/// Purging has no call without `unsafe`; but an arena whose empty pages are to be kept for no time gives
-/// them back at once.
+/// The purge call requires `unsafe`, so this briefly sets each arena's decay time to 0, which purges immediately.
 pub fn purge() -> bool {
     let Ok(arenas) = tikv_jemalloc_ctl::arenas::narenas::read() else { return false };
     (0..arenas).all(|arena| {
         let name = format!("arena.{arena}.dirty_decay_ms\0").into_bytes();
-        // An arena that was never used has nothing to give.
-        let Ok(kept): Result<isize, _> = name.name().read() else { return true };
-        name.name().write(0isize).is_ok() && name.name().write(kept).is_ok()
+        // An arena that was never used has nothing to purge.
+        let Ok(decay_ms): Result<isize, _> = name.name().read() else { return true };
+        name.name().write(0isize).is_ok() && name.name().write(decay_ms).is_ok()
     })
 }
 
-/// The figure of a node.
+/// The estimated memory usage of a node.
 #[derive(Debug, Default)]
 pub struct Memory {
     used: AtomicI64,
     confirmed_us: AtomicU64,
-    /// Bytes that did not count for eviction since then, at most.
+    /// The peak of the bytes excluded from eviction since the last confirmation.
     not_counted: AtomicU64,
-    /// Eviction did not come to its end in its time; loops go on with it.
+    /// Eviction ran out of time, and the event loops continue it.
     pub(crate) evicting: AtomicBool,
 }
 
 impl Memory {
-    /// Bytes in use, this thread's included up to now.
+    /// Adds this thread's recent allocations to the estimate and returns it.
     #[inline]
     pub fn publish(&self) -> i64 {
         LOCAL.with(|local| {
@@ -137,7 +136,7 @@ impl Memory {
         })
     }
 
-    /// Sets the figure from the allocator's sum.
+    /// Sets the estimate from the allocator's total.
     pub fn confirm(&self) -> i64 {
         LOCAL.with(|local| local.published.set(local.balance()));
         let used = used_memory().cast_signed();
@@ -146,8 +145,8 @@ impl Memory {
         used
     }
 
-    /// As [`Memory::publish`], confirmed if that was not done lately, or if fewer bytes are not counted for
-    /// eviction, `not_counted` now, than were then: whoever freed the rest may not have said so yet.
+    /// Like [`Memory::publish`], but reads the allocator's total if the last one is old or `not_counted` has dropped
+    /// since. The thread that freed the difference may not have published it yet.
     pub fn recent(&self, not_counted: u64) -> i64 {
         let age =
             base::clock::monotonic_us().saturating_sub(self.confirmed_us.load(Ordering::Relaxed));
@@ -168,7 +167,7 @@ mod tests {
     static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
     #[test]
-    fn a_thread_knows_what_it_holds() {
+    fn thread_allocations_are_published() {
         let memory = Memory::default();
         memory.confirm();
         let before = memory.publish();

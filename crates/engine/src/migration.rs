@@ -1,76 +1,75 @@
-//! Keys on their way to another server (MIGRATE).
+//! Key transfers to another server (`MIGRATE`).
 //!
-//! Sending takes as long as a network takes, and no shard may be held that long. So the command runs
-//! twice. The first time, under the locks of its keys, it packs their values, marks the keys as moving and
-//! lets its connection wait; a thread of the program then sends them ([`crate::Services::migrate`]). The
-//! second time ([`crate::pipeline::Worker::finish_migration`]), under the same locks, it deletes what the
-//! target has taken, and answers.
+//! No shard may stay locked during network I/O, so the command runs twice. The first run, under the locks of its keys,
+//! serializes the values, marks the keys as moving and blocks the connection. A server thread then sends them
+//! ([`crate::Services::migrate`]). The second run ([`crate::pipeline::Worker::finish_migration`]), under the same
+//! locks, deletes the keys that the target accepted and replies.
 //!
-//! Invariant: between the two nobody reads or changes a moving key by naming it. A command that names one
-//! is parked (`taken.rs`); one that changes everything (FLUSHALL, SWAPDB) waits for all moves. So a key is at one
-//! server only for whoever asks for it by name, as with a server that does nothing else meanwhile. Walks,
-//! SCAN and KEYS still see it here; expiry and eviction may take it.
+//! Invariant: between the two runs, no command accesses a moving key by name. A command that names one is parked
+//! (`reservations.rs`), and one that changes everything (`FLUSHALL`, `SWAPDB`) waits for all transfers. For access by
+//! name, a key is therefore on only one server, as with a server that blocks during the transfer. Snapshot scans,
+//! `SCAN` and `KEYS` still see the key on this node, and it can expire or be evicted.
 
-use crate::blocking::Waiting;
+use crate::blocking::Waiter;
 use base::Millis;
 use std::sync::Arc;
 
-/// Where keys go, and how.
+/// The destination and options of a transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Host name or address.
     pub host: String,
-    /// Port; 0 if what was given is none.
+    /// The port, or 0 if the argument was not a valid port.
     pub port: u16,
-    /// The database there, as the client named it: the target judges it.
+    /// The destination database as given by the client. The target validates it.
     pub db: i64,
-    /// User, if one is named, and password.
+    /// The optional user name and the password.
     pub login: Option<(Option<Vec<u8>>, Vec<u8>)>,
-    /// The longest wait for the target at any point.
+    /// The timeout for each operation on the target.
     pub timeout: Millis,
-    /// The keys stay here.
+    /// Do not delete the local keys.
     pub copy: bool,
-    /// What the target has under their names goes.
+    /// Replace existing keys on the target.
     pub replace: bool,
 }
 
-/// One key, packed.
+/// One serialized key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parcel {
-    /// Its name.
+pub struct SerializedKey {
+    /// The key name.
     pub key: Box<[u8]>,
-    /// Milliseconds that it has left to live; 0 is for ever.
+    /// The remaining time to live in milliseconds, or 0 for no expiration.
     pub ttl_ms: u64,
-    /// Its value, as DUMP gives it.
+    /// The value as a `DUMP` payload.
     pub payload: Vec<u8>,
 }
 
-/// A MIGRATE between its two halves.
+/// A `MIGRATE` between its two runs.
 #[derive(Debug)]
 pub struct Migration {
-    /// Where the keys go.
+    /// The destination.
     pub target: Target,
     /// The keys.
-    pub parcels: Vec<Parcel>,
-    /// Who waits for the answer.
-    pub(crate) waiting: Arc<Waiting>,
-    /// Monotonic time at which it began.
+    pub serialized_keys: Vec<SerializedKey>,
+    /// The client that waits for the reply.
+    pub(crate) waiting: Arc<Waiter>,
+    /// The monotonic start time.
     pub(crate) began_us: u64,
-    /// The node was a primary then.
+    /// The node was a primary at the start.
     pub(crate) as_primary: bool,
 }
 
-/// What the target has made of a migration.
+/// The result of a transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delivery {
-    /// The keys that it has taken.
+    /// The keys that the target accepted.
     pub taken: Vec<Box<[u8]>>,
     /// The error for the client, if there was one.
     pub error: Option<String>,
 }
 
 impl Delivery {
-    /// Nothing was taken, for this reason.
+    /// Creates the result of a transfer that failed before any key was accepted.
     pub fn failed(error: impl Into<String>) -> Delivery {
         Delivery { taken: Vec::new(), error: Some(error.into()) }
     }

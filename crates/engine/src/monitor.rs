@@ -1,8 +1,7 @@
-//! MONITOR: connections that are told of every command that runs.
+//! `MONITOR`: streams every executed command to the monitoring connections.
 //!
-//! A line is made once, under the locks of the command it tells of, and goes to the mailbox of each
-//! loop that has a monitor; their output limits are those of other clients. Without a monitor a
-//! command costs one load.
+//! Each line is formatted once, under the command's locks, and sent to the mailbox of every event loop that has a
+//! monitor. Monitors have the normal output buffer limits. Without monitors, the cost is one load per command.
 
 use crate::args::{OwnedRequest, Request};
 use crate::loops::Loops;
@@ -15,7 +14,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The connections that monitor.
+/// The monitoring connections.
 #[derive(Debug)]
 pub struct Monitors {
     count: AtomicUsize,
@@ -29,7 +28,7 @@ impl Default for Monitors {
 }
 
 impl Monitors {
-    /// Whether there is any. One relaxed load.
+    /// Returns whether there are any monitors. Costs one relaxed load.
     #[inline]
     pub fn any(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
@@ -47,7 +46,7 @@ impl Monitors {
         self.count.store(clients.len(), Ordering::Relaxed);
     }
 
-    /// The session monitors no more.
+    /// Stops monitoring for the session.
     pub fn remove(&self, session: &mut Session) {
         if !session.monitors {
             return;
@@ -59,7 +58,7 @@ impl Monitors {
         self.count.store(clients.len(), Ordering::Relaxed);
     }
 
-    /// Tells of `request`, passwords hidden, unless the command is one of those that are not shown.
+    /// Sends `request` to all monitors with passwords redacted, unless the command is hidden from monitors.
     #[cold]
     pub fn feed(
         &self,
@@ -89,7 +88,7 @@ impl Monitors {
     }
 }
 
-/// `+seconds.micros [db address] "word" ...`.
+/// Formats `+seconds.micros [db address] "argument" ...`.
 fn line(session: &Session, request: Request<'_>) -> Vec<u8> {
     let now = base::clock::unix_us();
     let mut head = String::new();

@@ -1,10 +1,10 @@
-//! The node: everything that its threads share, as one value that is passed to whoever needs it.
+//! The node: all state that the server's threads share, as one value that is passed as an argument.
 
 use crate::access::{self, AccessClock, Lfu};
 use crate::accounts::Accounts;
 use crate::append_only::AppendOnly;
 use crate::barrier::Barrier;
-use crate::blocking::{Waiters, Waiting};
+use crate::blocking::{Waiter, Waiters};
 use crate::client::{ClientInfo, Clients, Origin};
 use crate::command::{Command, CommandTable};
 use crate::commandlog::CommandLogs;
@@ -17,27 +17,27 @@ use crate::hotkeys::HotKeys;
 use crate::latency::Latency;
 use crate::lazyfree::LazyFree;
 use crate::loading::Loading;
-use crate::long_programs::LongPrograms;
+use crate::long_scripts::LongScripts;
 use crate::loops::Loops;
 use crate::mailbox::{Answer, Mailbox, Message};
 use crate::maintenance::Maintenance;
 use crate::memory::Memory;
 use crate::monitor::Monitors;
-use crate::notes::{self, Notes};
+use crate::observer_flags::{self, ObserverFlags};
 use crate::own_keys::OwnKeys;
 use crate::pause::{Extent, Pause};
 use crate::placement::{self, Slices};
 use crate::pubsub::PubSub;
 use crate::replication::Replication;
+use crate::reservations::Reservations;
 use crate::saves::Saves;
 use crate::scripts::Scripts;
 use crate::services::Services;
 use crate::slots::Slots;
+use crate::snapshot_queues::SnapshotQueues;
+use crate::stale_primary::StalePrimaryGuard;
 use crate::stats::Stats;
-use crate::taken::Taken;
 use crate::tracking::Tracking;
-use crate::vigil::Vigil;
-use crate::walk_queues::WalkQueues;
 use base::disk::{Disk, SystemDisk};
 use base::lock::{Mutex, Rank};
 use base::random::Random;
@@ -50,61 +50,61 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use transport::tls::Keeper;
+use transport::tls::SharedTlsConfig;
 
-/// Threads that touch the keyspace besides the loops: the replication link, walks, the saver, long programs, scripts that are
-/// followed.
-const THREADS_BESIDE_LOOPS: usize = 18;
+/// Threads other than the event loops that access the keyspace: the replication link, snapshot scans, the saver, the
+/// script thread and debugging sessions.
+const BACKGROUND_THREADS: usize = 18;
 
 /// One Redoubt server.
 pub struct Node {
-    /// Where data is kept.
+    /// The storage for data files.
     pub disk: Arc<dyn Disk>,
     /// Settings.
     pub settings: Arc<Settings>,
-    /// The certificates and rules of encrypted connections.
-    pub tls: Arc<Keeper>,
-    /// Where they were read from.
+    /// The TLS certificates and configuration.
+    pub tls: Arc<SharedTlsConfig>,
+    /// The configuration file that the settings were read from.
     pub config_path: Option<PathBuf>,
     /// Commands.
     pub table: CommandTable,
     /// Keys.
     pub keyspace: Keyspace,
-    /// Which of them are this node's, if it is one of a cluster.
+    /// The slots that this node serves, in cluster mode.
     pub slots: Slots,
-    /// What modules that are not there keep outside the keyspace, as it came with the data.
+    /// Auxiliary data of unavailable modules, as loaded with the dataset.
     pub module_data: Mutex<Arc<[ModuleData]>>,
-    /// Function libraries, as they came with the data.
+    /// Function libraries.
     pub functions: Functions,
-    /// Scripts by the digests of their texts.
+    /// Scripts by SHA-1 digest.
     pub scripts: Scripts,
-    /// Programs that run for long.
-    pub long_programs: LongPrograms,
-    /// The ordered log.
+    /// Long-running scripts.
+    pub long_scripts: LongScripts,
+    /// The replication log.
     pub log: Arc<Log>,
     /// Replication.
     pub replication: Replication,
-    /// Whether the sentinel beside it knows who the primary is.
-    pub vigil: Arc<Vigil>,
-    /// Which replies must wait.
+    /// Blocks clients after a process pause until the embedded sentinel confirms the primary.
+    pub primary_guard: Arc<StalePrimaryGuard>,
+    /// The reply barrier.
     pub barrier: Barrier,
     /// Connections.
     pub clients: Clients,
-    /// The loops that have them.
+    /// The event loops that own the connections.
     pub loops: Loops,
-    /// What lookups and changes of keys note.
-    pub notes: Notes,
+    /// The flags that select which key accesses are recorded.
+    pub observers: ObserverFlags,
     /// Users.
     pub accounts: Arc<Accounts>,
-    /// Connections that wait for keys.
+    /// Connections that are blocked on keys.
     pub waiters: Waiters,
-    /// What commands leave alone for a while.
-    pub taken: Taken,
-    /// Connections to the targets of MIGRATE that are kept for the next.
+    /// Shards and keys that are temporarily reserved.
+    pub reservations: Reservations,
+    /// The number of cached connections to `MIGRATE` targets.
     pub migrate_sockets: AtomicUsize,
     /// Channels.
     pub pubsub: PubSub,
-    /// Connections that are told of every command.
+    /// `MONITOR` connections.
     pub monitors: Monitors,
     /// Keys that clients cache.
     pub tracking: Tracking,
@@ -112,57 +112,56 @@ pub struct Node {
     pub stats: Stats,
     /// Memory in use.
     pub memory: Memory,
-    /// Freeing behind commands.
+    /// Background freeing.
     pub lazyfree: LazyFree,
     pub(crate) own_keys: OwnKeys,
-    /// Moving what fragments memory.
+    /// Active defragmentation.
     pub defrag: Defrag,
-    /// Keys that are used much.
+    /// Hot key tracking.
     pub hotkeys: HotKeys,
-    /// Delays.
+    /// The latency monitor.
     pub latency: Latency,
     /// Commands that were slow or large.
     pub commandlogs: CommandLogs,
-    /// CLIENT PAUSE, and the pause of a stop.
+    /// Pauses for `CLIENT PAUSE`, shutdown and switchover.
     pub pause: Pause,
-    /// What clients are told when the role moves.
+    /// Maintenance notifications.
     pub maintenance: Maintenance,
-    /// Saving.
+    /// The state of RDB saves.
     pub saves: Saves,
-    /// What snapshots have queued.
-    pub walk_queues: Arc<WalkQueues>,
+    /// Data queued by snapshots.
+    pub snapshot_queues: Arc<SnapshotQueues>,
     /// The append-only file.
     pub append_only: AppendOnly,
-    /// Changes since the start; `saves` knows how many are on disk.
+    /// Changes since startup. `saves` records how many are on disk.
     pub changes: AtomicU64,
-    /// The identity of this run.
+    /// The ID of this process run.
     pub run_id: RunId,
-    /// The identity of the node for life.
+    /// The permanent ID of the node.
     pub node_id: RunId,
-    /// Monotonic time of the start.
+    /// The monotonic startup time.
     pub started: Millis,
     /// The data set is being loaded.
     pub loading: AtomicBool,
-    /// How far that has come.
+    /// The progress of loading.
     pub load: Loading,
-    /// Monotonic milliseconds at which a stop that waits for replicas goes on without them, 0 if none
-    /// waits.
+    /// The monotonic time, in milliseconds, at which a shutdown stops waiting for replicas; 0 if none is waiting.
     pub stops_at_ms: AtomicU64,
-    /// Why the data may be half changed, if they may.
+    /// Whether and why the dataset may be inconsistent.
     pub failure: Failure,
     /// DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: AtomicBool,
     /// DEBUG PAUSE-CRON.
     pub cron_paused: AtomicBool,
-    /// Bytes from which an element of a list has a node to itself; 0 if the settings say it.
+    /// The size from which a list element gets its own node, or 0 to use the settings.
     pub list_long_bytes_min: AtomicUsize,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS.
     pub allows_all_in_scripts: AtomicBool,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION.
     pub skip_checksums: AtomicBool,
-    /// Data are built in it that nobody is served.
-    is_aside: bool,
-    /// The gates that are shut, below a count of the times they were worked out.
+    /// This is a staging node, which builds a dataset and serves no clients.
+    is_staging: bool,
+    /// The active admission checks in the low 32 bits, and an update counter in the high 32 bits.
     shut: AtomicU64,
     clock_s: AtomicU32,
     notifies: AtomicBool,
@@ -177,7 +176,7 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// A primary without data.
+    /// Creates an empty primary.
     pub fn new(
         settings: Arc<Settings>,
         config_path: Option<PathBuf>,
@@ -190,7 +189,7 @@ impl Node {
         Node::with_table(settings, config_path, table, loops, node_id)
     }
 
-    /// A node without data, of the same commands.
+    /// Creates an empty node with the same commands.
     pub fn another(&self, settings: Arc<Settings>, disk: Arc<dyn Disk>, loops: usize) -> Node {
         let mut node = Node::with_table(settings, None, self.table.clone(), loops, None);
         node.disk = disk;
@@ -198,18 +197,18 @@ impl Node {
         node
     }
 
-    /// A node in which data can be built aside: nothing in it happens by itself, and nobody is told of it.
-    pub fn aside(&self) -> Node {
+    /// Creates a staging node for building a dataset. It makes no changes on its own and emits no effects.
+    pub fn staging_node(&self) -> Node {
         let mut node = self.another(Arc::clone(&self.settings), Arc::clone(&self.disk), 1);
-        node.is_aside = true;
+        node.is_staging = true;
         node.log.set_mode(Mode::Proxy);
         node.refresh();
         node
     }
 
-    /// Whether it is one of those.
-    pub(crate) fn is_aside(&self) -> bool {
-        self.is_aside
+    /// Returns whether this is a staging node.
+    pub(crate) fn is_staging(&self) -> bool {
+        self.is_staging
     }
 
     fn with_table(
@@ -224,22 +223,22 @@ impl Node {
             disk: Arc::new(SystemDisk),
             tls: Arc::default(),
             config_path,
-            keyspace: Keyspace::new(loops + THREADS_BESIDE_LOOPS),
+            keyspace: Keyspace::new(loops + BACKGROUND_THREADS),
             slots: Slots::default(),
             module_data: Mutex::new(Rank::Leaf, Arc::default()),
             functions: Functions::default(),
             scripts: Scripts::default(),
-            long_programs: LongPrograms::default(),
+            long_scripts: LongScripts::default(),
             log: Log::new(Offset(0)),
             replication: Replication::new(RunId::generate(&mut random)),
-            vigil: Arc::default(),
+            primary_guard: Arc::default(),
             barrier: Barrier::default(),
             clients: Clients::default(),
             loops: Loops::default(),
-            notes: Notes::default(),
+            observers: ObserverFlags::default(),
             accounts: Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings))),
             waiters: Waiters::default(),
-            taken: Taken::default(),
+            reservations: Reservations::default(),
             migrate_sockets: AtomicUsize::new(0),
             pubsub: PubSub::default(),
             monitors: Monitors::default(),
@@ -255,7 +254,7 @@ impl Node {
             pause: Pause::default(),
             maintenance: Maintenance::default(),
             saves: Saves::new(),
-            walk_queues: Arc::default(),
+            snapshot_queues: Arc::default(),
             append_only: AppendOnly::default(),
             changes: AtomicU64::new(0),
             run_id: RunId::generate(&mut random),
@@ -270,7 +269,7 @@ impl Node {
             list_long_bytes_min: AtomicUsize::new(0),
             allows_all_in_scripts: AtomicBool::new(false),
             skip_checksums: AtomicBool::new(false),
-            is_aside: false,
+            is_staging: false,
             shut: AtomicU64::new(0),
             clock_s: AtomicU32::new(0),
             notifies: AtomicBool::new(false),
@@ -283,65 +282,65 @@ impl Node {
         node
     }
 
-    /// Gives the node its loops. Once, at start.
+    /// Sets the mailboxes of the event loops. Called once, at startup.
     pub fn set_mailboxes(self: &Arc<Node>, mailboxes: Vec<Arc<Mailbox>>) {
         let _first_wins = self.this.set(Arc::downgrade(self));
         self.loops.set(mailboxes);
     }
 
-    /// Gives the node its surroundings. Once, at start.
+    /// Sets the server's services. Called once, at startup.
     pub fn set_services(&self, services: Box<dyn Services>) {
         let _first_wins = self.services.set(services);
     }
 
-    /// The node as threads share it; `None` before it has its loops.
+    /// Returns a shared handle to the node, or `None` before the mailboxes are set.
     pub fn shared(&self) -> Option<Arc<Node>> {
         self.this.get()?.upgrade()
     }
 
-    /// The loops' mailboxes.
+    /// Returns the mailboxes of the event loops.
     pub fn mailboxes(&self) -> &[Arc<Mailbox>] {
         self.loops.mailboxes()
     }
 
-    /// The surroundings, if they are there.
+    /// Returns the server's services, if they are set.
     pub fn services(&self) -> Option<&dyn Services> {
         self.services.get().map(Box::as_ref)
     }
 
-    /// Registers the connection of a client, who is `default` for now.
+    /// Registers a client connection, initially as the `default` user.
     pub fn connect(&self, origin: Origin) -> Arc<ClientInfo> {
         let client = self.clients.add(origin);
         self.accounts.admit(&client);
         client
     }
 
-    /// Who this node says it is to other Redoubt nodes.
+    /// Returns the identity that this node presents to other Redoubt nodes.
     pub fn identity(&self) -> psync::Identity {
         let state = self.replication.state();
         psync::Identity { group: state.group, node: self.node_id, epoch: state.epoch }
     }
 
-    /// Whether a reply of `tag` must wait at the monotonic time `now`.
+    /// Returns whether a reply with `tag` must be held at the monotonic time `now`.
     #[inline]
     pub fn must_hold(&self, tag: Offset, now: Millis) -> bool {
         self.barrier.must_hold(tag, now)
     }
 
-    /// Whether keyspace events are wanted.
+    /// Returns whether keyspace notifications are enabled.
     #[inline]
     pub fn notifies(&self) -> bool {
         self.notifies.load(Ordering::Relaxed)
     }
 
-    /// The gates that are shut. One load.
+    /// Returns the active admission checks. Costs one load.
     #[inline]
     pub fn shut_gates(&self) -> u32 {
         let word = self.shut.load(Ordering::Acquire) & u64::from(u32::MAX);
         u32::try_from(word).unwrap_or(u32::MAX)
     }
 
-    /// The access clock.
+    /// Returns the access clock.
     #[inline]
     pub fn access_clock(&self) -> AccessClock {
         let word = self.clock_s.load(Ordering::Relaxed);
@@ -353,16 +352,16 @@ impl Node {
         AccessClock::new(word & 0x7fff_ffff, lfu)
     }
 
-    /// The access clock, if the eviction policy goes by it: then snapshots tell of the use of keys.
-    pub fn told_clock(&self) -> Option<AccessClock> {
+    /// Returns the access clock if the eviction policy uses it. Snapshots then include idle times or frequencies.
+    pub fn snapshot_clock(&self) -> Option<AccessClock> {
         let policy = self.settings.maxmemory_policy.get().as_str();
         (policy.ends_with("lru") || policy.ends_with("lfu")).then(|| self.access_clock())
     }
 
-    /// Works out anew what is derived from settings, role and time: gates, clocks, limits. Cheap;
-    /// called ten times a second and whenever something of it has changed.
+    /// Recomputes the state derived from settings, role and time: admission checks, clocks and limits. This is cheap,
+    /// and is called 10 times per second and whenever an input changes.
     ///
-    /// Several threads may do so at once: what was worked out from older facts never stays.
+    /// Concurrent calls are safe: a result computed from older inputs never persists.
     pub fn refresh(&self) {
         let settings = &self.settings;
         let now_s = access::seconds(base::clock::unix());
@@ -375,18 +374,18 @@ impl Node {
         let has = |class: u8| events.contains(&class);
         let notifies = has(b'K') || has(b'E');
         self.notifies.store(notifies, Ordering::Relaxed);
-        self.notes.set(notes::MISSES, notifies && has(b'm'));
-        self.notes.set(notes::NEW, notifies && has(b'n'));
-        self.notes.set(notes::HOT_KEYS, self.hotkeys.is_active());
+        self.observers.set(observer_flags::MISSES, notifies && has(b'm'));
+        self.observers.set(observer_flags::NEW, notifies && has(b'n'));
+        self.observers.set(observer_flags::HOT_KEYS, self.hotkeys.is_active());
         let counts_slots = self.slots.is_on() && settings.cluster_slot_stats_enabled.get();
-        self.notes.set(notes::SLOTS, counts_slots);
+        self.observers.set(observer_flags::SLOTS, counts_slots);
         let examines = !self.slots.is_on() && settings.cluster_compatibility_sample_ratio.get() > 0;
-        self.notes.set(notes::COMPATIBILITY, examines);
+        self.observers.set(observer_flags::COMPATIBILITY, examines);
         self.tracking.limit(&self.settings, &self.clients, &self.loops);
         let mut before = self.shut.load(Ordering::Acquire);
         loop {
             let count = (before >> 32).wrapping_add(1) << 32;
-            let after = count | u64::from(self.work_out_gates());
+            let after = count | u64::from(self.compute_gates());
             match self.shut.compare_exchange(before, after, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return,
                 Err(newer) => before = newer,
@@ -394,12 +393,12 @@ impl Node {
         }
     }
 
-    fn work_out_gates(&self) -> u32 {
+    fn compute_gates(&self) -> u32 {
         let settings = &self.settings;
         let replica = self.replication.is_replica();
         let mut shut = 0;
         let mut set = |gate, is_shut: bool| shut |= if is_shut { gate } else { 0 };
-        let is_mute = replica || self.is_aside;
+        let is_mute = replica || self.is_staging;
         set(gates::MUTE, is_mute);
         set(gates::SLOTS, self.slots.is_on());
         set(gates::LIMITED, settings.maxmemory.get() > 0 && !is_mute);
@@ -416,20 +415,20 @@ impl Node {
         let good = if counts { self.replication.state().good_replicas } else { 0 };
         set(gates::FILE, self.append_only.refuses() && !replica);
         set(gates::FEW_REPLICAS, counts && (good as u64) < wanted.unsigned_abs());
-        // While a successor is asked to take over, the role may come back: writes wait instead.
+        // During a switchover the node may become the primary again, so writes wait instead of failing.
         let is_decided = !self.pause.is_failing_over();
-        let failed = self.failure.is_there() && !replica && is_decided;
+        let failed = self.failure.has_failed() && !replica && is_decided;
         set(gates::FAILED, failed);
         set(gates::RESIGNED, failed && self.failure.has_resigned());
         set(gates::READ_ONLY, replica && is_decided && settings.replica_read_only.get());
         let now = base::clock::monotonic();
-        let sends_on = settings.replica_forward.get() || self.pause.is_settling(now);
-        let redirects = sends_on || self.replication.sends_clients_on();
+        let forwards = settings.replica_forward.get() || self.pause.is_settling(now);
+        let redirects = forwards || self.replication.redirects_clients();
         set(gates::REDIRECT, replica && is_decided && redirects);
         let stale = replica && !self.replication.is_link_up();
         set(gates::STALE, stale && !settings.replica_serve_stale_data.get());
-        set(gates::UNSURE, !replica && self.vigil.holds(now));
-        set(gates::BUSY, self.long_programs.is_late() && settings.busy_reply_to_all.get());
+        set(gates::UNCONFIRMED, !replica && self.primary_guard.holds(now));
+        set(gates::BUSY, self.long_scripts.is_late() && settings.busy_reply_to_all.get());
         set(gates::LOADING, self.loading.load(Ordering::Acquire));
         let paused = self.pause.current(now);
         set(gates::PAUSED_WRITES, paused == Some(Extent::Writes));
@@ -437,50 +436,50 @@ impl Node {
         shut
     }
 
-    /// How many bytes all clients together may hold, if that is limited.
+    /// Returns the limit on total client memory in bytes, if any.
     pub fn clients_limit(&self) -> Option<usize> {
         let limit = self.settings.maxmemory_clients.get();
         let bytes = if limit < 0 {
-            let whole = u128::from(self.settings.maxmemory.get().unsigned_abs());
-            whole * u128::from(limit.unsigned_abs()) / 100
+            let maxmemory_bytes = u128::from(self.settings.maxmemory.get().unsigned_abs());
+            maxmemory_bytes * u128::from(limit.unsigned_abs()) / 100
         } else {
             u128::from(limit.unsigned_abs())
         };
         Some(usize::try_from(bytes).unwrap_or(usize::MAX)).filter(|&bytes| bytes > 0)
     }
 
-    /// Whether nothing may be written until a file has caught up: the append-only file, or that of a
-    /// snapshot's surplus. One or two loads.
+    /// Returns whether writes must wait for the append-only file or a snapshot's spool file to catch up. Costs 1 or 2
+    /// loads.
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.log.is_full() || self.walk_queues.are_crowded()
+        self.log.is_full() || self.snapshot_queues.are_full()
     }
 
-    /// Hands what was written to the log to whom it is for: the writer of the append-only file, and
-    /// replicas. Called once per turn by those who write, not per write, holding no lock.
+    /// Passes new log data to the AOF writer and to replicas. Writers call this once per event loop iteration, not per
+    /// write, and without holding a lock.
     pub fn hand_over(&self) {
         let has_woken = self.log.wake_readers();
         if let Some(services) = self.services() {
             services.hand_over();
         }
         if has_woken {
-            // On one core the writer is done when this comes back, and replies leave in the same turn.
+            // On a single core, this lets the writer finish so that replies go out in the same iteration.
             std::thread::yield_now();
         }
     }
 
-    /// Wakes every loop to look at parked and blocked sessions again.
+    /// Wakes every event loop to recheck its parked and blocked sessions.
     pub fn wake_loops(&self) {
         self.loops.wake();
     }
 
-    /// Sends the answer of a wait that the caller has claimed to the waiter's loop.
-    pub fn answer(&self, waiting: Arc<Waiting>, answer: Answer, tag: Offset) {
+    /// Sends the outcome of a wait, which the caller has claimed, to the waiter's event loop.
+    pub fn answer(&self, waiting: Arc<Waiter>, answer: Answer, tag: Offset) {
         let client = Arc::clone(&waiting.client);
-        self.loops.tell(&client, Message::Answer(waiting, answer, tag));
+        self.loops.send(&client, Message::Answer(waiting, answer, tag));
     }
 
-    /// Publishes a keyspace event as `notify-keyspace-events` asks.
+    /// Publishes a keyspace event according to `notify-keyspace-events`.
     pub(crate) fn notify_keyspace(&self, db: u32, event: Event, key: &[u8]) {
         if self.is_stage(db) {
             return;
@@ -489,7 +488,7 @@ impl Node {
         self.pubsub.notify_keyspace(&self.loops, &classes, (db, event, key));
     }
 
-    /// The module auxiliary data that snapshots contain: none with `rdb-keep-unknown-modules no`.
+    /// Returns the module auxiliary data that snapshots contain: none with `rdb-keep-unknown-modules no`.
     pub fn retained_module_data(&self) -> Arc<[ModuleData]> {
         if self.settings.rdb_keep_unknown_modules.get() {
             Arc::clone(&self.module_data.lock())
@@ -498,14 +497,14 @@ impl Node {
         }
     }
 
-    /// Places the calling thread, which is to write a snapshot: on the processors of `list` or those of the
-    /// loops, in long slices.
+    /// Prepares the calling thread to write a snapshot: pins it to the CPUs in `list`, or those of the event loops, and
+    /// requests long time slices.
     pub fn place_saver(&self, list: &Text) {
         placement::place(&[list, &self.settings.server_cpulist]);
         self.take_slices(Slices::Long);
     }
 
-    /// Has the calling thread run in such slices, if the program around the node can.
+    /// Requests the given scheduler time slices for the calling thread, if the server supports that.
     pub fn take_slices(&self, slices: Slices) {
         if let Some(services) = self.services() {
             services.take_slices(slices);

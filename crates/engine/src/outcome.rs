@@ -1,19 +1,19 @@
-//! What becomes of a connection after a command.
+//! The outcome of a command for its connection.
 
-/// What the loop is to do with a connection after a command.
+/// The action that the event loop takes on a connection after a command.
 #[derive(Debug, Default)]
 pub enum Outcome {
-    /// Go on.
+    /// Continue with the next request.
     #[default]
     Done,
     /// The command did not run; try it again later, in order.
     Parked,
     /// The reply comes later (see [`crate::session::Blocked`] in the session).
     Blocked,
-    /// Send what there is, then close.
+    /// Send the pending output, then close.
     Close,
     /// Close at once, sending nothing more.
     Abort,
-    /// Take the connection out of the loop and give it to the replication driver.
+    /// Remove the connection from the event loop and pass it to the replication driver.
     Detach,
 }

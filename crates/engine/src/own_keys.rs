@@ -1,24 +1,24 @@
-//! Keys that clients have written at a replica (`replica-read-only no`). Its primary does not know them and never says
-//! that they have expired, so the replica looks after those itself, as stock does.
+//! Keys that clients have written on a replica (`replica-read-only no`). The primary does not have them and never
+//! deletes them, so the replica expires them itself, as Redis does.
 
+use crate::key_location::KeyLocation;
 use crate::lazyfree::LazyFree;
-use crate::place::Place;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use keyspace::{Entry, Keyspace};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many are looked after. What goes beyond is hidden once it has expired, and stays until the next full sync.
+/// The maximum number of tracked keys. Further keys are hidden once expired, but remain until the next full sync.
 const KEYS_MAX: usize = 100_000;
 
-/// The command that writes a key is done by then.
+/// The time by which the command that writes a key has finished.
 const WRITTEN_AFTER: Millis = Millis(1000);
 
-/// Keys that may expire, by database, and when they were last written: unix time.
+/// The Unix time of the last write of each tracked key, by database and name.
 type Names = BTreeMap<(u32, Box<[u8]>), Millis>;
 
-/// The keys that are looked after.
+/// The tracked keys.
 #[derive(Debug)]
 pub(crate) struct OwnKeys {
     names: Mutex<Names>,
@@ -32,7 +32,7 @@ impl Default for OwnKeys {
 }
 
 impl OwnKeys {
-    /// A client writes `keys` at a replica.
+    /// Records that a client writes `keys` on a replica.
     #[cold]
     pub(crate) fn note<'a>(&self, db: u32, keys: impl Iterator<Item = &'a [u8]>) {
         let now = base::clock::unix();
@@ -45,7 +45,7 @@ impl OwnKeys {
         self.any.store(!names.is_empty(), Ordering::Relaxed);
     }
 
-    /// Takes out those that have expired, and has them freed by `lazyfree` if `is_lazy`. Called within a window.
+    /// Removes the expired keys, and frees them in the background if `is_lazy`. Called inside a request batch.
     pub(crate) fn end_expired(&self, keyspace: &Keyspace, lazyfree: &LazyFree, is_lazy: bool) {
         if !self.any.load(Ordering::Relaxed) {
             return;
@@ -53,7 +53,7 @@ impl OwnKeys {
         let mut names = std::mem::take(&mut *self.names.lock());
         let now = base::clock::unix();
         names.retain(|(db, key), written| {
-            let place = Place::of(key);
+            let place = KeyLocation::of(key);
             let Some(mut shard) = keyspace.try_lock(place.shard()) else { return true };
             let at = shard.find(*db, place.hash, key).and_then(Entry::expire_at);
             let has_expired = at.is_some_and(|at| at <= now);

@@ -1,15 +1,15 @@
-//! Pauses: clients wait for a while, all of them or those that write.
+//! Pauses, which delay either all commands or only writes.
 //!
-//! There are three, which know nothing of each other: that of clients (CLIENT PAUSE, which lasts for a
-//! time or until CLIENT UNPAUSE), that of a stop, and that of FAILOVER, which nobody else ends. What
-//! one of them holds back is held back: the gates [`gates::PAUSED`] and [`gates::PAUSED_WRITES`] are shut while one lasts;
-//! a session that meets one is parked, its request stays unread, and it goes on in order afterwards.
+//! There are three independent pauses: `CLIENT PAUSE`, which lasts until its timeout or `CLIENT UNPAUSE`; the shutdown
+//! pause; and the `FAILOVER` pause, which only the switchover can end. While any of them is in effect,
+//! [`gates::PAUSED`] or [`gates::PAUSED_WRITES`] is active. An affected session is parked with its request unconsumed,
+//! and resumes in order afterwards.
 //!
-//! Behind FAILOVER, clients may not know the new primary yet. Until their sentinels do, what writes is sent on instead
-//! of being refused as by any replica ([`Pause::is_settling`], `forward`).
+//! After `FAILOVER`, clients may not have discovered the new primary yet. Until the sentinels have, writes are
+//! forwarded instead of being rejected as on any other replica ([`Pause::is_settling`], `forward`).
 //!
-//! A command that has passed the gates before a pause began may still run when it has: whoever wants the
-//! log to stand still begins it with the whole keyspace alone, or has that for an instant afterwards.
+//! A command that was admitted before a pause started may still be running. To stop the log from growing, start the
+//! pause under the exclusive keyspace lock, or acquire that lock briefly afterwards.
 //!
 //! [`gates::PAUSED`]: crate::gates::PAUSED
 //! [`gates::PAUSED_WRITES`]: crate::gates::PAUSED_WRITES
@@ -17,124 +17,124 @@
 use base::Millis;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// What a pause holds back.
+/// The commands that a pause delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Extent {
-    /// What writes.
+    /// Write commands.
     Writes,
     /// Every command.
     All,
 }
 
-/// The pauses under way, if any.
+/// The pauses in effect.
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// That of clients, as [`ByClients`] packs it: one word, so that two that begin at once lose nothing.
+    /// The client pause, packed by [`ClientPause`] into one word so that concurrent updates are not lost.
     clients: AtomicU64,
-    /// That of a stop, of writes only.
+    /// The shutdown pause, which affects only writes.
     stop: AtomicBool,
-    /// That of FAILOVER, of writes only.
+    /// The `FAILOVER` pause, which affects only writes.
     failover: AtomicBool,
-    /// Until when writes are sent on behind it, in monotonic milliseconds.
+    /// The end of write forwarding after a switchover, in monotonic milliseconds.
     settles_until: AtomicU64,
 }
 
 impl Pause {
-    /// Begins or prolongs the clients' pause until `until` (monotonic). One of everything is not
-    /// softened by one of writes only, nor is one shortened.
+    /// Starts or extends the client pause until the monotonic time `until`. An existing pause is never shortened, or
+    /// reduced from all commands to writes.
     pub fn begin(&self, until: Millis, extent: Extent) {
         let now = base::clock::monotonic();
         let joined = |word| {
-            let begun = ByClients { until, extent };
-            let running = Some(ByClients::unpack(word)).filter(|running| running.until > now);
+            let begun = ClientPause { until, extent };
+            let running = Some(ClientPause::unpack(word)).filter(|running| running.until > now);
             Some(running.map_or(begun, |running| running.joined(begun)).pack())
         };
-        // It always gives a new word, so there is no failure.
+        // The closure always returns `Some`, so this cannot fail.
         let _ = self.clients.fetch_update(Ordering::AcqRel, Ordering::Acquire, joined);
     }
 
-    /// Ends the clients' pause.
+    /// Ends the client pause.
     pub fn end(&self) {
         self.clients.store(0, Ordering::Release);
     }
 
-    /// Begins the pause of a stop: nothing is written until it comes to nothing.
+    /// Starts the shutdown pause. Writes resume only if the shutdown is aborted.
     pub fn begin_stop(&self) {
         self.stop.store(true, Ordering::Release);
     }
 
-    /// Ends the pause of a stop, if it has begun.
+    /// Ends the shutdown pause, if any.
     pub fn end_stop(&self) {
         self.stop.store(false, Ordering::Release);
     }
 
-    /// Whether there is the pause of a stop.
+    /// Returns whether the shutdown pause is in effect.
     pub fn is_stopping(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
-    /// Begins the pause of FAILOVER: nothing is written until the role has changed, or stays.
+    /// Starts the `FAILOVER` pause, which lasts until the switchover completes or is aborted.
     pub fn begin_failover(&self) {
         self.failover.store(true, Ordering::Release);
     }
 
-    /// Ends the pause of FAILOVER.
+    /// Ends the `FAILOVER` pause.
     pub fn end_failover(&self) {
         self.failover.store(false, Ordering::Release);
     }
 
-    /// Whether there is the pause of FAILOVER.
+    /// Returns whether the `FAILOVER` pause is in effect.
     pub fn is_failing_over(&self) -> bool {
         self.failover.load(Ordering::Acquire)
     }
 
-    /// Has writes sent on until `until` (monotonic): by then their clients find the new primary.
+    /// Forwards writes until the monotonic time `until`, by which clients can discover the new primary.
     pub fn settle_until(&self, until: Millis) {
         self.settles_until.store(until.0, Ordering::Release);
     }
 
-    /// Whether writes are sent on at `now`, the role having moved.
+    /// Returns whether writes are forwarded at `now` because of a recent switchover.
     pub fn is_settling(&self, now: Millis) -> bool {
         now.0 < self.settles_until.load(Ordering::Acquire)
     }
 
-    /// What is held back at `now`; `None` if nothing is.
+    /// Returns the commands that are paused at `now`, if any.
     pub fn current(&self, now: Millis) -> Option<Extent> {
-        let by_clients = ByClients::unpack(self.clients.load(Ordering::Acquire));
+        let by_clients = ClientPause::unpack(self.clients.load(Ordering::Acquire));
         let by_clients = (by_clients.until > now).then_some(by_clients.extent);
         let by_node = (self.is_stopping() || self.is_failing_over()).then_some(Extent::Writes);
         by_clients.max(by_node)
     }
 
-    /// Whether anything waits at `now`.
+    /// Returns whether a pause or post-switchover forwarding is in effect at `now`.
     pub fn is_running(&self, now: Millis) -> bool {
         self.current(now).is_some() || self.is_settling(now)
     }
 }
 
-/// The clients' pause, as it stands in one word: its end above the lowest bit, which says that
-/// everything is held back. 0 is a pause that has ended.
+/// The client pause, which packs into one word: the lowest bit is set if all commands are paused, and the other bits
+/// hold the end time. 0 means no pause.
 #[derive(Clone, Copy, Debug)]
-struct ByClients {
+struct ClientPause {
     until: Millis,
     extent: Extent,
 }
 
-impl ByClients {
-    /// The latest end that fits, in 292 million years.
+impl ClientPause {
+    /// The latest representable end time, 292 million years away.
     const UNTIL_MAX: u64 = u64::MAX >> 1;
 
     fn pack(self) -> u64 {
-        self.until.0.min(ByClients::UNTIL_MAX) << 1 | u64::from(self.extent == Extent::All)
+        self.until.0.min(ClientPause::UNTIL_MAX) << 1 | u64::from(self.extent == Extent::All)
     }
 
-    fn unpack(word: u64) -> ByClients {
+    fn unpack(word: u64) -> ClientPause {
         let extent = if word & 1 == 1 { Extent::All } else { Extent::Writes };
-        ByClients { until: Millis(word >> 1), extent }
+        ClientPause { until: Millis(word >> 1), extent }
     }
 
-    fn joined(self, other: ByClients) -> ByClients {
-        ByClients { until: self.until.max(other.until), extent: self.extent.max(other.extent) }
+    fn joined(self, other: ClientPause) -> ClientPause {
+        ClientPause { until: self.until.max(other.until), extent: self.extent.max(other.extent) }
     }
 }
 
@@ -145,13 +145,13 @@ mod tests {
 
     const LATE: Millis = Millis(u64::MAX);
 
-    /// What is held back now.
+    /// Returns the commands that are paused now.
     fn current(pause: &Pause) -> Option<Extent> {
         pause.current(base::clock::monotonic())
     }
 
     #[test]
-    fn a_pause_is_not_softened_nor_shortened() {
+    fn pause_is_never_weakened_or_shortened() {
         let pause = Pause::default();
         let soon = base::clock::monotonic() + Millis(100_000);
         pause.begin(soon, Extent::Writes);
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(pause.current(soon), Some(Extent::All));
         pause.end();
         assert_eq!(current(&pause), None);
-        // What has ended counts no more.
+        // An expired pause has no effect.
         pause.begin(base::clock::monotonic(), Extent::All);
         pause.begin(soon, Extent::Writes);
         assert_eq!(current(&pause), Some(Extent::Writes));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pauses_of_a_stop_of_failover_and_of_clients_end_apart() {
+    fn shutdown_failover_and_client_pauses_are_independent() {
         let pause = Pause::default();
         pause.begin_failover();
         pause.begin_stop();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_begin_at_once_none_is_lost() {
+    fn concurrent_pauses_are_merged() {
         for _ in 0..2_000 {
             let pause = Pause::default();
             thread::scope(|scope| {

@@ -1,17 +1,17 @@
-//! The pipeline: lookup, gates, key routing, locks, handler, effects, unlock.
+//! The request pipeline: lookup, admission checks, key routing, locks, handler, effects, unlock.
 //!
-//! A [`Worker`] is one thread's way into the engine. Its loop prepares requests in windows
-//! ([`prepare`]: syntax, slot and hash only), then executes them in order, prefetching ahead, between
-//! `enter` and `leave`. Everything about the session is read when a command runs, so that SELECT or
-//! AUTH in the middle of a pipeline acts on what follows.
+//! A [`Worker`] is one thread's handle to the engine. Its event loop prepares requests in batches ([`prepare`] handles
+//! only syntax, slot and hash), then executes them in order between `enter` and `leave`, prefetching ahead. Session
+//! state is read only when a command runs, so `SELECT` or `AUTH` in the middle of a pipeline affects the requests that
+//! follow.
 
 mod account;
 mod apply;
-mod aside;
+mod batch;
 mod call;
 mod caller;
+mod debugger;
 mod exec;
-mod followed;
 mod forward;
 mod forward_reply;
 mod migrate;
@@ -19,65 +19,69 @@ mod open_slots;
 mod refusal;
 mod run;
 mod script;
+mod script_thread;
 mod serve;
 mod slot_keys;
+mod speculative;
 mod switchover;
-mod trial;
-mod window;
 mod worker;
 
-pub use apply::Applied;
-pub use window::{Stop, Window};
+pub use apply::ApplyResult;
+pub use batch::{RequestBatch, Stop};
 pub use worker::Worker;
 
 use crate::args::Request;
-use crate::command::{CommandTable, Registered};
-use crate::keys::Place;
+use crate::command::{CommandEntry, CommandTable};
+use crate::keys::KeyLocation;
 
-/// A request after phase 2: what it names and where its first key lives.
+/// A prepared request: its command and the location of its first key.
 #[derive(Clone, Copy, Debug)]
-pub struct Prepared {
-    /// The command, if there is one of that name.
-    pub command: Option<&'static Registered>,
-    /// The word of the first key, 0 if there is none.
+pub struct PreparedRequest {
+    /// The command, or `None` if the name is unknown.
+    pub command: Option<&'static CommandEntry>,
+    /// The argument index of the first key, or 0 if there is none.
     pub key_word: u32,
-    /// The first key's place.
-    pub place: Place,
+    /// The location of the first key.
+    pub place: KeyLocation,
     /// The next request names the same command.
-    is_followed: bool,
+    next_is_same: bool,
 }
 
-impl Prepared {
-    /// Notes which request runs next.
+impl PreparedRequest {
+    /// Records whether the next request uses the same command.
     #[inline]
-    pub fn note_next(&mut self, next: &Prepared) {
-        let index = |prepared: &Prepared| prepared.command.map(|command| command.index);
-        self.is_followed = index(self) == index(next);
+    pub fn note_next(&mut self, next: &PreparedRequest) {
+        let index = |prepared: &PreparedRequest| prepared.command.map(|command| command.index);
+        self.next_is_same = index(self) == index(next);
     }
 
-    /// The first key of `request`, for which this was prepared, and its place.
+    /// Returns the first key and its location. `request` must be the request that was prepared.
     #[inline]
-    fn first<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], Place)> {
+    fn first<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], KeyLocation)> {
         (self.key_word > 0).then(|| (request.word(self.key_word as usize), self.place))
     }
 }
 
-/// Looks a request up and works out where its first key lives.
+/// Looks up a request's command and computes the location of its first key.
 #[inline]
-pub fn prepare(table: &CommandTable, request: Request<'_>) -> Prepared {
-    prepare_placing(table, request, Place::of)
+pub fn prepare(table: &CommandTable, request: Request<'_>) -> PreparedRequest {
+    prepare_with(table, request, KeyLocation::of)
 }
 
-/// As [`prepare`], for somebody who finds a key's `place` in another way.
+/// Like [`prepare`], with a custom function to locate the key.
 #[inline]
-fn prepare_placing(
+fn prepare_with(
     table: &CommandTable,
     request: Request<'_>,
-    place: impl FnOnce(&[u8]) -> Place,
-) -> Prepared {
+    place: impl FnOnce(&[u8]) -> KeyLocation,
+) -> PreparedRequest {
     let command = table.resolve(request);
-    let mut prepared =
-        Prepared { command, key_word: 0, place: Place::default(), is_followed: false };
+    let mut prepared = PreparedRequest {
+        command,
+        key_word: 0,
+        place: KeyLocation::default(),
+        next_is_same: false,
+    };
     if let Some(command) = command
         && (1..request.len()).contains(&command.first_key)
     {

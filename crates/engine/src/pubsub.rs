@@ -1,7 +1,7 @@
-//! Channels and patterns: who subscribes, and how a message reaches them.
+//! Pub/Sub: the registry of channel and pattern subscriptions, and message delivery.
 //!
-//! A message is encoded once and put into the mailbox of each loop that has receivers, under the lock
-//! of the registry, so that all subscribers see messages in one order.
+//! A message is encoded once and put into the mailbox of each event loop that has receivers. This happens under the
+//! registry lock, so all subscribers see messages in the same order.
 
 use crate::event::Event;
 use crate::loops::Loops;
@@ -15,17 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A subscriber: its client id and its loop.
+/// A subscriber's client ID and event loop index.
 type Subscriber = (u64, usize);
 
-/// Whether a name is a channel or a pattern.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An exact channel.
     Channel,
     /// A glob pattern over channels.
     Pattern,
-    /// An exact channel of a shard (SSUBSCRIBE), which no pattern matches.
+    /// A shard channel (`SSUBSCRIBE`), which patterns never match.
     Shard,
 }
 
@@ -81,7 +81,7 @@ impl Registry {
 }
 
 impl PubSub {
-    /// Subscribes the session; false if it already did. O(1) for a channel.
+    /// Subscribes the session. Returns false if it was already subscribed. O(1) for a channel.
     pub fn subscribe(&self, session: &mut Session, kind: Kind, name: &[u8]) -> bool {
         if !session.subscriptions.of_mut(kind).insert(name.into()) {
             return false;
@@ -94,7 +94,7 @@ impl PubSub {
         true
     }
 
-    /// Ends a subscription; false if there was none.
+    /// Removes a subscription. Returns false if it did not exist.
     pub fn unsubscribe(&self, session: &mut Session, kind: Kind, name: &[u8]) -> bool {
         if !session.subscriptions.of_mut(kind).remove(name) {
             return false;
@@ -106,7 +106,7 @@ impl PubSub {
         true
     }
 
-    /// Ends all subscriptions of a session, without telling it.
+    /// Removes all subscriptions of a session without notifying it.
     pub fn forget(&self, session: &mut Session) {
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in session.subscriptions.of(kind).clone() {
@@ -115,7 +115,7 @@ impl PubSub {
         }
     }
 
-    /// Sends `message` to the shard channel `channel`; gives the number of receivers.
+    /// Sends `message` to the shard channel `channel` and returns the number of receivers.
     pub fn publish_to_shard(&self, loops: &Loops, channel: &[u8], message: &[u8]) -> usize {
         if self.subscribers.load(Ordering::Acquire) == 0 {
             return 0;
@@ -126,7 +126,7 @@ impl PubSub {
         list.len()
     }
 
-    /// Sends `message` to `channel`; gives the number of receivers. O(receivers + patterns).
+    /// Sends `message` to `channel` and returns the number of receivers. O(receivers + patterns).
     pub fn publish(&self, loops: &Loops, channel: &[u8], message: &[u8]) -> usize {
         if self.subscribers.load(Ordering::Acquire) == 0 {
             return 0;
@@ -146,7 +146,7 @@ impl PubSub {
         receivers
     }
 
-    /// Publishes what has happened to a key of a database, if it is of the `classes` that are wanted.
+    /// Publishes a keyspace event if its class is enabled in `classes`.
     pub(crate) fn notify_keyspace(
         &self,
         loops: &Loops,
@@ -168,19 +168,19 @@ impl PubSub {
         }
     }
 
-    /// Channels of `kind` with subscribers that match `pattern` (all without one).
+    /// Returns the names of `kind` that have subscribers and match `pattern`, if one is given.
     pub fn channels(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Box<[u8]>> {
         let registry = self.registry.lock();
-        let wanted =
+        let is_match =
             |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, false));
         match kind {
-            Kind::Channel => registry.channels.keys().filter(|n| wanted(n)).cloned().collect(),
-            Kind::Pattern => registry.patterns.keys().filter(|n| wanted(n)).cloned().collect(),
-            Kind::Shard => registry.shards.keys().filter(|n| wanted(n)).cloned().collect(),
+            Kind::Channel => registry.channels.keys().filter(|n| is_match(n)).cloned().collect(),
+            Kind::Pattern => registry.patterns.keys().filter(|n| is_match(n)).cloned().collect(),
+            Kind::Shard => registry.shards.keys().filter(|n| is_match(n)).cloned().collect(),
         }
     }
 
-    /// The number of subscribers of `name`, one of `kind`.
+    /// Returns the number of subscribers of `name`.
     pub fn subscriber_count(&self, kind: Kind, name: &[u8]) -> usize {
         let registry = self.registry.lock();
         let list = match kind {
@@ -191,20 +191,21 @@ impl PubSub {
         list.map_or(0, Vec::len)
     }
 
-    /// Subscribers of which `wanted` holds for one of their names, with `true` for a pattern. Each once.
-    pub(crate) fn listeners(&self, wanted: impl Fn(u64, &[u8], bool) -> bool) -> BTreeSet<u64> {
+    /// Returns the IDs of clients with a subscription that satisfies `is_match`, whose last argument is true for a
+    /// pattern.
+    pub(crate) fn listeners(&self, is_match: impl Fn(u64, &[u8], bool) -> bool) -> BTreeSet<u64> {
         let registry = self.registry.lock();
         let channels = registry.channels.iter().chain(&registry.shards).map(|one| (one, false));
         let patterns = registry.patterns.iter().map(|one| (one, true));
         let mut found = BTreeSet::new();
         for ((name, list), is_pattern) in channels.chain(patterns) {
             let ids = list.iter().map(|(id, _)| *id);
-            found.extend(ids.filter(|id| wanted(*id, name, is_pattern)));
+            found.extend(ids.filter(|id| is_match(*id, name, is_pattern)));
         }
         found
     }
 
-    /// Who subscribes to shard channels: the channel, the client and its loop.
+    /// Returns all shard channel subscriptions as channel, client ID and event loop index.
     pub(crate) fn listeners_to_shards(&self) -> Vec<(Arc<[u8]>, u64, usize)> {
         let registry = self.registry.lock();
         let each = registry.shards.iter().flat_map(|(name, list)| {
@@ -214,7 +215,7 @@ impl PubSub {
         each.collect()
     }
 
-    /// How many names of `kind` have subscribers.
+    /// Returns the number of names of `kind` that have subscribers.
     pub fn count(&self, kind: Kind) -> usize {
         let registry = self.registry.lock();
         match kind {
@@ -225,7 +226,7 @@ impl PubSub {
     }
 }
 
-/// Confirms to a session that it subscribes to a name of `kind` from now on, or does not any more, as `verb` says.
+/// Writes the confirmation of a subscribe or unsubscribe operation, named by `verb`.
 pub fn confirm(
     session: &Session,
     kind: Kind,
@@ -251,7 +252,7 @@ fn note(session: &Session) {
     session.info.shard_channels.store(count(subscriptions.shard_channels.len()), Ordering::Relaxed);
 }
 
-/// Sends `words` to the subscribers of `list`; the second is the name of what they subscribe to.
+/// Sends `words` to the subscribers in `list`. The second element is the subscribed name.
 fn deliver(loops: &Loops, list: &[Subscriber], kind: Kind, words: &[&[u8]]) {
     let encode = |protocol| -> Arc<[u8]> {
         let mut out = Vec::new();

@@ -1,21 +1,21 @@
-//! How fast a counter rises, lately: what INFO shows as `instantaneous_*`.
+//! The recent rate of a counter, which `INFO` reports as `instantaneous_*`.
 
 use base::Millis;
 
-/// Samples over which the mean is taken.
+/// The number of samples that are averaged.
 const SAMPLES: usize = 16;
 
 /// The rate of one counter.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rate {
-    /// The last sample: its time, and what the counter was.
+    /// The time and counter value of the last sample.
     last: Option<(Millis, u64)>,
     per_second: [u64; SAMPLES],
     next: usize,
 }
 
 impl Rate {
-    /// Takes a sample; called ten times a second.
+    /// Takes a sample. Called 10 times per second.
     pub fn sample(&mut self, now: Millis, total: u64) {
         if let Some((then, before)) = self.last {
             let grown = total.saturating_sub(before);
@@ -25,7 +25,7 @@ impl Rate {
         self.last = Some((now, total));
     }
 
-    /// What the counter has grown by in a second.
+    /// Returns the average increase per second.
     pub fn per_second(&self) -> u64 {
         self.per_second.iter().sum::<u64>() / SAMPLES as u64
     }
@@ -42,7 +42,7 @@ mod tests {
             rate.sample(Millis(tick * 100), total);
         }
         assert_eq!(rate.per_second(), 50);
-        // Nothing more comes, and a counter that was reset has not grown.
+        // The counter stops, and a reset does not count as an increase.
         for tick in 17..25 {
             rate.sample(Millis(tick * 100), 0);
         }

@@ -1,24 +1,24 @@
-//! How a node whose data may be half changed ([`crate::failure`]) comes to whole data again: another takes its role,
-//! or they are taken as they are.
+//! Recovery from the failed state ([`crate::failure`]): either a replica takes over, or the dataset is accepted as it
+//! is.
 
 use crate::failover;
-use crate::failure::go_on;
+use crate::failure::end_write_pause;
 use crate::node::Node;
 use base::random::Random;
 use base::{Millis, RunId};
 use keyspace::Exclusive;
 use psync::History;
-use psync::failover::Order;
+use psync::failover::FailoverRequest;
 use std::sync::atomic::Ordering;
 
-/// How long a replica may take to have everything. Nobody writes meanwhile, and sentinels do not know yet.
-const HAND_OVER_MAX: Millis = Millis(1_000);
+/// How long a replica may take to catch up. Writes are paused meanwhile, and Sentinel has not been alerted yet.
+const SWITCHOVER_TIMEOUT: Millis = Millis(1_000);
 
-/// Has a failed primary hand its role over, once, as soon as a replica follows it; refuses writes while none does.
-/// Called often.
-pub fn look(node: &Node) {
+/// Makes a failed primary attempt one switchover as soon as it has an online replica, and rejects writes while it has
+/// none. Called frequently.
+pub fn poll(node: &Node) {
     let failure = &node.failure;
-    if !failure.is_there() || node.replication.is_replica() {
+    if !failure.has_failed() || node.replication.is_replica() {
         return;
     }
     let state = node.replication.state();
@@ -26,45 +26,48 @@ pub fn look(node: &Node) {
     let is_under_way = state.failover.is_under_way();
     drop(state);
     if is_under_way {
-        // One that a user has begun may come to nothing: then it is tried again.
+        // A switchover that a user started may be aborted, in which case a later call retries.
         return;
     }
-    let hands_over = is_followed && !failure.has_resigned();
-    if !hands_over && !node.pause.is_failing_over() {
+    let starts_switchover = is_followed && !failure.has_resigned();
+    if !starts_switchover && !node.pause.is_failing_over() {
         return;
     }
-    // A program that runs for long ends first.
-    let Some(alone) = node.keyspace.gate.try_exclusive() else { return };
-    if hands_over {
-        let order = Order { timeout: Some(HAND_OVER_MAX), ..Order::default() };
-        let has_begun = failover::begin(node, &alone, order).is_ok();
+    // Wait for a long-running script to finish first.
+    let Some(exclusive) = node.keyspace.global_lock.try_exclusive() else { return };
+    if starts_switchover {
+        let order =
+            FailoverRequest { timeout: Some(SWITCHOVER_TIMEOUT), ..FailoverRequest::default() };
+        let has_begun = failover::begin(node, &exclusive, order).is_ok();
         failure.has_tried.store(has_begun, Ordering::Release);
     } else {
-        go_on(node, &alone);
+        end_write_pause(node, &exclusive);
     }
 }
 
-/// A replica of a failed node wants everything anew. If none is in step, because they have met the same bug, say,
-/// nobody has better data than this node.
-pub fn look_for_better(node: &Node, alone: &Exclusive<'_>) {
-    let is_asked = node.failure.is_there() && !node.replication.is_replica();
-    if is_asked && !node.replication.state().is_followed() {
-        accept(node, alone);
+/// Handles a full sync request to a failed node. If no replica is online, for example because all hit the same bug, no
+/// node has a better dataset, so this one is accepted.
+pub fn accept_unless_replicated(node: &Node, exclusive: &Exclusive<'_>) {
+    let is_failed_primary = node.failure.has_failed() && !node.replication.is_replica();
+    if is_failed_primary && !node.replication.state().is_followed() {
+        accept(node, exclusive);
     }
 }
 
-/// Goes on with the data of a failed node as they are. Since they may differ from those of the history, they begin one
-/// of their own, which nobody can continue without a full sync.
-pub fn accept(node: &Node, alone: &Exclusive<'_>) {
-    tracing::warn!("The data are taken as they are");
+/// Resumes with the failed node's dataset as it is. The dataset may differ from the replication history, so a new
+/// history starts and all replicas need a full sync.
+pub fn accept(node: &Node, exclusive: &Exclusive<'_>) {
+    tracing::warn!(
+        "Resuming writes after an internal error. The dataset may be inconsistent; replicas will do a full sync."
+    );
     let [unknown, fresh] = [(); 2].map(|()| RunId::generate(&mut Random::from_system()));
-    // One that continues no other would be taken to have lost its data.
+    // A history without a predecessor would look like that of a node that lost its data.
     let mut history = History::new(unknown);
     history.shift(node.log.end(), fresh);
     node.replication.state().history = history;
-    node.end_failure(alone);
+    node.end_failure(exclusive);
     if node.settings.appendonly.get() {
-        // The file has nothing of what was half done.
+        // The append-only file does not contain the partial changes.
         node.append_only.schedule(Millis(0));
     }
 }

@@ -1,10 +1,10 @@
-//! The node's place in replication, as commands and gates see it.
+//! The node's replication state, as seen by commands and admission checks.
 //!
-//! The machines that speak PSYNC run in the program's driver; it publishes what they know here after
-//! every step. Role changes happen under the gate, with the whole keyspace alone, so that no command
-//! that passed the gates as a primary's runs as a replica's.
+//! The PSYNC state machines run in the server's replication driver, which publishes their state here after every step.
+//! Role changes happen under the exclusive keyspace lock, so a command that was admitted on a primary never runs on a
+//! replica.
 
-use crate::nudge::Nudge;
+use crate::waker::Waker;
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{HostPort, Millis, Offset, RunId};
 use psync::Failover;
@@ -16,43 +16,43 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 /// The state of the link to the primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LinkState {
-    /// Not connected, will try.
+    /// Disconnected; a connection attempt is pending.
     #[default]
     Connect,
-    /// The connection is being made.
+    /// The connection is being established.
     Connecting,
-    /// The two tell each other who they are and what they want.
+    /// The replication handshake is in progress.
     Handshake,
-    /// A snapshot is coming in.
+    /// A snapshot is being received.
     Sync,
-    /// Following.
+    /// The replication stream is being applied.
     Connected,
 }
 
-/// What a replica knows of its link.
+/// The status of a replica's link to its primary.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
     /// The state.
     pub state: LinkState,
-    /// Monotonic time of the last bytes.
+    /// The monotonic time at which data was last received.
     pub last_io: Option<Millis>,
-    /// Monotonic time since when the link is down.
+    /// The monotonic time at which the link went down.
     pub down_since: Option<Millis>,
-    /// Received up to here.
+    /// The offset received so far.
     pub read_offset: Offset,
-    /// Snapshot bytes announced (zero if the length is not known), and read.
+    /// The announced snapshot size (0 if unknown) and the bytes read.
     pub sync_bytes: (u64, u64),
     /// Monotonic time of the last snapshot byte.
     pub sync_last_io: Option<Millis>,
-    /// A first full sync has once been completed, or the data was loaded from disk.
+    /// A full sync has completed at least once, or the data was loaded from disk.
     pub ever_synced: bool,
-    /// Bytes of the stream that are kept beside a snapshot on its way, and the most that there were.
+    /// The current and peak bytes of the stream that are buffered during a snapshot transfer.
     pub kept_bytes: (usize, usize),
-    /// A snapshot is being loaded, while the old data are served.
+    /// A snapshot is being loaded while the old dataset is still served.
     pub is_loading: bool,
-    /// Why the last attempt has failed, on one line; `None` while the stream is followed.
+    /// The one-line reason why the last attempt failed, or `None` while replicating.
     pub fault: Option<String>,
-    /// Monotonic time of the next attempt, in the pause before it.
+    /// The monotonic time of the next attempt, while waiting to retry.
     pub retry_at: Option<Millis>,
     /// Full syncs that were started since the link last stayed up for a minute.
     pub recent_full_syncs: u32,
@@ -74,56 +74,57 @@ pub struct ApplyErrors {
 /// One replica of this node.
 #[derive(Clone, Debug)]
 pub struct ReplicaRow {
-    /// Its address as it announced it.
+    /// The replica's announced address.
     pub host: String,
-    /// Its listening port.
+    /// The replica's listening port.
     pub port: u16,
     /// `wait_bgsave`, `send_bulk`, `bg_transfer` or `online`.
     pub state: &'static str,
-    /// Which of its connections this is.
+    /// The replication channel of this connection.
     pub channel: Channel,
-    /// Acknowledged up to here.
+    /// The acknowledged offset.
     pub offset: Offset,
-    /// Since its last acknowledgement.
+    /// The time since the last acknowledgment.
     pub lag_ms: u64,
-    /// Bytes it has not acknowledged.
+    /// The bytes not yet acknowledged.
     pub lag_bytes: u64,
 }
 
 impl ReplicaRow {
-    /// The replica as a failover target; `None` if it cannot be promoted.
+    /// Returns the replica as a failover target, or `None` if it cannot be promoted.
     pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
         let (host, port, is_online) = (self.host.as_str(), self.port, self.state == "online");
         is_promotable(host, port).then_some(Candidate { host, port, is_online, acked: self.offset })
     }
 }
 
-/// What is guarded.
+/// The replication state that the mutex protects.
 #[derive(Debug)]
 pub struct State {
-    /// The primary that is followed; `None` at a primary.
+    /// The primary that this node replicates from, or `None` on a primary.
     pub primary: Option<HostPort>,
-    /// A person has ordered that, who knows what it replaces; sentinels may have slept through a failover.
+    /// An operator chose this primary deliberately. A sentinel, by contrast, may have missed a failover while it was
+    /// paused.
     pub is_meant: bool,
     /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
     pub reports_demotion: bool,
-    /// Replication ids.
+    /// Replication IDs.
     pub history: History,
     /// The link to the primary.
     pub link: Link,
-    /// The failover under way. It changes only with the keyspace alone, by `engine::failover`.
+    /// The switchover in progress. Only `engine::failover` changes it, under the exclusive keyspace lock.
     pub failover: Failover,
     /// Replicas of this node.
     pub replicas: Vec<ReplicaRow>,
     /// Acknowledged offsets of online replicas, highest first.
     pub acked: Vec<Offset>,
-    /// Offsets up to which the files of online replicas are durable that tell it, highest first.
+    /// Durable AOF offsets of the online replicas that report one, highest first.
     pub durable: Vec<Offset>,
     /// Promotable replicas within `min-replicas-max-lag`.
     pub good_replicas: usize,
-    /// Snapshots that are made or sent for replicas.
+    /// Snapshots that are being created or sent for replicas.
     pub snapshots: usize,
-    /// Replicas that have yet to ask for the stream behind a snapshot that they are sent over another connection.
+    /// Dual-channel replicas that are receiving a snapshot and have not requested the stream yet.
     pub awaited_replicas: usize,
     /// Epoch of the primary this history belongs to (see the handshake between Redoubt nodes).
     pub epoch: u64,
@@ -132,13 +133,13 @@ pub struct State {
 }
 
 impl State {
-    /// Whether a promotable replica is online.
+    /// Returns whether a promotable replica is online.
     pub fn is_followed(&self) -> bool {
         self.replicas.iter().filter_map(ReplicaRow::candidate).any(|replica| replica.is_online)
     }
 }
 
-/// The node's place in replication.
+/// The node's replication state.
 #[derive(Debug)]
 pub struct Replication {
     state: Mutex<State>,
@@ -149,16 +150,17 @@ pub struct Replication {
     stream_db: AtomicU32,
     output_buffer_bytes: AtomicUsize,
     disk_backlog_bytes: AtomicU64,
-    sends_clients_on: AtomicBool,
-    nudge: Nudge,
-    /// For tests: the process stops whenever a replica was sent a snapshot, or has heard where its own begins.
+    redirects_clients: AtomicBool,
+    waker: Waker,
+    /// For tests: stops the process whenever a snapshot was sent to a replica, or a replica has received its snapshot's
+    /// offset.
     pub stops_at_syncs: AtomicBool,
-    /// For tests: a replica with a snapshot may take so many seconds to ask for the stream; 0 for as long as usual.
+    /// For tests: the seconds that a replica with a snapshot may take to request the stream, or 0 for the default.
     pub main_wait_s: AtomicU64,
 }
 
 impl Replication {
-    /// A primary with a fresh history.
+    /// Creates the state of a primary with a new replication history.
     pub fn new(replid: RunId) -> Replication {
         let state = State {
             primary: None,
@@ -185,30 +187,30 @@ impl Replication {
             stream_db: AtomicU32::new(0),
             output_buffer_bytes: AtomicUsize::new(0),
             disk_backlog_bytes: AtomicU64::new(0),
-            sends_clients_on: AtomicBool::new(false),
-            nudge: Nudge::default(),
+            redirects_clients: AtomicBool::new(false),
+            waker: Waker::default(),
             stops_at_syncs: AtomicBool::new(false),
             main_wait_s: AtomicU64::new(0),
         }
     }
 
-    /// The state. Not to be asked for while a shard is locked.
+    /// Locks and returns the state. Must not be called while a shard is locked.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    /// Whether this node follows another. One load.
+    /// Returns whether this node is a replica. Costs one load.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.is_replica.load(Ordering::Acquire)
     }
 
-    /// Whether a replica's link is up.
+    /// Returns whether the link to the primary is up.
     pub fn is_link_up(&self) -> bool {
         self.link_up.load(Ordering::Acquire)
     }
 
-    /// Sets the role. Only with the whole keyspace alone.
+    /// Sets the role. Requires the exclusive keyspace lock.
     pub fn set_primary(&self, primary: Option<HostPort>) {
         self.is_replica.store(primary.is_some(), Ordering::Release);
         self.link_up.store(false, Ordering::Release);
@@ -236,85 +238,85 @@ impl Replication {
         state.good_replicas = good;
     }
 
-    /// How many replicas have acknowledged `offset`.
+    /// Returns the number of replicas that have acknowledged `offset`.
     pub fn acknowledged(&self, offset: Offset) -> usize {
         self.state.lock().acked.iter().take_while(|&&acked| acked >= offset).count()
     }
 
-    /// At how many replicas the log is durable up to `offset`.
+    /// Returns the number of replicas on which the log is durable up to `offset`.
     pub fn durable(&self, offset: Offset) -> usize {
         self.state.lock().durable.iter().take_while(|&&durable| durable >= offset).count()
     }
 
-    /// The database in which the primary's stream stands, at the log's end. It says so only when it
-    /// changes, so whoever goes on reading there must know it.
+    /// Returns the database selected in the replication stream at the end of the log. The stream contains `SELECT` only
+    /// on a change, so a reader that resumes there needs this value.
     pub fn stream_db(&self) -> u32 {
         self.stream_db.load(Ordering::Acquire)
     }
 
-    /// Sets the database in which the primary's stream stands.
+    /// Sets the database selected in the replication stream.
     pub fn set_stream_db(&self, db: u32) {
         self.stream_db.store(db, Ordering::Release);
     }
 
-    /// Says whom to wake when a session begins to wait: the driver, which asks replicas for
-    /// acknowledgements. Once, at start; `nudge` must be quick and take no lock.
-    pub fn set_nudge(&self, nudge: Box<dyn Fn() + Send + Sync>) {
-        self.nudge.set(nudge);
+    /// Sets the callback that wakes the replication driver, for example to request acknowledgments when a session
+    /// starts waiting. Called once, at startup. `waker` must be fast and must not take locks.
+    pub fn set_waker(&self, waker: Box<dyn Fn() + Send + Sync>) {
+        self.waker.set(waker);
     }
 
-    /// Wakes the driver: there is something to be looked after.
-    pub(crate) fn nudge(&self) {
-        self.nudge.call();
+    /// Wakes the replication driver.
+    pub(crate) fn wake(&self) {
+        self.waker.wake();
     }
 
-    /// The memory of all replicas' output buffers, in bytes.
+    /// Returns the memory of all replica output buffers, in bytes.
     pub fn output_buffer_bytes(&self) -> usize {
         self.output_buffer_bytes.load(Ordering::Relaxed)
     }
 
-    /// Says what replicas' output buffers take, before they take it.
+    /// Sets the memory of all replica output buffers, before it is allocated.
     pub fn set_output_buffer_bytes(&self, bytes: usize) {
         self.output_buffer_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether a client has asked to be sent to the primary since the start.
-    pub fn sends_clients_on(&self) -> bool {
-        self.sends_clients_on.load(Ordering::Acquire)
+    /// Returns whether any client has requested redirection to the primary since startup.
+    pub fn redirects_clients(&self) -> bool {
+        self.redirects_clients.load(Ordering::Acquire)
     }
 
-    /// A client asks to be sent to the primary, should this be a replica.
-    pub fn send_clients_on(&self) {
-        self.sends_clients_on.store(true, Ordering::Release);
+    /// Records that a client has requested redirection to the primary if this node is a replica.
+    pub fn enable_redirects(&self) {
+        self.redirects_clients.store(true, Ordering::Release);
     }
 
-    /// Bytes of the stream that are kept on disk.
+    /// Returns the size of the on-disk replication backlog, in bytes.
     pub fn disk_backlog_bytes(&self) -> u64 {
         self.disk_backlog_bytes.load(Ordering::Relaxed)
     }
 
-    /// Says how much of the stream is kept on disk.
+    /// Sets the size of the on-disk replication backlog.
     pub fn set_disk_backlog_bytes(&self, bytes: u64) {
         self.disk_backlog_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// A session begins or ends to wait for acknowledgements.
+    /// Records that a session starts or stops waiting for acknowledgments.
     pub fn note_waiting(&self, begins: bool) {
         if begins {
             self.waiting.fetch_add(1, Ordering::AcqRel);
             self.acks_wanted.store(true, Ordering::Release);
-            self.nudge.call();
+            self.waker.wake();
         } else {
             self.waiting.fetch_sub(1, Ordering::AcqRel);
         }
     }
 
-    /// Whether any session waits for acknowledgements.
+    /// Returns whether any session waits for acknowledgments.
     pub fn anyone_waits(&self) -> bool {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
-    /// Whether replicas should be asked to acknowledge at once; answers true once per wish.
+    /// Returns whether immediate acknowledgments should be requested from replicas, and clears the request.
     pub fn take_acks_wanted(&self) -> bool {
         self.acks_wanted.swap(false, Ordering::AcqRel)
     }

@@ -1,10 +1,9 @@
-//! The node's role. Three questions have answers of their own:
+//! The node's role, which consists of three separate properties:
 //!
-//! - Does it follow a primary ([`Replication::is_replica`])? Then clients are told so, and may not write.
-//! - Do commands emit effects ([`Node::originates`])? Not at a replica, nor where data are built aside
-//!   ([`Node::aside`]): whoever sent the commands has told of their effects.
-//! - Does it take out by itself what has expired or must make room ([`Node::expires`])? Not while the log must stand
-//!   still either.
+//! - The node is a replica ([`Replication::is_replica`]). It reports this to clients and rejects their writes.
+//! - Commands emit effects ([`Node::originates`]). They do not on a replica or a staging node ([`Node::staging_node`]),
+//!   because the source of the commands has already emitted them.
+//! - The node expires and evicts keys on its own ([`Node::expires`]). This also requires that the log may grow.
 //!
 //! [`Replication::is_replica`]: crate::replication::Replication::is_replica
 
@@ -13,7 +12,7 @@ use crate::gates;
 use crate::mailbox::Answer;
 use crate::maintenance::Notice;
 use crate::node::Node;
-use crate::vigil::ASLEEP_MIN;
+use crate::stale_primary::PAUSE_MIN;
 use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
 use keyspace::Exclusive;
@@ -32,42 +31,47 @@ pub struct RoleChange {
 }
 
 impl Node {
-    /// Whether commands emit effects. One load.
+    /// Returns whether commands emit effects. Costs one load.
     #[inline]
     pub fn originates(&self) -> bool {
         self.shut_gates() & gates::MUTE == 0
     }
 
-    /// Whether keys are taken out that have expired or must make room: not while writes are paused or refused, data is
-    /// loaded, or it is unsure who the primary is, since then the log must stand still. One load.
+    /// Returns whether the node expires and evicts keys. It does not while the log must not grow: while writes are
+    /// paused or rejected, data is loading, or the primary role is unconfirmed. Costs one load.
     #[inline]
     pub fn expires(&self) -> bool {
-        const STILL: u32 = gates::MUTE
+        const LOG_FROZEN: u32 = gates::MUTE
             | gates::PAUSED
             | gates::PAUSED_WRITES
             | gates::LOADING
             | gates::FAILED
-            | gates::UNSURE;
-        self.shut_gates() & STILL == 0
+            | gates::UNCONFIRMED;
+        self.shut_gates() & LOG_FROZEN == 0
     }
 
-    /// Changes the role, with the whole keyspace alone: follow `primary`, or become one.
-    pub fn change_role(&self, alone: &Exclusive<'_>, primary: Option<HostPort>) {
-        self.take_order(alone, primary, RoleChange::default());
+    /// Makes this node a replica of `primary`, or a primary with `None`. Requires the exclusive keyspace lock.
+    pub fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
+        self.change_role_with(exclusive, primary, RoleChange::default());
     }
 
     /// Makes the epoch of this replica's promotion durable. A caller that can decline the promotion calls this first.
     ///
     /// # Errors
-    /// A message that names the file and the cause.
-    pub fn prepare_promotion(&self, _alone: &Exclusive<'_>) -> Result<(), String> {
+    /// Returns a message that names the file and the cause.
+    pub fn prepare_promotion(&self, _exclusive: &Exclusive<'_>) -> Result<(), String> {
         let present = self.identity();
         let promoted = psync::Identity { epoch: present.epoch + 1, ..present };
         self.services().map_or(Ok(()), |services| services.save_identity(promoted))
     }
 
-    /// As [`Node::change_role`], for REPLICAOF.
-    pub fn take_order(&self, alone: &Exclusive<'_>, primary: Option<HostPort>, change: RoleChange) {
+    /// Like [`Node::change_role`], with the options of `REPLICAOF`.
+    pub fn change_role_with(
+        &self,
+        exclusive: &Exclusive<'_>,
+        primary: Option<HostPort>,
+        change: RoleChange,
+    ) {
         let was_replica = self.replication.is_replica();
         if primary.is_some() != was_replica {
             self.barrier.set_ceiling(primary.is_some().then(|| self.log.end()));
@@ -75,7 +79,7 @@ impl Node {
             self.replication.state().reports_demotion = change.reports_demotion;
         }
         if primary.is_none() && was_replica {
-            if let Err(error) = self.prepare_promotion(alone) {
+            if let Err(error) = self.prepare_promotion(exclusive) {
                 // The group has no other primary, and the replication thread retries the save.
                 tracing::error!("{error}. Promoting this node anyway");
             }
@@ -95,10 +99,10 @@ impl Node {
         if self.replication.is_replica() && !was_replica {
             self.end_waits();
         }
-        // FAILOVER tells them itself, once there is a new primary.
+        // FAILOVER notifies clients itself, once there is a new primary.
         let is_over = !was_replica && !self.pause.is_failing_over();
         if let Some(primary) = primary.as_ref().filter(|_| is_over) {
-            self.tell_clients(Notice::Moving(primary));
+            self.notify_clients(Notice::Moving(primary));
         }
         if let Some(services) = self.services() {
             services.follow(primary);
@@ -106,21 +110,23 @@ impl Node {
         self.wake_loops();
     }
 
-    /// Whether a write that has to wait may end up running on another node: a switchover is in progress or complete.
+    /// Returns whether a write that has to wait may end up running on another node: a switchover is in progress or
+    /// complete.
     pub(crate) fn is_changing_role(&self) -> bool {
         self.pause.is_failing_over() || self.replication.is_replica()
     }
 
-    /// Tells clients that have asked for it what becomes of this node's role. Those of a cluster know several primaries,
-    /// and are sent from one to the other.
-    pub(crate) fn tell_clients(&self, notice: Notice<'_>) {
+    /// Sends a maintenance notification to the clients that requested them. Does nothing in cluster mode, where clients
+    /// track several primaries and follow redirections.
+    pub(crate) fn notify_clients(&self, notice: Notice<'_>) {
         if !self.slots.is_on() {
-            self.maintenance.tell(&self.clients, &self.loops, &self.settings, notice);
+            self.maintenance.notify(&self.clients, &self.loops, &self.settings, notice);
         }
     }
 
-    /// Whether a client that is to be closed may be served once more: it could not know the new primary before.
-    pub fn relieves(&self, client: &ClientInfo) -> bool {
+    /// Returns whether a client that is about to be closed may be served once more, because it could not have
+    /// discovered the new primary earlier.
+    pub fn allows_last_request(&self, client: &ClientInfo) -> bool {
         // Sentinel may learn of the promotion before this node does.
         let is_demoted = self.pause.is_settling(base::clock::monotonic())
             || self.pause.is_failing_over() && self.replication.is_replica();
@@ -130,10 +136,10 @@ impl Node {
         is_demoted && client.class() == Class::Normal && !is_blocked
     }
 
-    /// Keeps `vigil` with the sentinel that has it.
-    pub fn keep_vigil(self: &Arc<Node>) {
+    /// Connects the stale-primary guard to this node, so that clients resume when the sentinel confirms the primary.
+    pub fn attach_primary_guard(self: &Arc<Node>) {
         let node = Arc::downgrade(self);
-        self.vigil.set_nudge(Box::new(move || {
+        self.primary_guard.set_waker(Box::new(move || {
             if let Some(node) = node.upgrade() {
                 node.refresh();
                 node.wake_loops();
@@ -141,28 +147,29 @@ impl Node {
         }));
     }
 
-    /// A loop turns at `now`, and did so last at `before`: it may have slept. Before it runs any command.
+    /// Detects a process pause between the previous event loop iteration at `before` and this one at `now`. Called
+    /// before any command runs.
     #[inline]
-    pub fn loop_turns(&self, before: Millis, now: Millis) {
-        if now.since(before) > ASLEEP_MIN {
-            self.loop_woke(now);
+    pub fn detect_process_pause(&self, before: Millis, now: Millis) {
+        if now.since(before) > PAUSE_MIN {
+            self.handle_process_pause(now, now.since(before).0);
         }
     }
 
     #[cold]
-    fn loop_woke(&self, now: Millis) {
-        if !self.replication.is_replica() && self.vigil.begin(now) {
+    fn handle_process_pause(&self, now: Millis, paused_ms: u64) {
+        if !self.replication.is_replica() && self.primary_guard.begin(now) {
             let until = if self.settings.cluster_enabled.get() {
-                "it has heard most primaries of the cluster"
+                "a majority of the cluster's primaries have responded"
             } else {
-                "its sentinel has heard the others"
+                "Sentinel confirms that this node is still the primary"
             };
-            tracing::warn!("The process has slept: clients wait until {until}");
+            tracing::warn!("Process was paused for {paused_ms} ms; blocking clients until {until}");
             self.refresh();
         }
     }
 
-    /// Answers everybody who waits for a key that this is a replica now.
+    /// Unblocks all blocked clients because this node has become a replica.
     fn end_waits(&self) {
         for waiting in self.waiters.all() {
             if waiting.claim() {
@@ -180,17 +187,17 @@ mod tests {
     use conf::Settings;
 
     #[test]
-    fn each_question_has_an_answer_of_its_own() {
+    fn role_properties_are_independent() {
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let answers =
+        let properties =
             |node: &Node| (node.replication.is_replica(), node.originates(), node.expires());
-        assert_eq!(answers(&node), (false, true, true), "a primary");
-        assert_eq!(answers(&node.aside()), (false, false, false), "data that are built aside");
+        assert_eq!(properties(&node), (false, true, true), "a primary");
+        assert_eq!(properties(&node.staging_node()), (false, false, false), "a staging node");
         node.pause.begin(Millis(u64::MAX), Extent::Writes);
         node.refresh();
-        assert_eq!(answers(&node), (false, true, false), "a primary whose log stands still");
+        assert_eq!(properties(&node), (false, true, false), "a paused primary");
         let primary = HostPort::new("127.0.0.1", 1);
-        node.change_role(&node.keyspace.gate.exclusive(), Some(primary));
-        assert_eq!(answers(&node), (true, false, false), "a replica");
+        node.change_role(&node.keyspace.global_lock.exclusive(), Some(primary));
+        assert_eq!(properties(&node), (true, false, false), "a replica");
     }
 }

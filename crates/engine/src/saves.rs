@@ -1,54 +1,54 @@
-//! What the node knows of saves of its data set: the one under way, the last, and when the next is due. Crate
-//! `persist` saves, and sets most of it.
+//! The state of RDB saves: the one in progress, the last one and the next one due. The `persist` crate performs the
+//! saves and sets most of this state.
 
 use base::Millis;
 use base::lock::{Mutex, MutexGuard, Rank};
 use conf::Schedule;
-use keyspace::Walk;
+use keyspace::SnapshotScan;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The saver's state.
 #[derive(Debug)]
 pub struct SaveState {
-    /// The save under way.
-    pub running: Option<Arc<Walk>>,
-    /// Monotonic time of its start.
+    /// The save in progress.
+    pub running: Option<Arc<SnapshotScan>>,
+    /// The monotonic start time of the save in progress.
     pub started: Option<Millis>,
-    /// Keys saved by it so far,
+    /// The number of keys saved so far.
     pub keys_saved: u64,
-    /// of so many.
+    /// The total number of keys to save.
     pub keys_total: u64,
-    /// Memory of what was about to change before the last save had come to it, in bytes.
+    /// Bytes that the last save had to copy early because they were about to change.
     pub last_ahead_bytes: u64,
-    /// Unix seconds of the last success.
+    /// The Unix time of the last successful save, in seconds.
     pub last_save_s: u64,
-    /// Whether the last attempt succeeded, of those that nobody waited for.
+    /// Whether the last background save succeeded.
     pub last_ok: bool,
-    /// Unix seconds of the last attempt.
+    /// The Unix time of the last attempt, in seconds.
     pub last_try_s: u64,
-    /// Seconds the last one took, -1 before the first.
+    /// Duration of the last save in seconds, or -1 before the first.
     pub last_duration_s: i64,
     /// Changes that are on disk.
     pub saved_changes: u64,
-    /// BGSAVE SCHEDULE, or a time that has come.
+    /// A save is pending, from `BGSAVE SCHEDULE` or the cron schedule.
     pub scheduled: bool,
-    timetable: Option<Timetable>,
-    /// Saves since the start.
+    cron: Option<CronSchedule>,
+    /// Saves since startup.
     pub saves: u64,
-    /// Keys loaded at the start, and those that had expired meanwhile.
+    /// Keys loaded at startup, and keys skipped because they had expired.
     pub loaded: (u64, u64),
     /// Keys that the last load or full sync dropped: damaged values, and module values if they are not retained.
     pub dropped_keys: u64,
 }
 
-/// When `snapshot_cron` wants a save.
+/// The save schedule from `snapshot_cron`.
 #[derive(Debug)]
-struct Timetable {
-    /// The setting that it was made of.
+struct CronSchedule {
+    /// The setting's text.
     text: Arc<[u8]>,
     schedule: Schedule,
-    /// Unix time.
+    /// The Unix time of the next save.
     next: Option<Millis>,
 }
 
@@ -74,7 +74,7 @@ impl Saves {
             last_duration_s: -1,
             saved_changes: 0,
             scheduled: false,
-            timetable: None,
+            cron: None,
             saves: 0,
             loaded: (0, 0),
             dropped_keys: 0,
@@ -82,53 +82,52 @@ impl Saves {
         Saves { state: Mutex::new(Rank::Leaf, state), failed: AtomicBool::new(false) }
     }
 
-    /// The state.
+    /// Locks and returns the state.
     pub fn state(&self) -> MutexGuard<'_, SaveState> {
         self.state.lock()
     }
 
-    /// Notes in `state` how the last attempt ended.
+    /// Records the result of the last attempt in `state`.
     pub fn set_last_ok(&self, state: &mut SaveState, is_ok: bool) {
         state.last_ok = is_ok;
         self.failed.store(!is_ok, Ordering::Release);
     }
 
-    /// Whether the last attempt failed. One load.
+    /// Returns whether the last attempt failed. Costs one load.
     pub fn last_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Asks for a save when `text`, a cron expression, says so at Unix time `now`. What it says for a
-    /// time at which nobody looked is not made up for.
+    /// Schedules a save if the cron expression `text` is due at Unix time `now`. Missed runs are not repeated.
     pub fn follow(&self, text: &Arc<[u8]>, now: Millis) {
         let mut state = self.state.lock();
-        if text.is_empty() && state.timetable.is_none() {
+        if text.is_empty() && state.cron.is_none() {
             return;
         }
-        if let Some(timetable) = state.timetable.as_mut().filter(|table| table.text == *text) {
-            let is_due = timetable.next.is_some_and(|next| next <= now);
+        if let Some(cron) = state.cron.as_mut().filter(|table| table.text == *text) {
+            let is_due = cron.next.is_some_and(|next| next <= now);
             if is_due {
-                timetable.next = timetable.schedule.next_after(now);
+                cron.next = cron.schedule.next_after(now);
                 state.scheduled = true;
             }
             return;
         }
-        state.timetable = Schedule::parse(text).map(|schedule| {
+        state.cron = Schedule::parse(text).map(|schedule| {
             let next = schedule.next_after(now);
-            Timetable { text: Arc::clone(text), schedule, next }
+            CronSchedule { text: Arc::clone(text), schedule, next }
         });
     }
 
-    /// Gives up the save under way, as FLUSHALL does.
+    /// Aborts the save in progress, as `FLUSHALL` does.
     pub fn abort(&self) {
         if let Some(walk) = &self.state.lock().running {
             walk.abort();
         }
     }
 
-    /// Whether a save rule asks for a save at Unix time `now_s`, `changes` being the node's count.
+    /// Returns whether a save is due at Unix time `now_s`. `changes` is the node's change counter.
     pub fn is_due(&self, rules: &[(u64, u64)], changes: u64, now_s: u64) -> bool {
-        /// Seconds between two attempts after a failure, as in stock.
+        /// Seconds between attempts after a failure, as in Redis.
         const RETRY_S: u64 = 5;
         let state = self.state.lock();
         if state.running.is_some() {
@@ -149,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_asked_as_in_stock() {
+    fn save_rules_match_redis() {
         let rules = [(3600, 1), (60, 100)];
         for (changes, age_s, last_ok, since_try_s, is_due) in [
             (0, 10_000, true, 100, false),
@@ -158,7 +157,7 @@ mod tests {
             (99, 61, true, 100, false),
             (100, 60, true, 100, false),
             (100, 61, true, 100, true),
-            // After a failure it is tried again, but not at once.
+            // A failed save is retried after a delay.
             (100, 61, false, 5, false),
             (100, 61, false, 6, true),
         ] {
@@ -180,27 +179,27 @@ mod tests {
     }
 
     #[test]
-    fn a_timetable_asks_for_a_save_when_its_time_has_come() {
+    fn cron_schedule_triggers_a_save_when_due() {
         const MINUTE: u64 = 60_000;
         let (saves, hourly) = (Saves::new(), Arc::from(&b"30 * * * *"[..]));
         let minutes = |count: u64| Millis(count * MINUTE);
-        let asks = |text: &Arc<[u8]>, now: Millis| {
+        let triggers = |text: &Arc<[u8]>, now: Millis| {
             saves.follow(text, now);
             std::mem::take(&mut saves.state().scheduled)
         };
-        // Whoever begins to look does not make up for what was before.
-        assert!(!asks(&hourly, minutes(45)));
-        assert!(!asks(&hourly, minutes(89)));
-        assert!(asks(&hourly, minutes(90)));
-        assert!(!asks(&hourly, minutes(90)));
-        assert!(!asks(&hourly, minutes(149)));
-        // Late, and once only.
-        assert!(asks(&hourly, minutes(500)));
-        assert!(!asks(&hourly, minutes(501)));
+        // Runs that were due before the first check are skipped.
+        assert!(!triggers(&hourly, minutes(45)));
+        assert!(!triggers(&hourly, minutes(89)));
+        assert!(triggers(&hourly, minutes(90)));
+        assert!(!triggers(&hourly, minutes(90)));
+        assert!(!triggers(&hourly, minutes(149)));
+        // Several missed runs result in one save.
+        assert!(triggers(&hourly, minutes(500)));
+        assert!(!triggers(&hourly, minutes(501)));
         let other = Arc::from(&b"*/5 * * * *"[..]);
-        assert!(!asks(&other, minutes(505)));
-        assert!(asks(&other, minutes(510)));
-        assert!(!asks(&Arc::from(&b""[..]), minutes(600)));
-        assert!(!asks(&hourly, minutes(600)));
+        assert!(!triggers(&other, minutes(505)));
+        assert!(triggers(&other, minutes(510)));
+        assert!(!triggers(&Arc::from(&b""[..]), minutes(600)));
+        assert!(!triggers(&hourly, minutes(600)));
     }
 }

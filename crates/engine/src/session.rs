@@ -1,13 +1,13 @@
-//! A session: everything that belongs to one connection and is touched by its loop alone.
+//! A session: the state of one connection, which only its event loop accesses.
 //!
-//! What other threads may see of it (CLIENT LIST, CLIENT KILL) is in its [`ClientInfo`].
+//! State that other threads can see (`CLIENT LIST`, `CLIENT KILL`) is in its [`ClientInfo`].
 
 use crate::args::{OwnedRequest, Request};
-use crate::blocking::{Wait, Waiting};
+use crate::blocking::{Wait, Waiter};
 use crate::client::ClientInfo;
 use crate::copies::Copies;
-use crate::follow::Follow;
-use crate::login::KnownUser;
+use crate::debug_session::DebugRequest;
+use crate::login::CachedIdentity;
 use crate::migration::{Delivery, Migration};
 use crate::pubsub::Kind;
 use acl::User;
@@ -18,17 +18,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What CLIENT REPLY has asked for.
+/// The mode set by `CLIENT REPLY`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplyMode {
-    /// Every command is answered.
+    /// Every command gets a reply.
     #[default]
     On,
-    /// None is.
+    /// No command gets a reply.
     Off,
-    /// The next one is not (set by SKIP, becomes `SkipThis` when that next one begins).
+    /// Skip the next command's reply. Set by `SKIP`; becomes `SkipThis` when that command starts.
     SkipNext,
-    /// The one that runs is not.
+    /// Skip the running command's reply.
     SkipThis,
 }
 
@@ -37,34 +37,34 @@ pub enum ReplyMode {
 pub struct Queue {
     /// The commands.
     pub requests: Vec<OwnedRequest>,
-    /// One of them was refused, so EXEC will abort.
+    /// A command was rejected, so `EXEC` will abort.
     pub broken: bool,
-    /// Bytes held.
+    /// Memory usage in bytes.
     pub len_bytes: usize,
-    /// One of them writes.
+    /// A queued command writes.
     pub writes: bool,
-    /// One of them runs a script.
+    /// A queued command runs a script.
     pub runs_script: bool,
     /// The database that the last queued SELECT names.
     pub(crate) selected_db: Option<u32>,
 }
 
-/// What a name or key costs besides its bytes, here and in the tables that point back here.
+/// The overhead per name or key, in the session and in the tables that refer back to it.
 const NAME_BYTES: usize = 96;
 
-/// Bytes that a name or key of `len` bytes costs a session that watches or subscribes.
+/// Returns the memory cost of watching or subscribing to a name of `len` bytes.
 pub fn name_bytes(len: usize) -> usize {
     NAME_BYTES + len
 }
 
 /// Keys that are watched until EXEC, with the flag that a change of any of them sets.
 #[derive(Debug, Default)]
-pub struct Watched {
+pub struct WatchedKeys {
     /// The flag.
     pub flag: WatchFlag,
-    /// Database and key, each once.
+    /// The distinct pairs of database and key.
     pub keys: Vec<(u32, Box<[u8]>)>,
-    /// Bytes held.
+    /// Memory usage in bytes.
     pub len_bytes: usize,
 }
 
@@ -77,17 +77,17 @@ pub struct Subscriptions {
     pub patterns: BTreeSet<Box<[u8]>>,
     /// Shard channels.
     pub shard_channels: BTreeSet<Box<[u8]>>,
-    /// Bytes held.
+    /// Memory usage in bytes.
     pub len_bytes: usize,
 }
 
 impl Subscriptions {
-    /// Whether `name` is subscribed to.
+    /// Returns whether the connection subscribes to `name`.
     pub fn holds(&self, kind: Kind, name: &[u8]) -> bool {
         self.of(kind).contains(name)
     }
 
-    /// Those of one kind.
+    /// Returns the subscriptions of one kind.
     pub fn of(&self, kind: Kind) -> &BTreeSet<Box<[u8]>> {
         match kind {
             Kind::Channel => &self.channels,
@@ -104,7 +104,7 @@ impl Subscriptions {
         }
     }
 
-    /// How many a confirmation for one of `kind` counts: shard channels apart from the others.
+    /// Returns the count for a confirmation of `kind`. Shard channels are counted separately.
     pub fn counted_with(&self, kind: Kind) -> usize {
         match kind {
             Kind::Channel | Kind::Pattern => self.channels.len() + self.patterns.len(),
@@ -112,36 +112,36 @@ impl Subscriptions {
         }
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shard_channels.is_empty()
     }
 }
 
-/// What a connection that means to become a replica has said of itself.
+/// The handshake data of a connection that is becoming a replica.
 #[derive(Clone, Debug, Default)]
-pub struct ReplicaFacts {
-    /// Every REPLCONF option and its value, as they came.
+pub struct ReplicaHandshake {
+    /// Every `REPLCONF` option and its value, as received.
     pub options: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The words of the PSYNC or SYNC that ended the session.
+    /// The arguments of the `PSYNC` or `SYNC` that ended the session.
     pub request: Vec<Vec<u8>>,
 }
 
-/// A reply that comes later.
+/// The reason why a reply is deferred.
 #[derive(Clone, Debug)]
 pub enum Blocked {
-    /// WAIT, WAITAOF: there are to be copies of the log up to `offset`.
+    /// `WAIT` or `WAITAOF`: waits for copies of the log up to `offset`.
     Replicas {
-        /// How many, and where.
+        /// The required copies.
         copies: Copies,
-        /// Up to where.
+        /// The required offset.
         offset: Offset,
-        /// Monotonic time at which to answer anyway.
+        /// The monotonic time at which the wait times out.
         deadline: Option<Millis>,
     },
-    /// A key that another client is to fill.
-    Keys(Arc<Waiting>),
-    /// SHUTDOWN: an answer comes only if it fails.
+    /// Waits for another client to write to a key.
+    Keys(Arc<Waiter>),
+    /// `SHUTDOWN`: a reply is sent only on failure.
     Shutdown,
 }
 
@@ -149,10 +149,10 @@ pub enum Blocked {
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
 pub struct Session {
-    /// What others may see.
+    /// The state that is shared with other threads.
     pub info: Arc<ClientInfo>,
-    /// Whom the connection speaks for, as last asked.
-    user: KnownUser,
+    /// The cached ACL identity.
+    user: CachedIdentity,
     /// The selected database.
     pub db: u32,
     /// The reply protocol.
@@ -162,58 +162,58 @@ pub struct Session {
     /// Between MULTI and EXEC.
     pub queue: Option<Box<Queue>>,
     /// Between WATCH and EXEC.
-    pub watched: Option<Box<Watched>>,
-    /// Its subscriptions.
+    pub watched: Option<Box<WatchedKeys>>,
+    /// The Pub/Sub subscriptions.
     pub subscriptions: Subscriptions,
-    /// Log end after its last write: what WAIT waits for.
+    /// The end of the log after the session's last write, which `WAIT` waits for.
     pub last_write: Offset,
     /// Set by REPLCONF and PSYNC.
-    pub replica: Option<Box<ReplicaFacts>>,
-    /// What it waits for.
+    pub replica: Option<Box<ReplicaHandshake>>,
+    /// The event that the session is blocked on.
     pub blocked: Option<Blocked>,
-    /// ASKING counts while its connection has run fewer commands than this.
+    /// `ASKING` applies while the connection's command count is below this value.
     pub(crate) asks_until: u64,
-    /// It brings slots that another node is about to hand over, under this name.
+    /// The ID of the slot import that this session carries.
     pub imports: Option<RunId>,
-    /// What it runs has happened at another node before: nothing expires but by what that one says.
-    pub follows: bool,
-    /// A migration that its last command has begun, to be handed to the program.
+    /// The session's commands already ran on another node, so keys expire only when that node deletes them.
+    pub is_replaying: bool,
+    /// A migration that the last command started, to be passed to the server.
     pub leaving: Option<Box<Migration>>,
-    /// What has become of the migration that its command ends.
+    /// The result of the migration that the current command finishes.
     pub delivered: Option<Box<Delivery>>,
-    /// Its client wants to follow its scripts (SCRIPT DEBUG).
-    pub follow: Option<Box<Follow>>,
-    /// It reads without touching access clocks (CLIENT NO-TOUCH).
+    /// The script debugging mode (`SCRIPT DEBUG`).
+    pub debug: Option<Box<DebugRequest>>,
+    /// Reads do not update access clocks (`CLIENT NO-TOUCH`).
     pub no_touch: bool,
-    /// A pause, or a key that moves to another server, holds its next command back.
+    /// The next command is delayed by a pause or by a key migration.
     pub postponed: bool,
     /// The primary could not run the current request with the user's rights, so it is not forwarded again.
     pub(crate) runs_locally: bool,
     /// Inside EXEC.
     pub executing: bool,
-    /// It stands for a client that waited, whose request is run by whoever made a key ready.
+    /// This is a temporary session for a blocked client, whose request runs on the thread that made a key ready.
     pub served: bool,
-    /// It stands for a script that a connection runs, and that began at this Unix time, in microseconds.
+    /// For a script's own session, the Unix time in microseconds at which the script started.
     pub script_us: Option<u64>,
-    /// What was served has to wait on, and is to be run again after so much time.
+    /// The retry delay of a served request that blocked again.
     pub again_in: Option<Millis>,
-    /// It is told of every command (MONITOR).
+    /// The session is a monitor (`MONITOR`).
     pub monitors: bool,
-    /// Prefixes of the keys it is told of.
+    /// The key prefixes for broadcast tracking.
     pub prefixes: BTreeSet<Box<[u8]>>,
-    /// Bytes that they hold.
+    /// The memory usage of the prefixes, in bytes.
     pub prefixes_bytes: usize,
-    /// How far its loop's mailbox had come when its last command held its locks, if it caches keys.
+    /// For a tracking client, the mailbox sequence number at which its last command held its locks.
     pub mail_mark: u64,
 }
 
 impl Session {
-    /// A new connection's state.
+    /// Creates the state of a new connection.
     pub fn new(info: Arc<ClientInfo>) -> Session {
         Session {
-            follows: info.primary,
+            is_replaying: info.primary,
             info,
-            user: KnownUser::default(),
+            user: CachedIdentity::default(),
             db: 0,
             protocol: Protocol::Resp2,
             reply_mode: ReplyMode::On,
@@ -227,7 +227,7 @@ impl Session {
             imports: None,
             leaving: None,
             delivered: None,
-            follow: None,
+            debug: None,
             no_touch: false,
             postponed: false,
             runs_locally: false,
@@ -242,7 +242,7 @@ impl Session {
         }
     }
 
-    /// A session that stands for a script which this one runs: the database that it selects is its own.
+    /// Creates the session for a script that this session runs. The script has its own selected database.
     pub(crate) fn for_script(&self) -> Session {
         Session {
             db: self.db,
@@ -256,8 +256,8 @@ impl Session {
         }
     }
 
-    /// Takes the session out, so that its command can run on another thread. What is left stands for it meanwhile, so
-    /// that pushes find their way.
+    /// Takes the session so that its command can run on another thread. A placeholder remains, so that pushes are still
+    /// delivered.
     pub(crate) fn lend(&mut self) -> Session {
         let stand_in = Session {
             db: self.db,
@@ -274,8 +274,8 @@ impl Session {
         std::mem::replace(self, stand_in)
     }
 
-    /// A session that stands for the one that waits, for whoever runs its request.
-    pub(crate) fn standing_for(waiting: &Waiting) -> Session {
+    /// Creates a temporary session for running a blocked client's request.
+    pub(crate) fn for_waiter(waiting: &Waiter) -> Session {
         let mut session = Session::new(Arc::clone(&waiting.client));
         session.db = waiting.db;
         session.protocol = waiting.protocol;
@@ -283,34 +283,29 @@ impl Session {
         session
     }
 
-    /// Lets the next command reach a slot that is on its way here (ASKING), or all of a transaction if that begins one.
+    /// Lets the next command, or the transaction that it starts, access an importing slot (`ASKING`).
     pub fn ask(&mut self) {
-        // This one is counted when it has run.
+        // The ASKING command itself is counted after it has run.
         self.asks_until = self.info.commands.load(Ordering::Relaxed) + 2;
     }
 
-    /// Whether that goes for the command that comes.
+    /// Returns whether `ASKING` applies to the next command.
     pub fn is_asking(&self) -> bool {
         self.info.commands.load(Ordering::Relaxed) < self.asks_until
     }
 
-    /// The wait of its client for `wait`, in `request`, whose command is at that place of the table.
-    pub(crate) fn wait(
-        &self,
-        command: usize,
-        request: Request<'_>,
-        wait: Wait<'_>,
-    ) -> Arc<Waiting> {
-        Arc::new(Waiting::new((&self.info, self.db, self.protocol), command, request, wait))
+    /// Creates a waiter for this session's `request`. `command` is an index into the command table.
+    pub(crate) fn wait(&self, command: usize, request: Request<'_>, wait: Wait<'_>) -> Arc<Waiter> {
+        Arc::new(Waiter::new((&self.info, self.db, self.protocol), command, request, wait))
     }
 
-    /// As [`Session::wait`], for the answer to what has run.
-    pub(crate) fn wait_for_answer(&self, command: usize, request: Request<'_>) -> Arc<Waiting> {
+    /// Like [`Session::wait`], for the deferred reply of a command that has already run.
+    pub(crate) fn wait_for_answer(&self, command: usize, request: Request<'_>) -> Arc<Waiter> {
         let own = (&self.info, self.db, self.protocol);
-        Arc::new(Waiting::new(own, command, request, Wait::for_itself()).for_answer())
+        Arc::new(Waiter::new(own, command, request, Wait::for_itself()).for_answer())
     }
 
-    /// Bytes that the session holds besides its buffers.
+    /// Returns the session's memory usage in bytes, excluding its buffers.
     pub fn held_bytes(&self) -> usize {
         let queued = self.queue.as_ref().map_or(0, |queue| queue.len_bytes);
         let watched = self.watched.as_ref().map_or(0, |watched| watched.len_bytes);
@@ -323,26 +318,26 @@ impl Session {
         self.queue.as_ref().and_then(|queue| queue.selected_db).unwrap_or(self.db)
     }
 
-    /// Asks its user; who is above all users may do what is asked for.
+    /// Runs a permission check against the session's user. The link to the primary always passes.
     #[inline]
-    pub(crate) fn ask_user<T>(&self, question: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
-        self.info.login.ask_known(&self.user, question)
+    pub(crate) fn ask_user<T>(&self, predicate: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
+        self.info.login.ask_known(&self.user, predicate)
     }
 
-    /// Whether nothing about the connection concerns any gate.
+    /// Returns whether no admission check depends on this connection's state.
     #[inline]
     pub fn is_plain(&self) -> bool {
-        self.info.login.is_free() && self.is_at_rest()
+        self.info.login.is_free() && self.is_in_default_state()
     }
 
-    /// Whether nothing about the connection but its user concerns any gate.
+    /// Returns whether no admission check depends on this connection's state, other than its user.
     #[inline]
-    pub fn is_at_rest(&self) -> bool {
-        // Every subscription has its bytes.
+    pub fn is_in_default_state(&self) -> bool {
+        // Every subscription adds to `len_bytes`.
         self.queue.is_none() && self.subscriptions.len_bytes == 0 && !self.monitors
     }
 
-    /// Whether the reply to a command that has waited is sent, as CLIENT REPLY says; SKIP ends with it.
+    /// Returns whether `CLIENT REPLY` allows sending a blocked command's reply. Consumes a pending `SKIP`.
     pub fn wants_late_reply(&mut self) -> bool {
         if self.reply_mode == ReplyMode::SkipThis {
             self.reply_mode = ReplyMode::On;
@@ -351,7 +346,7 @@ impl Session {
         self.reply_mode != ReplyMode::Off
     }
 
-    /// Whether it speaks RESP2 and subscribes, so that it may do little else.
+    /// Returns whether this is a subscribed RESP2 connection, which may run only a few commands.
     pub fn is_subscriber_only(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Counters. Each loop writes its own; INFO adds them up.
+//! Statistics. Each event loop writes its own counters, and `INFO` adds them up.
 
 use crate::histogram::{Distribution, Histogram};
 use crate::rate::Rate;
@@ -7,28 +7,28 @@ use base::lock::{Mutex, Rank};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// One command's figures in one loop.
+/// The statistics of one command in one event loop.
 #[derive(Debug, Default)]
 pub struct CommandStat {
-    /// Times it ran.
+    /// The number of executions.
     pub calls: AtomicU64,
-    /// Microseconds it ran.
+    /// Total execution time in microseconds.
     pub usec: AtomicU64,
-    /// Times a gate refused it.
+    /// The number of rejections by admission checks.
     pub rejected: AtomicU64,
-    /// Times it ran and failed.
+    /// The number of failed executions.
     pub failed: AtomicU64,
-    /// How long it ran, while `latency-tracking` is on.
+    /// The latency histogram, recorded while `latency-tracking` is on.
     pub latency: Histogram,
 }
 
-/// Microseconds of a thread above which a turn is called long.
+/// The thread CPU time above which an event loop iteration counts as long, in microseconds.
 pub const LONG_TURN_US: u64 = 2_000;
 
-/// One loop's figures.
+/// The statistics of one event loop.
 #[derive(Debug, Default)]
 pub struct LoopStats {
-    /// By the place of the command.
+    /// Per-command statistics, by command table index.
     pub commands: Box<[CommandStat]>,
     /// Commands that ran.
     pub processed: AtomicU64,
@@ -46,26 +46,25 @@ pub struct LoopStats {
     pub reads: AtomicU64,
     /// Write calls.
     pub writes: AtomicU64,
-    /// Turns of the loop.
+    /// Event loop iterations.
     pub cycles: AtomicU64,
-    /// Microseconds of its turns, without sleep.
+    /// Total duration of the iterations in microseconds, excluding sleep.
     pub cycle_us: AtomicU64,
-    /// Microseconds of the longest turn.
+    /// Duration of the longest iteration, in microseconds.
     pub cycle_us_max: AtomicU64,
-    /// Microseconds that the loop's thread ran in the turn in which it ran longest, while that is
-    /// measured.
+    /// The highest thread CPU time of one iteration in microseconds, while it is measured.
     pub cycle_cpu_us_max: AtomicU64,
-    /// Turns in which it ran for more than [`LONG_TURN_US`], while that is measured.
+    /// Iterations that used more than [`LONG_TURN_US`] of CPU time, while it is measured.
     pub cycles_cpu_long: AtomicU64,
-    /// Microseconds that commands ran.
+    /// Microseconds spent in commands.
     pub command_us: AtomicU64,
-    /// Microseconds of housekeeping.
+    /// Microseconds spent in cron tasks.
     pub cron_us: AtomicU64,
-    /// Commands of the turn that had most.
+    /// The most commands executed in one iteration.
     pub commands_per_cycle_max: AtomicU64,
-    /// Bytes that Lua holds for scripts.
+    /// Lua memory for scripts, in bytes.
     pub scripts_bytes: AtomicU64,
-    /// Bytes that Lua holds for functions.
+    /// Lua memory for functions, in bytes.
     pub functions_bytes: AtomicU64,
 }
 
@@ -113,14 +112,14 @@ impl LoopStats {
     }
 }
 
-/// The node's figures.
+/// The statistics of a node.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are those of INFO")]
 pub struct Stats {
     loops: Mutex<Vec<Arc<LoopStats>>>,
     rates: Mutex<Rates>,
     error_codes: Mutex<std::collections::BTreeMap<String, u64>>,
-    /// DEBUG TURN-CPU: whether loops ask how long their threads ran in a turn, which costs a system call.
+    /// `DEBUG TURN-CPU`: event loops measure their thread CPU time per iteration, which costs a system call.
     pub measures_turn_cpu: AtomicBool,
     pub expired_keys: AtomicU64,
     pub expired_subkeys: AtomicU64,
@@ -129,9 +128,9 @@ pub struct Stats {
     pub sync_full: AtomicU64,
     pub sync_partial_ok: AtomicU64,
     pub sync_partial_err: AtomicU64,
-    /// Replicas that held another stream than this node under the same name.
+    /// Replicas whose stream differed from this node's under the same replication ID.
     pub sync_diverged: AtomicU64,
-    /// Operations that a cluster would refuse, in hundredths: each adds the share that is asked for.
+    /// Operations that a cluster would reject, in hundredths. Each adds the configured sample percentage.
     pub cluster_incompatible_percent: AtomicU64,
     pub repl_bytes_in: AtomicU64,
     pub repl_bytes_out: AtomicU64,
@@ -141,7 +140,7 @@ pub struct Stats {
     pub startup_memory: AtomicU64,
 }
 
-/// What is shown as a rate.
+/// The counters that are reported as rates.
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(missing_docs, reason = "the names are those of the counters")]
 pub struct Rates {
@@ -154,8 +153,8 @@ pub struct Rates {
     pub repl_bytes_out: Rate,
 }
 
-/// One of them.
-type Chosen = fn(&mut Rates) -> &mut Rate;
+/// Selects one of the rates.
+type RateSelector = fn(&mut Rates) -> &mut Rate;
 
 impl Default for Stats {
     fn default() -> Stats {
@@ -184,19 +183,19 @@ impl Default for Stats {
 }
 
 impl Stats {
-    /// Figures for a new loop.
+    /// Registers the statistics of a new event loop.
     pub fn add_loop(&self, commands: usize) -> Arc<LoopStats> {
         let stats = Arc::new(LoopStats::new(commands));
         self.loops.lock().push(Arc::clone(&stats));
         stats
     }
 
-    /// The sum of one counter over the loops.
+    /// Returns the sum of one counter over all event loops.
     pub fn sum(&self, counter: impl Fn(&LoopStats) -> &AtomicU64) -> u64 {
         self.loops.lock().iter().map(|stats| counter(stats).load(Ordering::Relaxed)).sum()
     }
 
-    /// One command's figures over the loops: calls, microseconds, rejected, failed.
+    /// Returns a command's totals over all event loops: calls, microseconds, rejected and failed.
     pub fn command(&self, index: usize) -> [u64; 4] {
         let mut sums = [0; 4];
         for stats in self.loops.lock().iter() {
@@ -210,7 +209,7 @@ impl Stats {
         sums
     }
 
-    /// How long one command ran, over the loops.
+    /// Returns a command's latency distribution over all event loops.
     pub fn latency(&self, index: usize) -> Distribution {
         let mut sum = Distribution::default();
         for stats in self.loops.lock().iter() {
@@ -226,43 +225,43 @@ impl Stats {
         self.count_error_up_to(usize::MAX, text);
     }
 
-    /// Counts an error that a program has made up. It can have any code.
-    pub fn count_made_up_error(&self, text: &str) {
-        /// With more codes than this, those of programs are counted together.
+    /// Counts an error that a script generated, which can have any code.
+    pub fn count_script_error(&self, text: &str) {
+        /// Beyond this many codes, new codes from scripts share one counter.
         const CODES_MAX: usize = 128;
         self.count_error_up_to(CODES_MAX, text);
     }
 
     fn count_error_up_to(&self, codes_max: usize, text: &str) {
-        /// What is counted beyond.
-        const BEYOND: &str = "ERRORSTATS_OVERFLOW";
+        /// The code of the shared counter.
+        const OVERFLOW_CODE: &str = "ERRORSTATS_OVERFLOW";
         let code = text.split(' ').next().unwrap_or_default();
         let mut codes = self.error_codes.lock();
-        let has_room = codes.len() < codes_max || codes.contains_key(code);
-        let code = if has_room { code } else { BEYOND };
+        let has_capacity = codes.len() < codes_max || codes.contains_key(code);
+        let code = if has_capacity { code } else { OVERFLOW_CODE };
         *codes.entry(code.to_owned()).or_default() += 1;
     }
 
-    /// Error replies by code.
+    /// Returns the error reply counts by code.
     pub fn errors(&self) -> Vec<(String, u64)> {
         self.error_codes.lock().iter().map(|(code, count)| (code.clone(), *count)).collect()
     }
 
-    /// The turns of the loop that turned most.
+    /// Returns the highest iteration count of any event loop.
     pub fn cycles(&self) -> u64 {
         self.max(|stats| &stats.cycles)
     }
 
-    /// The largest of one counter over the loops.
+    /// Returns the maximum of one counter over all event loops.
     pub fn max(&self, counter: impl Fn(&LoopStats) -> &AtomicU64) -> u64 {
         let loops = self.loops.lock();
         loops.iter().map(|stats| counter(stats).load(Ordering::Relaxed)).max().unwrap_or(0)
     }
 
-    /// Takes a sample of what is shown as a rate; called ten times a second.
+    /// Samples all rates. Called 10 times per second.
     pub fn sample(&self, now: Millis) {
-        // Sums first: they take a lock of the same rank.
-        let totals: [(Chosen, u64); 7] = [
+        // Compute the sums first, because they take a lock of the same rank.
+        let totals: [(RateSelector, u64); 7] = [
             (|rates| &mut rates.processed, self.sum(|s| &s.processed)),
             (|rates| &mut rates.bytes_in, self.sum(|s| &s.bytes_in)),
             (|rates| &mut rates.bytes_out, self.sum(|s| &s.bytes_out)),
@@ -277,12 +276,12 @@ impl Stats {
         }
     }
 
-    /// What one counter has grown by in a second, lately.
+    /// Returns the recent increase of a counter per second.
     pub fn rate(&self, counter: fn(&Rates) -> &Rate) -> u64 {
         counter(&self.rates.lock()).per_second()
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the statistics for `CONFIG RESETSTAT`.
     pub fn reset(&self) {
         self.loops.lock().iter().for_each(|stats| stats.clear());
         self.error_codes.lock().clear();

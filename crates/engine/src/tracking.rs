@@ -1,25 +1,24 @@
-//! Client side caching: which connection has read which key, and who is told when it changes.
+//! Client-side caching: tracks which connections have read which keys, and sends invalidation messages.
 //!
-//! A read enters its keys under the locks of their shards; a change looks them up under the same
-//! locks, so none is missed. The table is cut into segments by shard; each segment is a lock of rank
-//! Tracking, and no thread holds two. A key stands for itself in every database, as in stock.
+//! A read registers its keys under their shard locks, and a write looks them up under the same locks, so no change is
+//! missed. The table is split into segments by shard. Each segment has a lock of rank `Tracking`, and no thread holds
+//! two. As in Redis, keys are tracked by name, regardless of database.
 //!
-//! What changed is told once the command or transaction has been carried out, its locks still held, by
-//! way of the mailbox of the receiver's loop. So that a reader which is itself in the middle of a
-//! command gets that in the right place, it notes under its locks how far its loop's mailbox had come
-//! ([`crate::Session::mail_mark`]): what was sent before stands before its reply, for the reply may show
-//! something newer; what was sent later stands behind it, for it may be about that very reply.
+//! Invalidations are sent through the mailbox of the receiver's event loop after the command or transaction finishes,
+//! with its locks still held. To order them correctly for a reader that is itself running a command, the reader records
+//! its mailbox sequence number under its locks ([`crate::Session::mail_mark`]). Earlier messages precede its reply,
+//! which may contain newer data. Later messages follow the reply, which they may invalidate.
 //!
-//! With broadcasting nothing is remembered: whoever gave a prefix is told of every change below it.
-//! Without a client that tracks, nothing is noted of changes (see [`crate::notes`]).
+//! Broadcast mode stores no keys: a client receives every change under its prefixes. Without tracking clients, changes
+//! are not recorded at all (see [`crate::observer_flags`]).
 //!
-//! Source: Redis documentation, "Client-side caching in Redis"; behaviour observed with Redis 7.0.15.
+//! Source: Redis documentation, "Client-side caching in Redis"; behavior observed with Redis 7.0.15.
 
 use crate::client::{ClientInfo, Clients};
+use crate::key_location::KeyLocation;
 use crate::loops::Loops;
 use crate::mailbox::{Message, Push, Via};
-use crate::notes::{self, Notes};
-use crate::place::Place;
+use crate::observer_flags::{self, ObserverFlags};
 use crate::session::{Session, name_bytes};
 use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
@@ -34,74 +33,74 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Bits of [`ClientInfo::tracking`].
 pub mod flag {
-    /// The connection tracks.
+    /// Tracking is enabled.
     pub const ON: u32 = 1;
-    /// By prefixes, whatever it has read.
+    /// Track by prefix, regardless of reads.
     pub const BCAST: u32 = 2;
-    /// Only what it reads right behind CLIENT CACHING YES.
+    /// Track only reads that directly follow `CLIENT CACHING YES`.
     pub const OPTIN: u32 = 4;
-    /// All but what it reads right behind CLIENT CACHING NO.
+    /// Track all reads except those that directly follow `CLIENT CACHING NO`.
     pub const OPTOUT: u32 = 8;
-    /// It is not told of its own changes.
+    /// Do not report the connection's own changes.
     pub const NOLOOP: u32 = 16;
-    /// CLIENT CACHING was said for the next command.
+    /// `CLIENT CACHING` applies to the next command.
     pub const CACHING: u32 = 32;
-    /// Whom it redirects to was found gone.
+    /// The redirection target no longer exists.
     pub const BROKEN: u32 = 64;
 }
 
-/// Pieces of the table.
+/// The number of table segments.
 const SEGMENTS: usize = 64;
-/// The channel by which RESP2 connections are told.
+/// The channel on which RESP2 connections receive invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// A key's readers are looked through for those that are gone when there are so many for the first time.
-const LOOK_THROUGH_FIRST: usize = 16;
+/// The number of readers at which a key's list is first pruned of disconnected clients.
+const PRUNE_THRESHOLD_MIN: usize = 16;
 
-/// Ids of connections.
+/// Client IDs.
 type Ids = SmallVec<[u64; 2]>;
 
-/// Who has read one key.
+/// The clients that have read one key.
 #[derive(Debug)]
 struct Readers {
-    /// Its place in `Segment::order`.
+    /// The key's index in `Segment::order`.
     at: usize,
-    /// In ascending order. Some of them may be gone: no more than [`LOOK_THROUGH_FIRST`], or than as
-    /// many again as were connected at the last look.
+    /// Sorted IDs. The number of disconnected ones is at most [`PRUNE_THRESHOLD_MIN`] or the number that were connected
+    /// at the last pruning, whichever is larger.
     clients: Ids,
-    /// With so many they are looked through for those that are gone.
-    look_at: usize,
+    /// The length at which the list is next pruned.
+    prune_at: usize,
 }
 
 impl Readers {
     fn new(at: usize, client: u64) -> Readers {
-        Readers { at, clients: Ids::from_slice(&[client]), look_at: LOOK_THROUGH_FIRST }
+        Readers { at, clients: Ids::from_slice(&[client]), prune_at: PRUNE_THRESHOLD_MIN }
     }
 
-    /// Enters a reader, if it is new; by how many there are more then. What looking through them costs
-    /// is spread over as many that were entered since the last time.
-    fn enter(&mut self, client: u64, is_there: impl Fn(u64) -> bool) -> isize {
+    /// Adds a reader if it is new, and returns the change in the number of readers. The cost of pruning is amortized
+    /// over the insertions since the last one.
+    fn enter(&mut self, client: u64, is_connected: impl Fn(u64) -> bool) -> isize {
         let Err(at) = self.clients.binary_search(&client) else { return 0 };
         let before = self.clients.len();
         self.clients.insert(at, client);
-        if self.clients.len() >= self.look_at {
-            self.clients.retain(|&mut id| id == client || is_there(id));
-            self.look_at = LOOK_THROUGH_FIRST.max(2 * self.clients.len());
+        if self.clients.len() >= self.prune_at {
+            self.clients.retain(|&mut id| id == client || is_connected(id));
+            self.prune_at = PRUNE_THRESHOLD_MIN.max(2 * self.clients.len());
         }
         self.clients.len().cast_signed() - before.cast_signed()
     }
 }
 
-/// The keys of some shards that were read.
+/// The tracked keys of a subset of the shards.
 #[derive(Debug, Default)]
 struct Segment {
     readers: AHashMap<Arc<[u8]>, Readers>,
-    /// The keys in any order, so that one can be chosen by chance.
+    /// The keys in arbitrary order, for random selection.
     order: Vec<Arc<[u8]>>,
 }
 
 impl Segment {
-    /// Takes a key out, and its readers.
+    /// Removes a key and returns its readers.
     fn take(&mut self, key: &[u8]) -> Option<Ids> {
         let Readers { at, clients, .. } = self.readers.remove(key)?;
         self.order.swap_remove(at);
@@ -114,12 +113,12 @@ impl Segment {
     }
 }
 
-/// Prefixes and who gave them.
+/// Broadcast prefixes and their clients.
 #[derive(Debug, Default)]
 struct Prefixes {
     clients: usize,
     by_name: AHashMap<Box<[u8]>, Vec<u64>>,
-    /// The lengths that prefixes have, and how many have each: no other is looked for in a key.
+    /// The number of prefixes of each length. Only these lengths are looked up for a key.
     lens: BTreeMap<usize, usize>,
 }
 
@@ -146,21 +145,21 @@ impl Prefixes {
         }
     }
 
-    /// The beginnings of `key` that are as long as some prefix.
+    /// Returns the prefixes of `key` that have the length of a registered prefix.
     fn beginnings<'a>(&self, key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
         self.lens.range(..=key.len()).map(|(&len, _)| &key[..len])
     }
 }
 
-/// A key that has changed: who changed it (0 is the server itself), and who had read it.
+/// A changed key, the client that changed it (0 for the server), and its readers.
 #[derive(Debug)]
-pub(crate) struct Changed {
+pub(crate) struct Invalidation {
     key: Box<[u8]>,
     by: u64,
     readers: Ids,
 }
 
-/// Everything that is tracked.
+/// The tracking table.
 #[derive(Debug)]
 pub struct Tracking {
     segments: Vec<Mutex<Segment>>,
@@ -169,7 +168,7 @@ pub struct Tracking {
     prefixes: Mutex<Prefixes>,
     prefix_count: AtomicUsize,
     client_count: AtomicUsize,
-    /// The segment that next loses a key when there are too many.
+    /// The segment to evict from next when the table is too large.
     next: AtomicUsize,
 }
 
@@ -189,22 +188,22 @@ impl Default for Tracking {
 }
 
 impl Tracking {
-    /// How many connections track.
+    /// Returns the number of tracking connections.
     pub fn clients(&self) -> usize {
         self.client_count.load(Ordering::Relaxed)
     }
 
-    /// How many keys are remembered, for how many readers in all, and how many prefixes there are.
+    /// Returns the numbers of tracked keys, key-reader pairs and prefixes.
     pub fn counts(&self) -> (usize, usize, usize) {
         let count = |counter: &AtomicUsize| counter.load(Ordering::Relaxed);
         (count(&self.keys), count(&self.items), count(&self.prefix_count))
     }
 
-    /// CLIENT TRACKING ON: `flags` are [`flag`]'s; `redirect` is the connection to be told, 0 for the
-    /// session's own. Prefixes join those it has.
+    /// Enables tracking (`CLIENT TRACKING ON`). `flags` are bits of [`flag`]. `redirect` is the client that receives
+    /// the invalidations, or 0 for the session itself. `prefixes` are added to the existing ones.
     pub fn begin(
         &self,
-        notes: &Notes,
+        observers: &ObserverFlags,
         session: &mut Session,
         flags: u32,
         redirect: u64,
@@ -224,13 +223,13 @@ impl Tracking {
                 held.add(prefix, info.id);
             }
         }
-        self.publish(notes, &held);
+        self.publish(observers, &held);
     }
 
-    /// CLIENT TRACKING OFF, or the end of the connection. What it has read stays in the table until it
-    /// changes or is pushed out, as in stock, or until a connection that has ended stands in the way of
-    /// others.
-    pub fn end(&self, notes: &Notes, session: &mut Session) {
+    /// Disables tracking, for `CLIENT TRACKING OFF` or a disconnect. As in Redis, the client's entries remain until
+    /// their keys change or are evicted from the table. Entries of disconnected clients are also pruned as reader lists
+    /// grow.
+    pub fn end(&self, observers: &ObserverFlags, session: &mut Session) {
         if !session.info.tracks(flag::ON) {
             return;
         }
@@ -242,26 +241,26 @@ impl Tracking {
         for prefix in std::mem::take(&mut session.prefixes) {
             held.remove(&prefix, session.info.id);
         }
-        self.publish(notes, &held);
+        self.publish(observers, &held);
     }
 
-    /// Lets others see, without the lock, whether anything is to be done.
-    fn publish(&self, notes: &Notes, held: &Prefixes) {
+    /// Publishes the counts, so that other threads can check them without the lock.
+    fn publish(&self, observers: &ObserverFlags, held: &Prefixes) {
         self.client_count.store(held.clients, Ordering::Relaxed);
         self.prefix_count.store(held.by_name.len(), Ordering::Relaxed);
-        notes.set(notes::CHANGES, held.clients > 0);
+        observers.set(observer_flags::CHANGES, held.clients > 0);
     }
 
     fn segment(&self, key: &[u8]) -> &Mutex<Segment> {
-        &self.segments[usize::from(Place::of(key).shard()) % SEGMENTS]
+        &self.segments[usize::from(KeyLocation::of(key).shard()) % SEGMENTS]
     }
 
-    /// A connection has read `key`, whose shard's lock the caller holds.
+    /// Records that a connection has read `key`. The caller must hold the key's shard lock.
     fn remember(&self, clients: &Clients, key: &[u8], client: u64) {
         let mut segment = self.segment(key).lock();
         if let Some(readers) = segment.readers.get_mut(key) {
             let more = readers.enter(client, |id| clients.get(id).is_some());
-            // Fewer are a large number that wraps.
+            // A negative change wraps around, which subtracts.
             self.items.fetch_add(more.cast_unsigned(), Ordering::Relaxed);
             return;
         }
@@ -273,7 +272,7 @@ impl Tracking {
         self.items.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes the keys that `client` has read, whose shards' locks the caller holds.
+    /// Records the keys that `client` has read. The caller must hold their shard locks.
     #[cold]
     pub(crate) fn note_reads<'a>(
         &self,
@@ -292,14 +291,15 @@ impl Tracking {
         }
     }
 
-    /// `by` has changed `key`, whose shard's lock the caller holds. `None` if nobody minds.
-    pub(crate) fn change(&self, key: Box<[u8]>, by: u64) -> Option<Changed> {
+    /// Removes `key`, which client `by` changed, from the table. The caller must hold its shard lock. Returns `None` if
+    /// no client needs an invalidation.
+    pub(crate) fn change(&self, key: Box<[u8]>, by: u64) -> Option<Invalidation> {
         let readers = self.segment(&key).lock().take(&key);
         self.count_out(readers.as_ref());
         if readers.is_none() && self.prefix_count.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        Some(Changed { key, by, readers: readers.unwrap_or_default() })
+        Some(Invalidation { key, by, readers: readers.unwrap_or_default() })
     }
 
     fn count_out(&self, readers: Option<&Ids>) {
@@ -309,11 +309,11 @@ impl Tracking {
         }
     }
 
-    /// Tells whoever minds of `changed`. Under the locks of the keys.
-    pub(crate) fn tell(&self, clients: &Clients, loops: &Loops, changed: &[Changed]) {
-        for Changed { key, by, readers } in changed {
+    /// Sends invalidations for `changed`. Called under the locks of the keys.
+    pub(crate) fn invalidate(&self, clients: &Clients, loops: &Loops, changed: &[Invalidation]) {
+        for Invalidation { key, by, readers } in changed {
             for &id in readers {
-                tell_reader(clients, loops, id, *by, key);
+                invalidate_reader(clients, loops, id, *by, key);
             }
         }
         if self.prefix_count.load(Ordering::Relaxed) > 0 {
@@ -321,9 +321,9 @@ impl Tracking {
         }
     }
 
-    /// Tells those who track by prefixes: one message for each of them and each prefix.
-    fn broadcast(&self, clients: &Clients, loops: &Loops, changed: &[Changed]) {
-        let mut below: BTreeMap<&[u8], Vec<&Changed>> = BTreeMap::new();
+    /// Sends broadcast invalidations: one message per client and prefix.
+    fn broadcast(&self, clients: &Clients, loops: &Loops, changed: &[Invalidation]) {
+        let mut below: BTreeMap<&[u8], Vec<&Invalidation>> = BTreeMap::new();
         let held = self.prefixes.lock();
         for one in changed {
             for beginning in held.beginnings(&one.key) {
@@ -338,11 +338,11 @@ impl Tracking {
                     continue;
                 };
                 let spares = if target.tracks(flag::NOLOOP) { id } else { 0 };
-                // Each key once; there may be very many.
+                // Deduplicate with a set, because there may be very many keys.
                 let mut seen = ahash::HashSet::default();
-                let told = changed.iter().filter(|one| spares == 0 || one.by != spares);
+                let relevant = changed.iter().filter(|one| spares == 0 || one.by != spares);
                 let keys: Vec<&[u8]> =
-                    told.map(|one| &*one.key).filter(|&key| seen.insert(key)).collect();
+                    relevant.map(|one| &*one.key).filter(|&key| seen.insert(key)).collect();
                 if !keys.is_empty() {
                     send(clients, loops, &target, Some(&keys));
                 }
@@ -350,18 +350,18 @@ impl Tracking {
         }
     }
 
-    /// Forgets every key. With the whole keyspace alone, or when all data has been replaced.
+    /// Clears the table. Called under the exclusive keyspace lock, or after the dataset was replaced.
     pub(crate) fn clear(&self) {
         for segment in &self.segments {
-            let taken = std::mem::take(&mut *segment.lock());
-            for readers in taken.readers.values() {
+            let removed = std::mem::take(&mut *segment.lock());
+            for readers in removed.readers.values() {
                 self.count_out(Some(&readers.clients));
             }
         }
     }
 
-    /// Tells everybody who tracks that all keys have changed.
-    pub(crate) fn tell_all(&self, clients: &Clients, loops: &Loops) {
+    /// Sends an invalidation of all keys to every tracking client.
+    pub(crate) fn invalidate_all(&self, clients: &Clients, loops: &Loops) {
         if self.clients() == 0 {
             return;
         }
@@ -372,43 +372,41 @@ impl Tracking {
         }
     }
 
-    /// All data has been replaced.
+    /// Invalidates all keys because the dataset was replaced.
     pub fn flush(&self, clients: &Clients, loops: &Loops) {
         self.clear();
-        self.tell_all(clients, loops);
+        self.invalidate_all(clients, loops);
     }
 
-    /// Tells whoever has read a key that is given up, since it has become another node's, that it has changed. With the
-    /// whole keyspace alone.
-    pub(crate) fn give_up(
+    /// Invalidates the keys that have moved to another node. Requires the exclusive keyspace lock.
+    pub(crate) fn invalidate_moved(
         &self,
         clients: &Clients,
         loops: &Loops,
-        is_given_up: impl Fn(&[u8]) -> bool,
+        is_moved: impl Fn(&[u8]) -> bool,
     ) {
         for segment in &self.segments {
             let mut keys = segment.lock().order.clone();
-            keys.retain(|key| is_given_up(key));
-            let changed: Vec<Changed> =
+            keys.retain(|key| is_moved(key));
+            let changed: Vec<Invalidation> =
                 keys.iter().filter_map(|key| self.change((&**key).into(), 0)).collect();
-            self.tell(clients, loops, &changed);
+            self.invalidate(clients, loops, &changed);
         }
     }
 
-    /// Forgets keys by chance, and tells their readers so, until there are no more than
-    /// `tracking-table-max-keys`. Needs no shard's lock: a reader that was entered meanwhile had noted
-    /// before how far its mailbox had come.
+    /// Evicts and invalidates random keys until at most `tracking-table-max-keys` remain. Needs no shard locks, because
+    /// a concurrent reader records its mailbox sequence number before it is added.
     #[inline]
     pub(crate) fn limit(&self, settings: &Settings, clients: &Clients, loops: &Loops) {
         let max = settings.tracking_table_max_keys.get();
         let max = usize::try_from(max).unwrap_or(0);
         if max > 0 && self.keys.load(Ordering::Relaxed) > max {
-            self.push_out(clients, loops, max);
+            self.evict_keys(clients, loops, max);
         }
     }
 
     #[cold]
-    fn push_out(&self, clients: &Clients, loops: &Loops, max: usize) {
+    fn evict_keys(&self, clients: &Clients, loops: &Loops, max: usize) {
         let mut random = Random::from_system();
         let mut empty = 0;
         while self.keys.load(Ordering::Relaxed) > max && empty < SEGMENTS {
@@ -424,14 +422,14 @@ impl Tracking {
             let readers = segment.take(&key);
             self.count_out(readers.as_ref());
             for id in readers.into_iter().flatten() {
-                tell_reader(clients, loops, id, 0, &key);
+                invalidate_reader(clients, loops, id, 0, &key);
             }
         }
     }
 }
 
-/// Tells one that has read `key`, unless it has stopped tracking or changed the key itself.
-fn tell_reader(clients: &Clients, loops: &Loops, id: u64, by: u64, key: &[u8]) {
+/// Sends an invalidation to a reader of `key`, unless it has stopped tracking or has `NOLOOP` and made the change.
+fn invalidate_reader(clients: &Clients, loops: &Loops, id: u64, by: u64, key: &[u8]) {
     let Some(target) = clients.get(id) else { return };
     let own = by == id && target.tracks(flag::NOLOOP);
     if target.tracks(flag::ON) && !target.tracks(flag::BCAST) && !own {
@@ -439,7 +437,7 @@ fn tell_reader(clients: &Clients, loops: &Loops, id: u64, by: u64, key: &[u8]) {
     }
 }
 
-/// Sends a message about `keys` (all without any) to `target`, or to whom it redirects.
+/// Sends an invalidation of `keys`, or of all keys with `None`, to `target` or its redirection target.
 fn send(clients: &Clients, loops: &Loops, target: &ClientInfo, keys: Option<&[&[u8]]>) {
     let redirect = target.redirect.load(Ordering::Relaxed);
     if redirect == 0 {
@@ -485,7 +483,7 @@ fn message(protocol: Protocol, keys: Option<&[&[u8]]>) -> Vec<u8> {
 fn post(loops: &Loops, to: &ClientInfo, redirected: bool, encode: impl Fn(Protocol) -> Vec<u8>) {
     let (resp2, resp3) = (encode(Protocol::Resp2).into(), encode(Protocol::Resp3).into());
     let (clients, via) = (vec![to.id], Via::Tracking(redirected));
-    loops.tell(to, Message::Push(Push { clients, via, resp2, resp3 }));
+    loops.send(to, Message::Push(Push { clients, via, resp2, resp3 }));
 }
 
 #[cfg(test)]
@@ -508,7 +506,7 @@ mod tests {
         assert_eq!(lens(&held, &long[1..]), [1]);
         held.remove(b"a", 2);
         held.remove(b"b", 2);
-        assert_eq!(lens(&held, &long), [1, 40_000], "another has this one");
+        assert_eq!(lens(&held, &long), [1, 40_000], "another client still uses this prefix");
         held.remove(b"b", 3);
         held.remove(b"never given", 3);
         assert_eq!(lens(&held, &long), [40_000]);
@@ -517,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_that_come_and_go_do_not_pile_up() {
+    fn disconnected_readers_do_not_accumulate() {
         let (tracking, clients) = (Tracking::default(), Clients::default());
         let stays: Vec<u64> = (0..50).map(|_| clients.add(Origin::default()).id).collect();
         for &id in &stays {
@@ -532,21 +530,21 @@ mod tests {
         }
         let readers = tracking.segment(b"key").lock().take(b"key").unwrap_or_default();
         assert_eq!(tracking.counts(), (1, readers.len(), 0));
-        assert!(stays.iter().all(|id| readers.contains(id)), "whoever is there is told");
+        assert!(stays.iter().all(|id| readers.contains(id)), "connected readers remain tracked");
     }
 
-    /// What it costs to look through them is spread over those that were entered.
+    /// The cost of pruning is amortized over insertions.
     #[test]
-    fn readers_are_looked_through_as_often_as_they_double() {
-        let looks = std::cell::Cell::new(0);
-        let is_there = |id: u64| {
-            looks.set(looks.get() + 1);
+    fn readers_are_pruned_when_they_double() {
+        let checks = std::cell::Cell::new(0);
+        let is_connected = |id: u64| {
+            checks.set(checks.get() + 1);
             id.is_multiple_of(100) || id < 1_000
         };
         let mut readers = Readers::new(0, 1);
         for id in 2..100_000 {
-            readers.enter(id, is_there);
+            readers.enter(id, is_connected);
         }
-        assert!(looks.get() <= 2 * 100_000, "{} looks", looks.get());
+        assert!(checks.get() <= 2 * 100_000, "{} looks", checks.get());
     }
 }

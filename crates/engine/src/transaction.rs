@@ -1,26 +1,26 @@
-//! MULTI, EXEC and WATCH: how a transaction is queued, and how it runs under one lock set.
+//! `MULTI`, `EXEC` and `WATCH`: queues a transaction and determines its lock set.
 //!
-//! EXEC locks the shards of all queued and watched keys together (or has everything alone if a queued
-//! command wants that), tests the watch flag under the locks, runs the commands, and logs their
-//! effects as one batch framed by MULTI and EXEC.
+//! `EXEC` locks the shards of all queued and watched keys together, or takes the exclusive keyspace lock if a queued
+//! command needs it. It then tests the watch flag, runs the commands, and logs their effects as one batch wrapped in
+//! `MULTI` and `EXEC`.
 
 use crate::args::{OwnedRequest, Request};
-use crate::command::{Registered, Scope};
+use crate::command::{CommandEntry, Scope};
 use crate::error::CommandError;
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use crate::node::Node;
-use crate::session::{Queue, Session, Watched};
+use crate::session::{Queue, Session, WatchedKeys};
 use smallvec::SmallVec;
 use spec::Flag;
 use std::sync::atomic::Ordering;
 
-/// Bytes that one transaction may queue.
+/// The maximum size of a transaction's queue, in bytes.
 pub const QUEUE_BYTES_MAX: usize = 1 << 30;
 
 /// Queues `request`.
 pub(crate) fn enqueue(
     session: &mut Session,
-    command: &Registered,
+    command: &CommandEntry,
     request: Request<'_>,
 ) -> Result<(), CommandError> {
     let Some(queue) = &mut session.queue else { return Ok(()) };
@@ -40,7 +40,7 @@ pub(crate) fn enqueue(
     Ok(())
 }
 
-/// Begins a transaction.
+/// Starts a transaction.
 pub fn begin(session: &mut Session) {
     session.queue = Some(Box::default());
     if session.is_asking() {
@@ -49,7 +49,7 @@ pub fn begin(session: &mut Session) {
     session.info.queued.store(0, Ordering::Relaxed);
 }
 
-/// Ends a transaction without running it; watched keys stay.
+/// Ends the transaction and returns its queue. Watched keys remain watched.
 pub fn take_queue(session: &mut Session) -> Option<Box<Queue>> {
     session.info.queued.store(u32::MAX, Ordering::Relaxed);
     session.info.queued_bytes.store(0, Ordering::Relaxed);
@@ -57,22 +57,22 @@ pub fn take_queue(session: &mut Session) -> Option<Box<Queue>> {
     session.queue.take()
 }
 
-/// Ends watching. Waits for each key's shard in turn.
+/// Unwatches all keys, waiting for each key's shard in turn.
 pub fn unwatch(node: &Node, session: &mut Session) {
     let Some(watched) = session.watched.take() else { return };
     for (db, key) in &watched.keys {
-        let shard = Place::of(key).shard();
+        let shard = KeyLocation::of(key).shard();
         node.keyspace.lock(shard).unwatch(*db, key, &watched.flag);
     }
     session.info.watching.store(0, Ordering::Relaxed);
 }
 
-/// What EXEC must lock: everything, or these shards. A command that enters shards by itself (SCAN, DBSIZE,
-/// INFO) may not do so while EXEC holds some: with one EXEC has everything alone.
+/// Returns whether `EXEC` needs exclusive access, and otherwise the shards to lock. A command that locks shards itself
+/// (`SCAN`, `DBSIZE`, `INFO`) cannot do so while `EXEC` holds some, so it requires exclusive access.
 pub(crate) fn shards(
     node: &Node,
     queue: &Queue,
-    watched: Option<&Watched>,
+    watched: Option<&WatchedKeys>,
 ) -> (bool, SmallVec<[u16; 8]>) {
     let mut shards = SmallVec::new();
     let mut all = false;
@@ -80,10 +80,10 @@ pub(crate) fn shards(
         let request = owned.request();
         let Some(command) = node.table.resolve(request) else { continue };
         all |= command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards);
-        shards.extend(command.keys(request).map(|(_, key)| Place::of(key).shard()));
+        shards.extend(command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()));
     }
     for (_, key) in watched.iter().flat_map(|watched| &watched.keys) {
-        shards.push(Place::of(key).shard());
+        shards.push(KeyLocation::of(key).shard());
     }
     (all, shards)
 }

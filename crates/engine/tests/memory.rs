@@ -1,6 +1,7 @@
-//! What is known of memory that another thread frees. Alone in its process: others would allocate meanwhile.
+//! Tests the accounting of memory that another thread frees. It runs in its own process, because other tests would
+//! allocate concurrently.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a test should fail if its setup fails")]
 
 use engine::memory::Memory;
 use tikv_jemallocator::Jemalloc;
@@ -9,7 +10,7 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 #[test]
-fn what_another_thread_frees_of_the_bytes_not_counted_is_seen_at_once() {
+fn uncounted_bytes_freed_by_another_thread_are_seen_immediately() {
     let memory = Memory::default();
     let not_counted = vec![1u8; 4 << 20];
     memory.confirm();

@@ -1,19 +1,19 @@
-//! CLIENT LIST as series: what each connection is and holds.
+//! Per-client metrics from CLIENT LIST.
 
 use crate::page::{Kind, Page};
 
-/// What is wanted of it.
+/// The client metrics to collect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted {
-    /// Series for each client.
+pub(crate) struct ClientSelection {
+    /// Whether to export series for each client.
     pub(crate) each: bool,
-    /// With its port.
+    /// Whether to add the client's port as a label.
     pub(crate) ports: bool,
-    /// How many have been idle for longer than so many seconds; 0 does not count them.
+    /// Clients idle for longer than this many seconds are counted; 0 disables the count.
     pub(crate) idle_s: u64,
 }
 
-/// Numbers of a client, by the field that has them.
+/// The numeric fields of a client, with their series.
 const NUMBERS: [(&str, &str); 9] = [
     ("omem", "output_buffer_memory_usage_bytes"),
     ("tot-mem", "total_memory_consumed_bytes"),
@@ -26,7 +26,7 @@ const NUMBERS: [(&str, &str); 9] = [
     ("ssub", "shard_channel_subscriptions_count"),
 ];
 
-/// Those that only newer servers have.
+/// The fields that only newer servers report.
 const NEWER: [(&str, &str, Kind); 4] = [
     ("watch", "shard_channel_watched_keys", Kind::Gauge),
     ("read-events", "read_events_total", Kind::Counter),
@@ -34,8 +34,8 @@ const NEWER: [(&str, &str, Kind); 4] = [
     ("avg-pipeline-len-cnt", "pipeline_batches_total", Kind::Counter),
 ];
 
-/// Adds the series of `list`, which a server said at `now` seconds.
-pub(crate) fn collect(page: &mut Page, list: &str, wanted: Wanted, now: f64) {
+/// Adds the series for `list`, a CLIENT LIST reply received at `now` in Unix seconds.
+pub(crate) fn collect(page: &mut Page, list: &str, selection: ClientSelection, now: f64) {
     let mut idle = 0.0;
     for line in list.lines().filter(|line| line.starts_with("id=")) {
         let field = |name: &str| {
@@ -43,16 +43,16 @@ pub(crate) fn collect(page: &mut Page, list: &str, wanted: Wanted, now: f64) {
         };
         let number = |name: &str| field(name).and_then(|text| text.parse::<f64>().ok());
         let seconds = field("idle").and_then(|idle| idle.parse::<u64>().ok()).unwrap_or_default();
-        // Those that wait for something are not idle: blocked, subscribed, replicas and monitors.
+        // Blocked clients, subscribers, replication links and monitors do not count as idle.
         let waits = field("flags").unwrap_or_default().contains(['b', 'P', 'M', 'S', 'O']);
-        if seconds > wanted.idle_s && !waits {
+        if seconds > selection.idle_s && !waits {
             idle += 1.0;
         }
-        if wanted.each {
-            client(page, &field, &number, wanted.ports, now);
+        if selection.each {
+            client(page, &field, &number, selection.ports, now);
         }
     }
-    if wanted.idle_s > 0 {
+    if selection.idle_s > 0 {
         page.gauge("idle_clients", idle, &[]);
     }
 }
@@ -96,15 +96,15 @@ fn client<'a>(
 mod tests {
     use super::*;
 
-    /// A line of stock 7.0.15.
+    /// A line from Redis 7.0.15.
     const LIST: &str = "id=7 addr=[::1]:63508 laddr=[::1]:6379 fd=8 name=app age=100 idle=60 flags=N db=2 \
         sub=1 psub=0 ssub=0 multi=-1 qbuf=26 qbuf-free=20448 argv-mem=10 multi-mem=0 rbs=1024 rbp=0 obl=0 oll=0 \
         omem=0 tot-mem=22298 events=r cmd=get user=default redir=-1 resp=2\n";
 
     #[test]
-    fn a_client_is_told_by_id_and_name() {
+    fn client_series_are_labeled_with_id_and_name() {
         let mut page = Page::new("redis");
-        collect(&mut page, LIST, Wanted { each: true, ports: true, idle_s: 30 }, 1000.0);
+        collect(&mut page, LIST, ClientSelection { each: true, ports: true, idle_s: 30 }, 1000.0);
         let page = page.to_string();
         for line in [
             r#"redis_connected_client_info{db="2",flags="N",host="[::1]",id="7",name="app",port="63508",resp="2",user="default"} 1"#,

@@ -1,29 +1,29 @@
-//! What a node says of its cluster, and where the other nodes are.
+//! Cluster metrics, and the addresses of a cluster's nodes.
 
-use crate::asker::{Asker, number};
+use crate::connection::{Connection, number};
 use crate::info;
 use crate::page::Page;
 use resp::Value;
 
-/// Adds what CLUSTER INFO says.
-pub(crate) fn collect(page: &mut Page, asker: &mut Asker, slots: bool) {
-    let Ok(text) = asker.text(&["CLUSTER", "INFO"]) else { return };
+/// Adds the series from CLUSTER INFO.
+pub(crate) fn collect(page: &mut Page, connection: &mut Connection, slots: bool) {
+    let Ok(text) = connection.text(&["CLUSTER", "INFO"]) else { return };
     for (field, value) in text.lines().filter_map(|line| line.split_once(':')) {
         info::plain(page, field, value, false);
     }
     if slots {
-        self::slots(page, asker);
+        self::slots(page, connection);
     }
 }
 
-/// Four series for each slot that the node has.
-fn slots(page: &mut Page, asker: &mut Asker) {
-    let rows = asker.ask(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"]);
+/// Adds four series for each slot that the node owns.
+fn slots(page: &mut Page, connection: &mut Connection) {
+    let rows = connection.query(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"]);
     for row in rows.iter().filter_map(Value::as_array).flatten() {
-        let Some([slot, told]) = row.as_array() else { continue };
+        let Some([slot, reply]) = row.as_array() else { continue };
         let Some(slot) = slot.as_integer().map(|slot| slot.to_string()) else { continue };
         let labels = [("slot", slot.as_str())];
-        for (name, count) in told.as_pairs().unwrap_or_default() {
+        for (name, count) in reply.as_pairs().unwrap_or_default() {
             let Some(count) = number(count) else { continue };
             match name.as_text().as_deref() {
                 Some("key-count") => page.gauge("cluster_slot_key_count", count, &labels),
@@ -40,10 +40,10 @@ fn slots(page: &mut Page, asker: &mut Asker) {
     }
 }
 
-/// The nodes of a text of CLUSTER NODES, as `host:port`; by the names that they have announced if `named`.
+/// Returns the nodes in a CLUSTER NODES reply as `host:port`. With `named`, uses their announced hostnames.
 pub(crate) fn nodes(text: &str, named: bool) -> Vec<String> {
     let node = |line: &str| {
-        // `ip:port@busport`, perhaps with `,hostname` and more behind it.
+        // The format is `ip:port@busport`, optionally followed by `,hostname` and other fields.
         let (address, rest) = line.split(' ').nth(1)?.split_once('@')?;
         let (ip, port) = address.rsplit_once(':')?;
         let name = rest.split(',').nth(1).filter(|name| named && !name.is_empty());
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_told_by_address_or_by_name() {
+    fn nodes_are_listed_by_address_or_hostname() {
         let text = "a1 127.0.0.1:7002@17002 master - 0 1 3 connected 10923-16383\n\
                     b2 127.0.0.1:7003@17003,db3 slave a1 0 1 3 connected\n\
                     c3 127.0.0.1:7004@17004,,shard-id=x slave a1 0 1 3 connected\n\nx\nd4 :0@0 noaddr\n";

@@ -1,8 +1,8 @@
-//! One scrape: everything that a server is asked, in order, and the series that come of it.
+//! One scrape: the sequence of queries to a server, and the resulting series.
 //!
-//! Only INFO must be answered. What a server does not know or does not allow leaves its series out.
+//! Only INFO is required. If the server does not support or permit another command, its series are omitted.
 
-use crate::asker::{Asker, texts};
+use crate::connection::{Connection, texts};
 use crate::info::{self, Info};
 use crate::keys::{self, Finder};
 use crate::page::Page;
@@ -10,23 +10,23 @@ use crate::target::Target;
 use crate::{clients, cluster, config, logs, modules, script, sentinel};
 use base::Millis;
 
-/// Databases that a server has if it does not say.
+/// The number of databases to assume if the server does not report it.
 const DATABASES: usize = 16;
-/// Those that series are made for at most.
+/// The maximum number of databases to export series for.
 const DATABASES_MAX: usize = 1024;
 
-/// What is wanted of a server.
-#[allow(clippy::struct_excessive_bools, reason = "each is an option of its own")]
+/// The metrics to collect from a server.
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent option")]
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
-    /// What CONFIG is called there; `None` does not ask.
+pub struct MetricSelection {
+    /// The name of the CONFIG command on the server; `None` skips it.
     pub(crate) config: Option<String>,
-    pub(crate) settings: config::Wanted,
-    pub(crate) keys: keys::Wanted,
-    pub(crate) clients: clients::Wanted,
-    /// Series about keys only from replicas.
-    pub(crate) spares_primary: bool,
-    /// Keys may be at other nodes.
+    pub(crate) settings: config::ConfigSelection,
+    pub(crate) keys: keys::KeySelection,
+    pub(crate) clients: clients::ClientSelection,
+    /// Whether to collect key metrics from replicas only.
+    pub(crate) skips_keys_on_primary: bool,
+    /// Whether keys may be on other cluster nodes.
     pub(crate) is_cluster: bool,
     pub(crate) slots: bool,
     pub(crate) key_sizes: bool,
@@ -37,123 +37,130 @@ pub struct Wanted {
     pub(crate) no_histograms: bool,
     pub(crate) no_slow_log: bool,
     pub(crate) no_command_log: bool,
-    /// Every series says which role the server has.
+    /// Whether to label every series with the server's role.
     pub(crate) labels_role: bool,
-    /// The name that the connection gets.
+    /// The client name to set on the connection.
     pub(crate) client_name: Option<&'static str>,
-    /// Names and texts of scripts that give series.
+    /// The file names and sources of the Lua scripts that produce series.
     pub(crate) scripts: Vec<(String, String)>,
     pub(crate) scripts_read: bool,
 }
 
-impl Wanted {
-    /// What is wanted if nothing is said: all that costs the server little.
-    pub fn usual() -> Wanted {
-        Wanted { config: Some("CONFIG".to_owned()), empty_databases: true, ..Wanted::default() }
+impl MetricSelection {
+    /// Returns the default selection: all metrics that are cheap for the server.
+    pub fn standard() -> MetricSelection {
+        MetricSelection {
+            config: Some("CONFIG".to_owned()),
+            empty_databases: true,
+            ..MetricSelection::default()
+        }
     }
 }
 
-/// Adds what the server behind `asker` says. `target` leads to the other nodes of its cluster, if keys are wanted
-/// from there; what goes wrong on the way is told to `complain`.
+/// Scrapes the server on `connection` into `page`. `target` is used to reach other cluster nodes for key metrics. Non-fatal
+/// errors are passed to `on_error`.
 ///
 /// # Errors
-/// Why the server cannot be scraped.
+/// Returns an error if INFO or a user script fails.
 pub(crate) fn collect(
     page: &mut Page,
-    asker: &mut Asker,
+    connection: &mut Connection,
     target: Option<&Target>,
-    wanted: &Wanted,
-    complain: &dyn Fn(String),
+    selection: &MetricSelection,
+    on_error: &dyn Fn(String),
 ) -> Result<(), String> {
-    if let Some(name) = wanted.client_name
-        && let Err(text) = asker.ask(&["CLIENT", "SETNAME", name])
+    if let Some(name) = selection.client_name
+        && let Err(text) = connection.query(&["CLIENT", "SETNAME", name])
     {
-        complain(format!("Couldn't set client name, err: {text}"));
+        on_error(format!("Couldn't set client name, err: {text}"));
     }
-    // Managed servers may refuse the argument.
-    let text = asker.text(&["INFO", "ALL"]).or_else(|_| asker.text(&["INFO"]))?;
+    // Managed services may reject the argument.
+    let text = connection.text(&["INFO", "ALL"]).or_else(|_| connection.text(&["INFO"]))?;
     let info = Info::read(&text);
-    if wanted.labels_role {
+    if selection.labels_role {
         page.label_all("instance_role", info.get("role"));
     }
-    let settings =
-        wanted.config.as_ref().and_then(|config| asker.ask(&[config.as_str(), "GET", "*"]).ok());
+    let settings = selection
+        .config
+        .as_ref()
+        .and_then(|config| connection.query(&[config.as_str(), "GET", "*"]).ok());
     let settings = settings.as_ref().map(texts).unwrap_or_default();
-    config::collect(page, &settings, wanted.settings);
+    config::collect(page, &settings, selection.settings);
     let is_node = info.get("cluster_enabled") == "1";
     if is_node {
-        cluster::collect(page, asker, wanted.slots);
+        cluster::collect(page, connection, selection.slots);
     }
     let databases = databases(&settings, is_node);
-    let of_info = info::Wanted {
-        empty_databases: if wanted.empty_databases { databases } else { 0 },
-        key_sizes: wanted.key_sizes,
-        system: wanted.system,
+    let of_info = info::InfoSelection {
+        empty_databases: if selection.empty_databases { databases } else { 0 },
+        key_sizes: selection.key_sizes,
+        system: selection.system,
     };
     info::collect(page, &info, of_info, seconds());
-    if !wanted.no_histograms {
-        logs::latency(page, asker, &info);
+    if !selection.no_histograms {
+        logs::latency(page, connection, &info);
     }
-    if !wanted.spares_primary || info.get("role") == "slave" {
-        let cluster = target.filter(|_| wanted.is_cluster);
-        keys::collect(page, &mut Finder::new(asker, cluster), &wanted.keys, complain);
+    if !selection.skips_keys_on_primary || info.get("role") == "slave" {
+        let cluster = target.filter(|_| selection.is_cluster);
+        keys::collect(page, &mut Finder::new(connection, cluster), &selection.keys, on_error);
     }
-    if !wanted.no_slow_log {
-        logs::slow(page, asker);
+    if !selection.no_slow_log {
+        logs::slow(page, connection);
     }
-    if !wanted.no_command_log {
-        logs::commands(page, asker, wanted.config.as_deref());
+    if !selection.no_command_log {
+        logs::commands(page, connection, selection.config.as_deref());
     }
-    key_groups(page, asker, &wanted.keys, databases, complain);
-    let of_sentinel = sentinel::Wanted {
-        peers: wanted.sentinel_peers,
-        settings: wanted.settings.all.then_some(wanted.settings.redacted),
+    key_groups(page, connection, &selection.keys, databases, on_error);
+    let of_sentinel = sentinel::SentinelSelection {
+        peers: selection.sentinel_peers,
+        settings: selection.settings.all.then_some(selection.settings.redacted),
     };
-    sentinel::collect(page, asker, &info, of_sentinel);
-    if wanted.clients.each || wanted.clients.idle_s > 0 {
-        match asker.text(&["CLIENT", "LIST"]) {
-            Ok(list) => clients::collect(page, &list, wanted.clients, seconds()),
-            Err(text) => complain(format!("CLIENT LIST err: {text}")),
+    sentinel::collect(page, connection, &info, of_sentinel);
+    if selection.clients.each || selection.clients.idle_s > 0 {
+        match connection.text(&["CLIENT", "LIST"]) {
+            Ok(list) => clients::collect(page, &list, selection.clients, seconds()),
+            Err(text) => on_error(format!("CLIENT LIST err: {text}")),
         }
     }
-    if wanted.modules {
-        modules::collect(page, asker);
+    if selection.modules {
+        modules::collect(page, connection);
     }
-    for (name, text) in &wanted.scripts {
-        script::collect(page, asker, (name, text), wanted.scripts_read)?;
+    for (name, text) in &selection.scripts {
+        script::collect(page, connection, (name, text), selection.scripts_read)?;
     }
     Ok(())
 }
 
 fn key_groups(
     page: &mut Page,
-    asker: &mut Asker,
-    wanted: &keys::Wanted,
+    connection: &mut Connection,
+    selection: &keys::KeySelection,
     databases: usize,
-    complain: &dyn Fn(String),
+    on_error: &dyn Fn(String),
 ) {
-    let began = base::clock::monotonic();
-    let limits = (databases, wanted.batch, wanted.groups_max);
-    if let Err(text) = keys::groups::collect(page, asker, &wanted.groups, limits) {
-        complain(format!("key groups: {text}"));
+    let started = base::clock::monotonic();
+    let limits = (databases, selection.batch, selection.groups_max);
+    if let Err(text) = keys::groups::collect(page, connection, &selection.groups, limits) {
+        on_error(format!("key groups: {text}"));
     }
-    let took = base::clock::monotonic().since(began).0;
+    let took = base::clock::monotonic().since(started).0;
     let took = f64::from(u32::try_from(took).unwrap_or(u32::MAX));
     page.gauge("last_key_groups_scrape_duration_milliseconds", took, &[]);
 }
 
 fn databases(settings: &[(String, String)], is_node: bool) -> usize {
-    let told = |name| crate::asker::find(settings, name)?.parse::<usize>().ok();
-    let count = if is_node { told("cluster-databases").or(Some(1)) } else { told("databases") };
+    let setting = |name| crate::connection::find(settings, name)?.parse::<usize>().ok();
+    let count =
+        if is_node { setting("cluster-databases").or(Some(1)) } else { setting("databases") };
     count.filter(|count| *count > 0).unwrap_or(DATABASES).min(DATABASES_MAX)
 }
 
-/// Seconds since the Unix epoch.
+/// Returns the seconds since the Unix epoch.
 pub(crate) fn seconds() -> f64 {
     std::time::Duration::from_millis(base::clock::unix().0).as_secs_f64()
 }
 
-/// Seconds since then, by the clock that never goes back.
-pub(crate) fn seconds_since(began: Millis) -> f64 {
-    std::time::Duration::from_millis(base::clock::monotonic().since(began).0).as_secs_f64()
+/// Returns the seconds since the monotonic time `started`.
+pub(crate) fn seconds_since(started: Millis) -> f64 {
+    std::time::Duration::from_millis(base::clock::monotonic().since(started).0).as_secs_f64()
 }

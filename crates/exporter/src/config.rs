@@ -1,24 +1,24 @@
-//! What CONFIG GET says, as series.
+//! Metrics from CONFIG GET.
 
-use crate::asker::find;
+use crate::connection::find;
 use crate::page::Page;
 
-/// Settings with a series of their own.
+/// The settings that always have their own series.
 const ALWAYS: [&str; 4] = ["io-threads", "maxclients", "maxmemory", "repl-backlog-size"];
 
-/// What of the settings is wanted besides the usual.
+/// The optional configuration metrics to collect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted {
-    /// A series for each setting.
+pub(crate) struct ConfigSelection {
+    /// Whether to export a series for each setting.
     pub(crate) all: bool,
-    /// Without those that may hold a secret.
+    /// Whether to omit settings that may hold a secret.
     pub(crate) redacted: bool,
-    /// The size of the snapshot, which takes its file.
+    /// Whether to export the size of the RDB file, which requires access to the file.
     pub(crate) rdb_size: bool,
 }
 
 /// Adds the series of `settings`.
-pub(crate) fn collect(page: &mut Page, settings: &[(String, String)], wanted: Wanted) {
+pub(crate) fn collect(page: &mut Page, settings: &[(String, String)], selection: ConfigSelection) {
     for name in ALWAYS {
         if let Some(Ok(number)) = find(settings, name).map(str::parse) {
             page.gauge(&format!("config_{}", name.replace('-', "_")), number, &[]);
@@ -27,15 +27,15 @@ pub(crate) fn collect(page: &mut Page, settings: &[(String, String)], wanted: Wa
     if let Some(limits) = find(settings, "client-output-buffer-limit") {
         output_limits(page, limits);
     }
-    if wanted.all {
-        each(page, settings, wanted.redacted, "");
+    if selection.all {
+        each(page, settings, selection.redacted, "");
     }
-    if wanted.rdb_size {
+    if selection.rdb_size {
         rdb_size(page, settings);
     }
 }
 
-/// A series for every setting, and one more for those that are numbers. Their names begin with `prefix`.
+/// Adds a series for every setting, and a second one for numeric settings. The series names start with `prefix`.
 pub(crate) fn each(page: &mut Page, settings: &[(String, String)], redacted: bool, prefix: &str) {
     for (name, value) in settings.iter().filter(|(name, _)| !redacted || !is_secret(name)) {
         let labels = [("key", name.as_str()), ("value", value.as_str())];
@@ -54,7 +54,8 @@ fn is_secret(name: &str) -> bool {
         || name.contains("password")
 }
 
-/// `normal 0 0 0 slave 268435456 67108864 60 ...`: class, hard and soft limit, seconds above the soft one.
+/// Parses `normal 0 0 0 slave 268435456 67108864 60 ...`: class, hard limit, soft limit, and seconds allowed above the
+/// soft limit.
 fn output_limits(page: &mut Page, text: &str) {
     let words: Vec<&str> = text.split_whitespace().collect();
     for limits in words.chunks_exact(4) {
@@ -71,7 +72,7 @@ fn output_limits(page: &mut Page, text: &str) {
     }
 }
 
-/// The file is on the server's machine, which must be this one, and is looked up only if its name is a plain one.
+/// Adds the size of the RDB file. The server must run on this host, and `dbfilename` must be a plain file name.
 #[allow(clippy::cast_precision_loss, reason = "metrics are floating-point numbers")]
 fn rdb_size(page: &mut Page, settings: &[(String, String)]) {
     let (Some(dir), Some(name)) = (find(settings, "dir"), find(settings, "dbfilename")) else {
@@ -93,18 +94,18 @@ fn rdb_size(page: &mut Page, settings: &[(String, String)]) {
 mod tests {
     use super::*;
 
-    fn page(settings: &[(&str, &str)], wanted: Wanted) -> String {
+    fn page(settings: &[(&str, &str)], selection: ConfigSelection) -> String {
         let mut page = Page::new("redis");
         let settings: Vec<_> = settings.iter().map(|(a, b)| ((*a).into(), (*b).into())).collect();
-        collect(&mut page, &settings, wanted);
+        collect(&mut page, &settings, selection);
         page.to_string()
     }
 
     #[test]
-    fn limits_are_told_by_class() {
+    fn output_limits_are_labeled_by_class() {
         let text = page(
             &[("maxclients", "10000"), ("client-output-buffer-limit", "normal 0 0 0 slave 9 8 60")],
-            Wanted::default(),
+            ConfigSelection::default(),
         );
         for line in [
             "redis_config_maxclients 10000",
@@ -116,11 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn secrets_stay_out_unless_they_are_asked_for() {
+    fn secrets_are_omitted_unless_redaction_is_disabled() {
         let settings =
             [("requirepass", "s3"), ("tls-key-file-pass", "s3"), ("sentinel-requirepass", "s3")];
-        let all = Wanted { all: true, redacted: true, ..Wanted::default() };
+        let all = ConfigSelection { all: true, redacted: true, ..ConfigSelection::default() };
         assert!(!page(&settings, all).contains("s3"));
-        assert_eq!(page(&settings, Wanted { redacted: false, ..all }).matches("s3").count(), 3);
+        assert_eq!(
+            page(&settings, ConfigSelection { redacted: false, ..all }).matches("s3").count(),
+            3
+        );
     }
 }

@@ -1,11 +1,11 @@
-//! Which fields of INFO are series, of which kind, and what they are called there.
+//! Maps INFO fields to the names and types of their series.
 //!
-//! The names are those of `redis_exporter`, which dashboards and rules ask for; they say a unit where the field's own
-//! name does not. Some gauges end in `_total` there, and some counters do not: what reads them counts on it.
+//! The names are those of `redis_exporter`, which existing dashboards and rules query. They add a unit where the field
+//! name has none. Some of its gauges end in `_total` and some of its counters do not; consumers depend on that.
 
 use crate::page::Kind;
 
-/// The kind of the series that `field` is, and its name; `None` if it is none.
+/// Returns the type and the name of the series for `field`, or `None` if the field is not exported.
 pub(crate) fn series(field: &str) -> Option<(Kind, &'static str)> {
     let same = |names: &[&'static str]| names.binary_search(&field).ok().map(|at| names[at]);
     let renamed = |names: &[(&str, &'static str)]| {
@@ -16,14 +16,14 @@ pub(crate) fn series(field: &str) -> Option<(Kind, &'static str)> {
     gauge.map(|name| (Kind::Gauge, name)).or_else(|| counter().map(|name| (Kind::Counter, name)))
 }
 
-/// The field that is the series `name`, if it is one of these.
+/// Returns the INFO field of the series `name`, if there is one.
 pub(crate) fn field(name: &str) -> Option<&'static str> {
     let same = GAUGES.iter().chain(COUNTERS).find(|field| **field == name).copied();
     let mut renamed = RENAMED_GAUGES.iter().chain(RENAMED_COUNTERS);
     same.or_else(|| renamed.find(|(_, series)| *series == name).map(|(field, _)| *field))
 }
 
-/// Gauges that are called as their fields, in order.
+/// Gauges that have the name of their field, sorted.
 const GAUGES: &[&str] = &[
     "active_clients",
     "active_defrag_running",
@@ -130,7 +130,7 @@ const GAUGES: &[&str] = &[
     "watching_clients",
 ];
 
-/// Gauges under other names.
+/// Gauges whose name differs from their field, sorted by field.
 const RENAMED_GAUGES: &[(&str, &str)] = &[
     ("active_defrag_hits", "defrag_hits"),
     ("active_defrag_key_hits", "defrag_key_hits"),
@@ -219,7 +219,7 @@ const RENAMED_GAUGES: &[(&str, &str)] = &[
     ("used_memory_vm_total", "memory_used_vm_total"),
 ];
 
-/// Counters that are called as their fields.
+/// Counters that have the name of their field, sorted.
 const COUNTERS: &[&str] = &[
     "dump_payload_sanitizations",
     "io_threaded_reads_processed",
@@ -243,7 +243,7 @@ const COUNTERS: &[&str] = &[
     "unexpected_error_replies",
 ];
 
-/// Counters under other names.
+/// Counters whose name differs from their field, sorted by field.
 const RENAMED_COUNTERS: &[(&str, &str)] = &[
     ("acl_access_denied_auth", "acl_access_denied_auth_total"),
     ("acl_access_denied_channel", "acl_access_denied_channel_total"),

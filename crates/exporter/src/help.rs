@@ -1,58 +1,58 @@
-//! One line about each series: where its number comes from, for whoever meets it in Prometheus.
+//! The `# HELP` text of each series, which names the source of its value.
 
 use crate::fields;
 
-/// Series by how their names begin, the longest first where one begins another.
+/// Help texts by name prefix. Where one prefix starts with another, the longer one comes first.
 const ORIGINS: &[(&str, &str)] = &[
-    ("active_time_io_thread", "Seconds that a thread of the server has worked."),
-    ("cluster_slot_", "Of each slot, as CLUSTER SLOT-STATS says."),
-    ("cluster_", "As CLUSTER INFO says."),
-    ("commandlog_", "Lengths and limits of the logs of COMMANDLOG."),
-    ("commands_latencies_usec", "Microseconds of each command, as LATENCY HISTOGRAM says."),
-    ("commands_", "Of each command, as INFO commandstats says."),
-    ("config_", "As CONFIG GET says."),
-    ("connected_client_", "Of each client, as CLIENT LIST says."),
-    ("connected_slave_", "Of each replica, as its primary says."),
-    ("db_", "Of each database, as INFO keyspace says."),
-    ("errors_total", "Error replies by their codes."),
-    ("exporter_", "Of whoever asks the server."),
-    ("idle_clients", "Clients that have been idle for long."),
-    ("instance_info", "What the server is; always 1."),
-    ("io_thread_", "Of each thread that reads and writes for clients."),
-    ("key_group_", "Of each group of keys."),
-    ("key", "Of keys that were asked for."),
-    ("last_key_groups", "Milliseconds that looking at groups of keys took."),
-    ("last_slow_execution", "Seconds that the last slow command took."),
-    ("latency_percentiles_usec", "Microseconds within which commands were done."),
-    ("latency_spike_", "The last time that something took long, as LATENCY LATEST says."),
-    ("latest_fork_seconds", "Seconds that the last fork took."),
-    ("master_", "The link of a replica to its primary."),
-    ("module_info", "A module that is loaded; always 1."),
-    ("number_of_distinct_key_groups", "Groups of keys."),
-    ("rdb_current_size_bytes", "The size of the snapshot's file."),
-    ("replication_lag", "Seconds that the slowest replica is behind."),
-    ("script_", "What the collecting script returned."),
-    ("sentinel_failovers_total", "Failovers that this sentinel has seen."),
+    ("active_time_io_thread", "Active time of each I/O thread, in seconds."),
+    ("cluster_slot_", "Per-slot statistic from CLUSTER SLOT-STATS."),
+    ("cluster_", "Value from CLUSTER INFO."),
+    ("commandlog_", "Length or limit of a COMMANDLOG log."),
+    ("commands_latencies_usec", "Command latency in microseconds, from LATENCY HISTOGRAM."),
+    ("commands_", "Per-command statistic from INFO commandstats."),
+    ("config_", "Setting from CONFIG GET."),
+    ("connected_client_", "Per-client value from CLIENT LIST."),
+    ("connected_slave_", "Per-replica value, as reported by the primary."),
+    ("db_", "Per-database statistic from INFO keyspace."),
+    ("errors_total", "Number of error replies, by error code."),
+    ("exporter_", "Metric of the exporter itself."),
+    ("idle_clients", "Number of clients idle for longer than the threshold."),
+    ("instance_info", "Information about the server; always 1."),
+    ("io_thread_", "Statistic of each I/O thread."),
+    ("key_group_", "Statistic of each key group."),
+    ("key", "Statistic of the selected keys."),
+    ("last_key_groups", "Duration of the last key group scan, in milliseconds."),
+    ("last_slow_execution", "Duration of the last slow command, in seconds."),
+    ("latency_percentiles_usec", "Command latency percentiles, in microseconds."),
+    ("latency_spike_", "Last latency spike of each event, from LATENCY LATEST."),
+    ("latest_fork_seconds", "Duration of the last fork, in seconds."),
+    ("master_", "State of the replica's link to its primary."),
+    ("module_info", "Information about a loaded module; always 1."),
+    ("number_of_distinct_key_groups", "Number of distinct key groups."),
+    ("rdb_current_size_bytes", "Size of the RDB file, in bytes."),
+    ("replication_lag", "Lag of the slowest replica, in seconds."),
+    ("script_", "Result of a Lua script given with --script."),
+    ("sentinel_failovers_total", "Number of failovers that this sentinel has observed."),
     (
         "sentinel_last_failover_",
-        "The last failover, and how long after the primary was called down.",
+        "Time of the last failover, or its duration since the primary was marked down.",
     ),
-    ("sentinel_", "As the sentinel says."),
-    ("slave_", "What a replica says of itself."),
-    ("slowlog_l", "Length of the slow log, and the number of its last entry."),
-    ("start_time_seconds", "When it started, in seconds since the Unix epoch."),
-    ("stream_", "Of each stream, as XINFO says."),
-    ("target_scrape_request_errors", "Requests for other servers that named none."),
+    ("sentinel_", "Value reported by Sentinel."),
+    ("slave_", "Replication state, as reported by the replica."),
+    ("slowlog_l", "Length of the slow log, or the ID of its last entry."),
+    ("start_time_seconds", "Start time, in seconds since the Unix epoch."),
+    ("stream_", "Per-stream value from XINFO."),
+    ("target_scrape_request_errors", "Number of invalid /scrape requests."),
     ("tls_certificate_info", "The serial number of a certificate."),
-    ("total_system_memory_bytes", "The memory of the server's machine."),
-    ("up", "Whether the server answers."),
-    ("", "Of this process, as the system says."),
+    ("total_system_memory_bytes", "Total memory of the server's host, in bytes."),
+    ("up", "Whether the server could be scraped."),
+    ("", "Process statistic from the operating system."),
 ];
 
-/// The line about the series `name`, which has no namespace.
+/// Returns the help text of the series `name`, given without the namespace.
 pub(crate) fn of(name: &str) -> String {
     if let Some(field) = fields::field(name) {
-        return format!("INFO's field {field}.");
+        return format!("Value of the INFO field {field}.");
     }
     let found = ORIGINS.iter().find(|(begin, _)| name.starts_with(begin));
     found.map_or("", |(_, text)| *text).to_owned()
@@ -63,13 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_series_is_explained_by_where_it_comes_from() {
+    fn help_names_the_source_of_a_series() {
         for (name, text) in [
-            ("memory_used_bytes", "INFO's field used_memory."),
-            ("blocked_clients", "INFO's field blocked_clients."),
-            ("sentinel_masters", "As the sentinel says."),
-            ("cluster_slot_key_count", "Of each slot, as CLUSTER SLOT-STATS says."),
-            ("open_fds", "Of this process, as the system says."),
+            ("memory_used_bytes", "Value of the INFO field used_memory."),
+            ("blocked_clients", "Value of the INFO field blocked_clients."),
+            ("sentinel_masters", "Value reported by Sentinel."),
+            ("cluster_slot_key_count", "Per-slot statistic from CLUSTER SLOT-STATS."),
+            ("open_fds", "Process statistic from the operating system."),
         ] {
             assert_eq!(of(name), text, "{name}");
         }

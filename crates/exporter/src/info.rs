@@ -1,7 +1,7 @@
-//! What INFO says, as series.
+//! Metrics from INFO.
 //!
-//! Most fields are a number under a name of their own ([`fields`]); the rest are lines about one of several things
-//! (a command, a database, a replica), which become labels.
+//! Most fields are a single number with its own series ([`fields`]). The others describe one of several items (a
+//! command, a database, a replica), which becomes a label.
 
 mod commands;
 
@@ -9,15 +9,15 @@ use crate::fields;
 use crate::page::{Kind, Page};
 use commands::Commands;
 
-/// A text of INFO, taken apart once.
+/// A parsed INFO reply.
 #[derive(Debug)]
 pub struct Info<'a> {
-    /// Section, field and value, as they stand there.
+    /// The section, field and value of each line, in order.
     lines: Vec<(&'a str, &'a str, &'a str)>,
 }
 
 impl<'a> Info<'a> {
-    /// Reads what INFO answered. Lines that say nothing are passed over.
+    /// Parses an INFO reply. Lines without a field are skipped.
     pub fn read(text: &'a str) -> Info<'a> {
         let mut section = "";
         let mut lines = Vec::new();
@@ -31,41 +31,41 @@ impl<'a> Info<'a> {
         Info { lines }
     }
 
-    /// The value of a field, empty if there is none.
+    /// Returns the value of a field, or an empty string if the field is absent.
     pub fn get(&self, name: &str) -> &'a str {
         self.find(name).unwrap_or_default()
     }
 
-    /// The same, if there is one.
+    /// Returns the value of a field, or `None` if the field is absent.
     pub(crate) fn find(&self, name: &str) -> Option<&'a str> {
         self.lines.iter().find(|(_, field, _)| *field == name).map(|(.., value)| *value)
     }
 
-    /// The number of a field; 0 if it has none.
+    /// Returns the numeric value of a field, or 0 if it is absent or not a number.
     pub fn number(&self, name: &str) -> f64 {
         self.get(name).parse().unwrap_or_default()
     }
 
-    /// Fields and values of one section.
+    /// Returns the fields and values of one section.
     pub fn section(&self, name: &str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let of_it = self.lines.iter().filter(move |(section, ..)| *section == name);
         of_it.map(|(_, field, value)| (*field, *value))
     }
 }
 
-/// What of INFO is wanted besides the usual.
+/// The optional INFO metrics to collect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted {
-    /// Series of databases without keys, up to this one.
+pub(crate) struct InfoSelection {
+    /// Empty databases with an index below this number get series too.
     pub(crate) empty_databases: usize,
-    /// How large the values are.
+    /// Whether to export the distribution of key sizes.
     pub(crate) key_sizes: bool,
-    /// The memory of the machine.
+    /// Whether to export the total memory of the host.
     pub(crate) system: bool,
 }
 
 /// Adds the series of `info`, read at `now` seconds.
-pub(crate) fn collect(page: &mut Page, info: &Info<'_>, wanted: Wanted, now: f64) {
+pub(crate) fn collect(page: &mut Page, info: &Info<'_>, selection: InfoSelection, now: f64) {
     let mut commands = Commands::default();
     for &(section, field, value) in &info.lines {
         match section {
@@ -74,21 +74,21 @@ pub(crate) fn collect(page: &mut Page, info: &Info<'_>, wanted: Wanted, now: f64
             "Errorstats" => error(page, field, value),
             "Threads" => thread(page, field, value),
             "Keysizes" => {
-                if wanted.key_sizes {
+                if selection.key_sizes {
                     key_sizes(page, field, value);
                 }
             }
-            // CLUSTER INFO says the same.
+            // CLUSTER INFO reports the same fields.
             "Cluster Info" => {}
             "Replication" if replication(page, info, field, value) => {}
             "Keyspace" if database(page, field, value) => {}
             "TLS" if certificate(page, field, value) => {}
-            _ => plain(page, field, value, wanted.system),
+            _ => plain(page, field, value, selection.system),
         }
     }
     commands.finish(page);
     server(page, info, now);
-    for index in 0..wanted.empty_databases {
+    for index in 0..selection.empty_databases {
         let name = format!("db{index}");
         if info.find(&name).is_none() {
             page.gauge("db_keys", 0.0, &[("db", &name)]);
@@ -97,7 +97,7 @@ pub(crate) fn collect(page: &mut Page, info: &Info<'_>, wanted: Wanted, now: f64
     }
 }
 
-/// A field that is one number, or a word that means 0 or 1.
+/// Adds a field whose value is a number, or a status word that maps to 0 or 1.
 pub(crate) fn plain(page: &mut Page, field: &str, value: &str, with_system: bool) {
     let number = match value {
         "ok" | "true" => 1.0,
@@ -114,8 +114,8 @@ pub(crate) fn plain(page: &mut Page, field: &str, value: &str, with_system: bool
         }
         Some((kind, name)) => page.number(name, kind, number, &[]),
         None if field.starts_with("cluster_") => {
-            let word = |letter: char| letter.is_ascii_alphanumeric();
-            page.gauge(&field.replace(|letter| !word(letter), "_"), number, &[]);
+            let word = |character: char| character.is_ascii_alphanumeric();
+            page.gauge(&field.replace(|character| !word(character), "_"), number, &[]);
         }
         None if field == "total_system_memory" && with_system => {
             page.gauge("total_system_memory_bytes", number, &[]);
@@ -128,7 +128,7 @@ pub(crate) fn plain(page: &mut Page, field: &str, value: &str, with_system: bool
     }
 }
 
-/// What is said of the server as a whole.
+/// Adds the series that describe the server as a whole.
 fn server(page: &mut Page, info: &Info<'_>, now: f64) {
     for field in ["hz", "configured_hz"] {
         if let Some(Ok(number)) = info.find(field).map(str::parse) {
@@ -168,9 +168,9 @@ fn server(page: &mut Page, info: &Info<'_>, now: f64) {
     }
 }
 
-/// A line about the link to the primary, or about a replica; false if it is about neither.
+/// Adds a field about the link to the primary or about a replica. Returns false for any other field.
 fn replication(page: &mut Page, info: &Info<'_>, field: &str, value: &str) -> bool {
-    // With several primaries, which KeyDB has, the second one's fields begin with `master_1_`.
+    // KeyDB supports several primaries; the fields of the second one start with `master_1_`.
     let (prefix, rest) = match field.strip_prefix("master_").map(|rest| rest.split_once('_')) {
         Some(Some((number, rest))) if number.parse::<u32>().is_ok() => {
             (format!("master_{number}"), rest)
@@ -190,23 +190,23 @@ fn replication(page: &mut Page, info: &Info<'_>, field: &str, value: &str) -> bo
     true
 }
 
-/// What a primary says of one replica.
+/// A replica, as reported by its primary.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Replica<'a> {
-    /// Where it listens.
+    /// The IP address of the replica.
     pub ip: &'a str,
-    /// Its port.
+    /// The port on which the replica listens.
     pub port: &'a str,
-    /// `online`, or how far its sync is.
+    /// `online`, or the stage of the replica's full sync.
     pub state: &'a str,
-    /// What it has acknowledged.
+    /// The offset that the replica has acknowledged.
     pub offset: f64,
-    /// Seconds since then; the oldest servers do not say.
+    /// The seconds since the last acknowledgment. Very old servers do not report it.
     pub lag: Option<f64>,
 }
 
 impl<'a> Replica<'a> {
-    /// Reads a line `slaveN`.
+    /// Parses a `slaveN` line.
     pub fn read(field: &str, value: &'a str) -> Option<Replica<'a>> {
         field.strip_prefix("slave")?.parse::<u32>().ok()?;
         Some(Replica {
@@ -278,7 +278,7 @@ fn thread(page: &mut Page, field: &str, value: &str) {
     }
 }
 
-/// How many values are as large as each bucket says; buckets are powers of two, written as `1K`.
+/// Adds the number of keys in each size bucket. Buckets are powers of two, written like `1K`.
 fn key_sizes(page: &mut Page, field: &str, value: &str) {
     let Some((db, rest)) = field.split_once("_distrib_") else { return };
     let Some((kind, measure)) = rest.rsplit_once('_') else { return };
@@ -306,7 +306,7 @@ fn certificate(page: &mut Page, field: &str, value: &str) -> bool {
     name.is_some()
 }
 
-/// The value of `name` in `a=1,b=2`.
+/// Returns the value of `name` in `a=1,b=2`.
 pub(crate) fn part<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }

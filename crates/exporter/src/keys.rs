@@ -1,48 +1,48 @@
-//! Series about single keys, for who asks for them: size, memory, value, and how many fit a pattern.
+//! Optional metrics about individual keys: size, memory usage, value, and the number of keys that match a pattern.
 
+mod finder;
 pub(crate) mod groups;
-mod place;
 pub(crate) mod streams;
 
-use crate::asker::{Asker, number};
+use crate::connection::{Connection, number};
 use crate::page::Page;
-pub(crate) use place::{Finder, Place, parse};
+pub(crate) use finder::{Finder, KeyRef, parse};
 use resp::Value;
 use std::borrow::Cow;
 
-/// Keys whose questions are sent together.
+/// The number of keys that are queried in one pipeline.
 const KEYS_AT_ONCE: usize = 100;
 
-/// What of the keys is wanted: lists as `db3=pattern,...`, without a database for the first one.
+/// The key metrics to collect. Lists have the form `db3=pattern,...`; the database defaults to 0.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wanted {
-    /// Keys, or patterns of keys.
+pub(crate) struct KeySelection {
+    /// The keys or key patterns to check.
     pub(crate) check: String,
-    /// Keys.
+    /// The exact keys to check.
     pub(crate) single: String,
-    /// Streams, or patterns of them.
+    /// The streams or stream patterns to check.
     pub(crate) streams: String,
-    /// Streams.
+    /// The exact streams to check.
     pub(crate) single_streams: String,
-    /// Patterns of which only the number of keys is wanted.
+    /// The patterns whose matching keys are only counted.
     pub(crate) count: String,
-    /// Lua patterns whose captures are the names of groups of keys.
+    /// Lua patterns whose captures form the names of key groups.
     pub(crate) groups: String,
-    /// The groups that are told by name.
+    /// The maximum number of key groups that are exported by name.
     pub(crate) groups_max: usize,
-    /// Keys of one SCAN.
+    /// The COUNT of each SCAN.
     pub(crate) batch: u64,
-    /// No series holds the value of a key.
+    /// Whether to omit the values of keys.
     pub(crate) no_values: bool,
-    /// No series for each consumer of a stream.
+    /// Whether to omit the per-consumer series of streams.
     pub(crate) no_consumers: bool,
 }
 
-impl Wanted {
-    /// Whether the lists can be read.
+impl KeySelection {
+    /// Validates the key lists.
     ///
     /// # Errors
-    /// One line about the first that cannot.
+    /// Returns an error for the first list that cannot be parsed.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (name, list) in [
             ("check-keys", &self.check),
@@ -57,68 +57,75 @@ impl Wanted {
     }
 }
 
-/// Adds everything about keys. What cannot be had is told to `complain`.
+/// Adds all key metrics. Errors are passed to `on_error`.
 pub(crate) fn collect(
     page: &mut Page,
     finder: &mut Finder<'_>,
-    wanted: &Wanted,
-    complain: &dyn Fn(String),
+    selection: &KeySelection,
+    on_error: &dyn Fn(String),
 ) {
-    let places = |list: &str| parse(list).unwrap_or_default();
-    let mut keys = places(&wanted.single);
-    keys.extend(finder.expand(places(&wanted.check), wanted.batch, None, complain));
+    let key_refs = |list: &str| parse(list).unwrap_or_default();
+    let mut keys = key_refs(&selection.single);
+    keys.extend(finder.expand(key_refs(&selection.check), selection.batch, None, on_error));
     for keys in keys.chunk_by(|a, b| a.db == b.db).flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
-        if let Err(text) = some(page, finder, keys, wanted.no_values) {
-            complain(text);
+        if let Err(text) = collect_batch(page, finder, keys, selection.no_values) {
+            on_error(text);
         }
     }
-    for place in places(&wanted.count) {
-        match finder.scan(&place, wanted.batch, None) {
+    for key_ref in key_refs(&selection.count) {
+        match finder.scan(&key_ref, selection.batch, None) {
             Ok(found) => {
-                let (db, key) = (place.label(), place.text());
+                let (db, key) = (key_ref.label(), key_ref.text());
                 let labels = [("db", &*db), ("key", &*key)];
                 page.gauge("keys_count", count(found.len()), &labels);
             }
-            Err(text) => complain(text),
+            Err(text) => on_error(text),
         }
     }
-    let mut keys = places(&wanted.single_streams);
-    keys.extend(finder.expand(places(&wanted.streams), wanted.batch, Some("stream"), complain));
-    for place in keys {
-        if let Err(text) = streams::collect(page, finder, &place, !wanted.no_consumers) {
-            complain(format!("stream '{}': {text}", place.text()));
+    let mut keys = key_refs(&selection.single_streams);
+    keys.extend(finder.expand(
+        key_refs(&selection.streams),
+        selection.batch,
+        Some("stream"),
+        on_error,
+    ));
+    for key_ref in keys {
+        if let Err(text) = streams::collect(page, finder, &key_ref, !selection.no_consumers) {
+            on_error(format!("stream '{}': {text}", key_ref.text()));
         }
     }
 }
 
-/// Adds the series of keys of one database.
-fn some(
+/// Adds the series for a batch of keys from one database.
+fn collect_batch(
     page: &mut Page,
     finder: &mut Finder<'_>,
-    keys: &[Place],
+    keys: &[KeyRef],
     no_values: bool,
 ) -> Result<(), String> {
     let Some(first) = keys.first() else { return Ok(()) };
     finder.select(first)?;
-    let words = |words: &[&str], place: &Place| -> Vec<Vec<u8>> {
-        let words = words.iter().map(|word| word.as_bytes().to_vec());
-        words.chain([place.key.clone()]).collect()
+    let arguments = |arguments: &[&str], key_ref: &KeyRef| -> Vec<Vec<u8>> {
+        let arguments = arguments.iter().map(|word| word.as_bytes().to_vec());
+        arguments.chain([key_ref.key.clone()]).collect()
     };
-    let questions: Vec<_> = keys
+    let requests: Vec<_> = keys
         .iter()
-        .flat_map(|place| [words(&["TYPE"], place), words(&["MEMORY", "USAGE"], place)])
+        .flat_map(|key_ref| {
+            [arguments(&["TYPE"], key_ref), arguments(&["MEMORY", "USAGE"], key_ref)]
+        })
         .collect();
-    let told = finder.ask_all(&questions);
-    let (mut questions, mut asked) = (Vec::new(), Vec::new());
-    for (place, told) in keys.iter().zip(told.chunks_exact(2)) {
-        let [Ok(kind), memory] = told else { continue };
-        let (db, key) = (place.label(), place.text());
+    let reply = finder.query_all(&requests);
+    let (mut requests, mut pending) = (Vec::new(), Vec::new());
+    for (key_ref, reply) in keys.iter().zip(reply.chunks_exact(2)) {
+        let [Ok(kind), memory] = reply else { continue };
+        let (db, key) = (key_ref.label(), key_ref.text());
         let labels = [("db", &*db), ("key", &*key)];
         if let Some(bytes) = memory.as_ref().ok().and_then(number) {
             page.gauge("key_memory_usage_bytes", bytes, &labels);
         }
         let commands: &[&str] = match kind.as_text().as_deref() {
-            // A HyperLogLog is a string, too, and PFCOUNT refuses all others.
+            // A HyperLogLog is also a string, and PFCOUNT rejects all other strings.
             Some("string") if no_values => &["PFCOUNT", "STRLEN"],
             Some("string") => &["PFCOUNT", "STRLEN", "GET"],
             Some("list") => &["LLEN"],
@@ -129,25 +136,25 @@ fn some(
             Some("array") => &["ARCOUNT"],
             _ => continue,
         };
-        questions.extend(commands.iter().map(|command| words(&[command], place)));
-        asked.push((place, commands.len()));
+        requests.extend(commands.iter().map(|command| arguments(&[command], key_ref)));
+        pending.push((key_ref, commands.len()));
     }
-    let mut told = finder.ask_all(&questions).into_iter();
-    for (place, questions) in asked {
-        let answers: Vec<_> = told.by_ref().take(questions).collect();
-        let (db, key) = (place.label(), place.text());
-        one(page, &[("db", &db), ("key", &key)], &answers);
+    let mut reply = finder.query_all(&requests).into_iter();
+    for (key_ref, requests) in pending {
+        let replies: Vec<_> = reply.by_ref().take(requests).collect();
+        let (db, key) = (key_ref.label(), key_ref.text());
+        collect_key(page, &[("db", &db), ("key", &key)], &replies);
     }
     Ok(())
 }
 
-/// Adds size and value of one key. The size is the first answer that is none of an error.
-fn one(page: &mut Page, labels: &[(&str, &str); 2], answers: &[Result<Value, String>]) {
-    if let Some(size) = answers.iter().flatten().next().and_then(number) {
+/// Adds the size and the value of one key. The size is the first reply that is not an error.
+fn collect_key(page: &mut Page, labels: &[(&str, &str); 2], replies: &[Result<Value, String>]) {
+    if let Some(size) = replies.iter().flatten().next().and_then(number) {
         page.gauge("key_size", size, labels);
     }
-    // The value of a plain string stands third, behind a PFCOUNT that was refused.
-    let [Err(_), Ok(_), Ok(value)] = answers else { return };
+    // For a plain string, PFCOUNT fails and the value is the third reply.
+    let [Err(_), Ok(_), Ok(value)] = replies else { return };
     let Some(text) = value.as_text().filter(|text| !text.is_empty()) else { return };
     if let Ok(number) = text.parse() {
         page.gauge("key_value", number, labels);
@@ -157,17 +164,17 @@ fn one(page: &mut Page, labels: &[(&str, &str); 2], answers: &[Result<Value, Str
     }
 }
 
-/// A number of things as a metric.
+/// Converts a count to a metric value.
 pub(crate) fn count(number: usize) -> f64 {
     f64::from(u32::try_from(number).unwrap_or(u32::MAX))
 }
 
-/// The text of a reply that must be one.
+/// Returns the text of a string reply, or an empty string.
 fn text(value: &Value) -> Cow<'_, str> {
     value.as_text().unwrap_or_default()
 }
 
-/// Asks with words that are texts.
-fn ask(asker: &mut Asker, words: &[&str]) -> Result<Value, String> {
-    asker.ask(words)
+/// Sends a command whose arguments are strings.
+fn query(connection: &mut Connection, arguments: &[&str]) -> Result<Value, String> {
+    connection.query(arguments)
 }

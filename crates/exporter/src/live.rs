@@ -1,15 +1,15 @@
-//! What a server with `metrics-port` shows of itself and of its group: the metrics of one node, and the state of all of
-//! them behind the live page.
+//! The data that a server with `metrics-port` serves: its own metrics, and the state of all nodes of its group for the
+//! live page.
 //!
-//! The other nodes are found as clients find them: by what the sentinel, the primary, the replicas and the cluster
-//! say. All are asked at once, so that one that is gone costs no more than its own patience.
+//! Other nodes are discovered as a client would discover them, through the sentinel, the primary, the replicas and
+//! CLUSTER NODES. They are queried concurrently, so an unreachable node costs only one timeout.
 
 mod node;
 pub mod timeline;
 pub mod writes;
 
-use crate::asker::{Asker, find, texts};
-use crate::collect::{self, Wanted};
+use crate::collect::{self, MetricSelection};
+use crate::connection::{Connection, find, texts};
 use crate::info::{Info, Replica};
 use crate::page::Page;
 use crate::{cluster, process, sentinel};
@@ -21,26 +21,26 @@ use std::collections::BTreeSet;
 use std::thread;
 use timeline::Timeline;
 
-/// The live page, which loads nothing from elsewhere.
+/// The live page. It loads no external resources.
 pub const PAGE: &str = include_str!("live/page.html");
-/// What the page may do, for the browser.
+/// The Content Security Policy of the page.
 pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src \
                           'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-/// The name of connections that ask for pages. What they have done is no slow command of a user's.
+/// The client name of scrape connections. Their commands are not shown as slow commands.
 const CLIENT_NAME: &str = "metrics";
-/// Nodes that are asked at most.
+/// The maximum number of nodes to query.
 const NODES_MAX: usize = 64;
 
 /// Connects to another node.
-pub type Reach<'a> = dyn Fn(&HostPort) -> Result<Asker, String> + Sync + 'a;
+pub type ConnectFn<'a> = dyn Fn(&HostPort) -> Result<Connection, String> + Sync + 'a;
 
-/// The metrics of the node behind `own`, of the sentinel beside it, and of this process, which is both.
+/// Returns the metrics of the node on `own`, of its embedded sentinel, and of this process, which runs both.
 ///
 /// # Errors
-/// Why the server does not answer whoever asks.
+/// Returns an error if the server is unreachable or rejects the query.
 pub fn metrics(
-    own: &mut Asker,
-    mut sentinel: Option<Asker>,
+    own: &mut Connection,
+    mut sentinel: Option<Connection>,
     timeline: &Timeline,
 ) -> Result<String, String> {
     let mut page = Page::new("redis");
@@ -48,45 +48,54 @@ pub fn metrics(
     if let [(name, _)] = &groups[..] {
         page.label_all("group", name);
     }
-    let began = base::clock::monotonic();
-    let wanted = Wanted { system: true, client_name: Some(CLIENT_NAME), ..Wanted::usual() };
-    collect::collect(&mut page, own, None, &wanted, &|_| {})?;
-    if let Some(asker) = &mut sentinel
-        && let Ok(text) = asker.text(&["INFO", "sentinel"])
+    let started = base::clock::monotonic();
+    let selection = MetricSelection {
+        system: true,
+        client_name: Some(CLIENT_NAME),
+        ..MetricSelection::standard()
+    };
+    collect::collect(&mut page, own, None, &selection, &|_| {})?;
+    if let Some(connection) = &mut sentinel
+        && let Ok(text) = connection.text(&["INFO", "sentinel"])
     {
-        sentinel::collect(&mut page, asker, &Info::read(&text), sentinel::Wanted::default());
+        sentinel::collect(
+            &mut page,
+            connection,
+            &Info::read(&text),
+            sentinel::SentinelSelection::default(),
+        );
     }
     timeline.collect(&mut page, groups.iter().map(|(name, _)| name.as_str()));
     page.gauge("up", 1.0, &[]);
     page.gauge("exporter_last_scrape_error", 0.0, &[("err", "")]);
-    let took = collect::seconds_since(began);
+    let took = collect::seconds_since(started);
     page.gauge("exporter_last_scrape_duration_seconds", took, &[]);
     Ok(format!("{page}{}", process::page()))
 }
 
-/// The state of the group as JSON, for the live page.
+/// Returns the state of the group as JSON, for the live page.
 ///
 /// # Errors
-/// Why the server does not answer whoever asks.
+/// Returns an error if the server is unreachable or rejects the query.
 pub fn state(
-    own: &mut Asker,
-    mut sentinel: Option<Asker>,
-    reach: &Reach<'_>,
+    own: &mut Connection,
+    mut sentinel: Option<Connection>,
+    connect: &ConnectFn<'_>,
     timeline: &Timeline,
 ) -> Result<String, String> {
-    let mut own = Node::ask(None, own)?;
+    let mut own = Node::query(None, own)?;
     let groups = sentinel.as_mut().map(groups).unwrap_or_default();
     let mut known: BTreeSet<HostPort> =
         groups.iter().flat_map(|(_, nodes)| nodes.clone()).collect();
     known.extend(own.others.iter().cloned());
-    let (mut asked, mut nodes) = (BTreeSet::new(), Vec::new());
+    let (mut queried, mut nodes) = (BTreeSet::new(), Vec::new());
     loop {
-        let room = NODES_MAX.saturating_sub(asked.len());
-        let next: Vec<HostPort> = known.difference(&asked).take(room).cloned().collect();
+        let remaining = NODES_MAX.saturating_sub(queried.len());
+        let next: Vec<HostPort> = known.difference(&queried).take(remaining).cloned().collect();
         if next.is_empty() {
             break;
         }
-        for node in ask_all(&next, reach) {
+        for node in query_all(&next, connect) {
             known.extend(node.others.iter().cloned());
             if node.run_id == own.run_id && !own.run_id.is_empty() {
                 own.address = node.address;
@@ -94,7 +103,7 @@ pub fn state(
                 nodes.push(node);
             }
         }
-        asked.extend(next);
+        queried.extend(next);
     }
     nodes.insert(0, own);
     let names: Vec<&String> = groups.iter().map(|(name, _)| name).collect();
@@ -110,24 +119,25 @@ pub fn state(
     Ok(state.to_string())
 }
 
-fn ask_all(nodes: &[HostPort], reach: &Reach<'_>) -> Vec<Node> {
-    let ask = |node: &HostPort| {
-        let told = reach(node).and_then(|mut asker| Node::ask(Some(node), &mut asker));
-        told.unwrap_or_else(|error| Node::gone(node, &error))
+fn query_all(nodes: &[HostPort], connect: &ConnectFn<'_>) -> Vec<Node> {
+    let query = |node: &HostPort| {
+        let reply =
+            connect(node).and_then(|mut connection| Node::query(Some(node), &mut connection));
+        reply.unwrap_or_else(|error| Node::unreachable(node, &error))
     };
     thread::scope(|scope| {
-        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || ask(node))).collect();
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || query(node))).collect();
         threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
     })
 }
 
-/// The groups that a sentinel watches, with the addresses of their servers.
-fn groups(asker: &mut Asker) -> Vec<(String, Vec<HostPort>)> {
-    let told = asker.ask(&["SENTINEL", "MASTERS"]);
-    let told: Vec<_> = told.iter().filter_map(Value::as_array).flatten().map(texts).collect();
-    let named = told.iter().filter_map(|group| Some((group, find(group, "name")?)));
+/// Returns the groups that a sentinel monitors, with the addresses of their servers.
+fn groups(connection: &mut Connection) -> Vec<(String, Vec<HostPort>)> {
+    let reply = connection.query(&["SENTINEL", "MASTERS"]);
+    let reply: Vec<_> = reply.iter().filter_map(Value::as_array).flatten().map(texts).collect();
+    let named = reply.iter().filter_map(|group| Some((group, find(group, "name")?)));
     let of_group = named.map(|(group, name)| {
-        let replicas = asker.ask(&["SENTINEL", "REPLICAS", name]);
+        let replicas = connection.query(&["SENTINEL", "REPLICAS", name]);
         let replicas = replicas.iter().filter_map(Value::as_array).flatten().map(texts);
         let nodes = address(group).into_iter().chain(replicas.filter_map(|node| address(&node)));
         (name.to_owned(), nodes.collect())
@@ -135,8 +145,8 @@ fn groups(asker: &mut Asker) -> Vec<(String, Vec<HostPort>)> {
     of_group.collect()
 }
 
-fn address(told: &[(String, String)]) -> Option<HostPort> {
-    at(find(told, "ip")?, find(told, "port")?)
+fn address(reply: &[(String, String)]) -> Option<HostPort> {
+    at(find(reply, "ip")?, find(reply, "port")?)
 }
 
 fn at(host: &str, port: &str) -> Option<HostPort> {
@@ -144,7 +154,7 @@ fn at(host: &str, port: &str) -> Option<HostPort> {
     (!host.is_empty()).then(|| HostPort::new(host, port))
 }
 
-/// The nodes that a server names: its primary, its replicas, those of its cluster.
+/// Returns the nodes that a server reports: its primary, its replicas and the nodes of its cluster.
 fn others(info: &Info<'_>, cluster: &str) -> Vec<HostPort> {
     let primary = at(info.get("master_host"), info.get("master_port"));
     let lines = info.section("Replication");

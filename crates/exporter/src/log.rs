@@ -1,9 +1,9 @@
-//! Lines for whoever runs the exporter, as `redis_exporter` writes them: `time="..." level=info msg="..."`, or JSON.
+//! The exporter's log, in the formats of `redis_exporter`: `time="..." level=info msg="..."`, or JSON.
 
 use chrono::{DateTime, SecondsFormat};
 use std::io::Write;
 
-/// How much a line matters.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     Debug,
@@ -14,7 +14,7 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    /// Reads a level, as `--log-level` names it.
+    /// Parses the value of `--log-level`.
     pub(crate) fn parse(text: &str) -> Option<Level> {
         match text.to_ascii_uppercase().as_str() {
             "DEBUG" => Some(Level::Debug),
@@ -25,7 +25,7 @@ impl Level {
         }
     }
 
-    /// As lines have it.
+    /// Returns the name of the level in log lines.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Level::Debug => "debug",
@@ -37,7 +37,7 @@ impl Level {
     }
 }
 
-/// Where lines go: those that matter enough, to standard error.
+/// A logger that writes lines of at least a minimum level to standard error.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log {
     pub(crate) least: Level,
@@ -46,10 +46,10 @@ pub(crate) struct Log {
 
 impl Log {
     /// Writes a line.
-    pub(crate) fn say(self, level: Level, text: &str) {
+    pub(crate) fn emit(self, level: Level, text: &str) {
         if level >= self.least {
             let line = self.line(level, text, base::clock::unix().0);
-            // Nobody can be told that standard error is closed.
+            // A closed standard error cannot be reported.
             let _ = std::io::stderr().write_all(line.as_bytes());
         }
     }
@@ -57,7 +57,7 @@ impl Log {
     fn line(self, level: Level, text: &str, now_ms: u64) -> String {
         let now = DateTime::from_timestamp_millis(i64::try_from(now_ms).unwrap_or_default());
         let now = now.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
-        // A quoted JSON string reads the same in both.
+        // Both formats quote the message as a JSON string.
         let text = serde_json::Value::from(text);
         let level = level.word();
         if self.is_json {
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_one_line() {
+    fn messages_are_escaped_to_one_line() {
         let log = Log { least: Level::Info, is_json: false };
         let line = log.line(Level::Info, "a \"b\"\nc", 1_000);
         assert_eq!(line, "time=\"1970-01-01T00:00:01Z\" level=info msg=\"a \\\"b\\\"\\nc\"\n");

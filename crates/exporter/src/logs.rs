@@ -1,35 +1,36 @@
-//! What a server remembers of slow and large commands: SLOWLOG, COMMANDLOG, LATENCY.
+//! Metrics about slow and large commands, from SLOWLOG, COMMANDLOG and LATENCY.
 
-use crate::asker::{Asker, find, number, texts};
+use crate::connection::{Connection, find, number, texts};
 use crate::info::{Info, part};
 use crate::page::Page;
 use resp::Value;
 
-/// Adds how many slow commands there were, and how long the last one took.
-pub(crate) fn slow(page: &mut Page, asker: &mut Asker) {
-    if let Some(len) = asker.number(&["SLOWLOG", "LEN"]) {
+/// Adds the length of the slow log, and the ID and duration of its last entry.
+pub(crate) fn slow(page: &mut Page, connection: &mut Connection) {
+    if let Some(len) = connection.number(&["SLOWLOG", "LEN"]) {
         page.gauge("slowlog_length", len, &[]);
     }
-    let Ok(last) = asker.ask(&["SLOWLOG", "GET", "1"]) else { return };
+    let Ok(last) = connection.query(&["SLOWLOG", "GET", "1"]) else { return };
     let entry = last.as_array().and_then(|entries| entries.first()?.as_array());
     let field = |at: usize| entry.and_then(|entry| number(entry.get(at)?)).unwrap_or_default();
     page.gauge("slowlog_last_id", field(0), &[]);
     page.gauge("last_slow_execution_duration_seconds", field(2) / 1e6, &[]);
 }
 
-/// Adds the lengths and the limits of the logs that Valkey has, if this server has them.
-pub(crate) fn commands(page: &mut Page, asker: &mut Asker, config: Option<&str>) {
-    let known = asker.ask(&["COMMAND", "INFO", "COMMANDLOG"]);
+/// Adds the lengths and limits of Valkey's command logs, if the server supports them.
+pub(crate) fn commands(page: &mut Page, connection: &mut Connection, config: Option<&str>) {
+    let known = connection.query(&["COMMAND", "INFO", "COMMANDLOG"]);
     let first = known.as_ref().ok().and_then(|rows| rows.as_array()?.first());
     if first.is_none_or(Value::is_null) {
         return;
     }
     for kind in ["slow", "large-request", "large-reply"] {
-        if let Some(len) = asker.number(&["COMMANDLOG", "LEN", kind]) {
+        if let Some(len) = connection.number(&["COMMANDLOG", "LEN", kind]) {
             page.gauge(&format!("commandlog_{}_length", kind.replace('-', "_")), len, &[]);
         }
     }
-    let settings = config.and_then(|config| asker.ask(&[config, "GET", "commandlog-*"]).ok());
+    let settings =
+        config.and_then(|config| connection.query(&[config, "GET", "commandlog-*"]).ok());
     let settings = settings.as_ref().map(texts).unwrap_or_default();
     for name in [
         "commandlog-execution-slower-than",
@@ -45,9 +46,9 @@ pub(crate) fn commands(page: &mut Page, asker: &mut Asker, config: Option<&str>)
     }
 }
 
-/// Adds the last spike of each kind, and how long each command took how often.
-pub(crate) fn latency(page: &mut Page, asker: &mut Asker, info: &Info<'_>) {
-    let latest = asker.ask(&["LATENCY", "LATEST"]);
+/// Adds the last latency spike of each event, and the latency histogram of each command.
+pub(crate) fn latency(page: &mut Page, connection: &mut Connection, info: &Info<'_>) {
+    let latest = connection.query(&["LATENCY", "LATEST"]);
     for event in latest.iter().filter_map(Value::as_array).flatten() {
         let Some([name, at, ms, ..]) = event.as_array() else { continue };
         let (Some(name), Some(at), Some(ms)) = (name.as_text(), number(at), number(ms)) else {
@@ -56,12 +57,12 @@ pub(crate) fn latency(page: &mut Page, asker: &mut Asker, info: &Info<'_>) {
         page.gauge("latency_spike_last", at, &[("event_name", &name)]);
         page.gauge("latency_spike_duration_seconds", ms / 1e3, &[("event_name", &name)]);
     }
-    let histograms = asker.ask(&["LATENCY", "HISTOGRAM"]);
+    let histograms = connection.query(&["LATENCY", "HISTOGRAM"]);
     let histograms = histograms.iter().filter_map(Value::as_pairs).flatten();
-    for (command, told) in histograms {
-        let (Some(command), Some(told)) = (command.as_text(), told.as_pairs()) else { continue };
+    for (command, reply) in histograms {
+        let (Some(command), Some(reply)) = (command.as_text(), reply.as_pairs()) else { continue };
         let field = |name: &str| {
-            told.iter().find(|(key, _)| key.as_text().as_deref() == Some(name)).map(|pair| pair.1)
+            reply.iter().find(|(key, _)| key.as_text().as_deref() == Some(name)).map(|pair| pair.1)
         };
         let calls = field("calls").and_then(number).unwrap_or_default();
         let buckets = field("histogram_usec").and_then(Value::as_pairs).unwrap_or_default();
@@ -74,7 +75,7 @@ pub(crate) fn latency(page: &mut Page, asker: &mut Asker, info: &Info<'_>) {
     }
 }
 
-/// Microseconds that `command` took altogether, its subcommands included.
+/// Returns the total microseconds spent in `command`, including its subcommands.
 fn usec(info: &Info<'_>, command: &str) -> f64 {
     let lines = info.section("Commandstats").filter_map(|(field, value)| {
         let rest = field.strip_prefix("cmdstat_")?.strip_prefix(command)?;

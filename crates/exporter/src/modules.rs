@@ -1,12 +1,12 @@
-//! What INFO says of the modules that a server has loaded.
+//! Metrics from INFO about loaded modules.
 
-use crate::asker::Asker;
+use crate::connection::Connection;
 use crate::info::{self, part};
 use crate::page::Page;
 
-/// Adds each module, and the numbers that modules say of themselves.
-pub(crate) fn collect(page: &mut Page, asker: &mut Asker) {
-    let Ok(text) = asker.text(&["INFO", "MODULES"]) else { return };
+/// Adds a series for each module, and the numeric fields that modules report.
+pub(crate) fn collect(page: &mut Page, connection: &mut Connection) {
+    let Ok(text) = connection.text(&["INFO", "MODULES"]) else { return };
     for (field, value) in text.lines().filter_map(|line| line.split_once(':')) {
         if field == "module" {
             let names = ["name", "ver", "api", "filters", "usedby", "using"];

@@ -1,13 +1,13 @@
-//! The command line and the environment of `redoubt exporter`: those of `redis_exporter`, and `--group`.
+//! The flags and environment variables of `redoubt exporter`: those of `redis_exporter`, plus `--group`.
 //!
-//! A flag has one dash or two, and its value behind `=` or as the next word; a switch takes only `=`. Each flag has a
-//! variable; the command line counts more.
+//! A flag has one or two dashes. Its value follows `=` or is the next argument; a boolean flag accepts only `=`. Each
+//! flag has an environment variable, and the command line takes precedence.
 
 mod table;
 
-use crate::collect::Wanted;
+use crate::collect::MetricSelection;
 use crate::log::{Level, Log};
-use crate::target::{Manner, Passwords};
+use crate::target::{ClientOptions, Passwords};
 use crate::{clients, config, keys};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,40 +15,40 @@ use std::fmt::Write;
 use std::time::Duration;
 use table::{FLAGS, Kind};
 
-/// The name that connections get.
+/// The client name of the exporter's connections.
 const CLIENT_NAME: &str = "redis_exporter";
 
-/// What the program is to do.
+/// The configuration of the exporter.
 #[derive(Debug)]
 pub(crate) struct Options {
-    /// The server that `/metrics` is about; empty for none.
+    /// The server that `/metrics` scrapes; empty for none.
     pub(crate) address: String,
-    pub(crate) manner: Manner,
+    pub(crate) client_config: ClientOptions,
     /// Glob patterns for the `/scrape` targets that receive `--redis.password`.
     pub(crate) password_targets: Vec<String>,
     pub(crate) password_file: String,
     pub(crate) passwords: Passwords,
-    pub(crate) wanted: Wanted,
+    pub(crate) selection: MetricSelection,
     pub(crate) pings: bool,
     pub(crate) names_nodes: bool,
     pub(crate) namespace: String,
-    /// The value of the label `group`, if every series gets one.
+    /// The value of the `group` label on every series; empty for no label.
     pub(crate) group: String,
     pub(crate) redis_only: bool,
     pub(crate) web: Web,
     pub(crate) log: Log,
 }
 
-/// How pages are served.
+/// The configuration of the HTTP server.
 #[derive(Clone, Debug)]
 pub(crate) struct Web {
-    /// Where, as `host:port`.
+    /// The listen address, as `host:port`.
     pub(crate) address: String,
     pub(crate) path: String,
     pub(crate) scrapes_others: bool,
     pub(crate) user: String,
     pub(crate) password: String,
-    /// The password's hash, if not itself.
+    /// The bcrypt hash of the password, as an alternative to `password`.
     pub(crate) hash: String,
     pub(crate) certificate: String,
     pub(crate) key: String,
@@ -56,68 +56,69 @@ pub(crate) struct Web {
     pub(crate) protocols: &'static str,
 }
 
-/// What is asked for.
+/// The action that the command line selects.
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum Action {
     Help,
     Version,
     Serve(Box<Options>),
 }
 
-/// Reads the words behind the program's name. `variable` is the environment.
+/// Parses the arguments after the executable's name. `variable` looks up an environment variable.
 ///
 /// # Errors
-/// What to say of a word that cannot be used.
+/// Returns a message that names the invalid argument.
 pub(crate) fn parse(
-    words: &[OsString],
+    arguments: &[OsString],
     variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<Asked, String> {
+) -> Result<Action, String> {
     let mut given = BTreeMap::new();
-    let mut words = words.iter().map(|word| word.to_string_lossy());
-    while let Some(word) = words.next() {
+    let mut arguments = arguments.iter().map(|word| word.to_string_lossy());
+    while let Some(word) = arguments.next() {
         let Some(text) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else { break };
         let (name, value) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (text, None),
         };
         if matches!(name, "h" | "help") {
-            return Ok(Asked::Help);
+            return Ok(Action::Help);
         }
         let flag = FLAGS.iter().find(|flag| flag.name == name);
         let flag = flag.ok_or_else(|| format!("flag provided but not defined: -{name}"))?;
         let value = match flag.kind {
             Kind::Switch(_) => value.or_else(|| Some("true".to_owned())),
-            _ => value.or_else(|| words.next().map(std::borrow::Cow::into_owned)),
+            _ => value.or_else(|| arguments.next().map(std::borrow::Cow::into_owned)),
         };
         let value = value.ok_or_else(|| format!("flag needs an argument: -{name}"))?;
-        if !flag.fits(&value) {
+        if !flag.accepts(&value) {
             return Err(format!("invalid value \"{value}\" for flag -{name}: parse error"));
         }
         given.insert(flag.name, value);
     }
     let values = Values { given, variable };
-    if values.is("version") { Ok(Asked::Version) } else { values.options().map(Asked::Serve) }
+    if values.is("version") { Ok(Action::Version) } else { values.options().map(Action::Serve) }
 }
 
-/// What `--help` prints.
+/// Returns the text of `--help`.
 pub(crate) fn help(program: &str) -> String {
     let mut text = format!(
         "Serves the metrics of Redis, Valkey and Redoubt servers to Prometheus, under redis_exporter's names.\n\n\
          Usage: {program} [--redis.addr=redis://HOST:PORT] [OPTIONS]\n\n"
     );
     for flag in FLAGS {
-        let usual = flag.usual();
-        let usual = if usual.is_empty() { usual } else { format!(" ({usual})") };
-        let _ = writeln!(text, "  --{:<38} {}{usual}", flag.name, flag.help);
+        let default_value = flag.default_value();
+        let default_value =
+            if default_value.is_empty() { default_value } else { format!(" ({default_value})") };
+        let _ = writeln!(text, "  --{:<38} {}{default_value}", flag.name, flag.help);
     }
     text.push_str(
-        "\nEach also has a variable: REDIS_EXPORTER_ and its name in capitals, with _ for - and .; REDIS_ADDR, \
-         REDIS_USER,\nREDIS_PASSWORD and REDIS_PASSWORD_FILE say where and as whom.\n",
+        "\nEach flag has an environment variable: REDIS_EXPORTER_ and its name in upper case, with _ for - and .\nThe \
+         address and credentials use REDIS_ADDR, REDIS_USER, REDIS_PASSWORD and REDIS_PASSWORD_FILE.\n",
     );
     text
 }
 
-/// The values of all flags: from the command line, the environment, or the usual ones.
+/// The values of all flags: from the command line, else the environment, else the defaults.
 struct Values<'a> {
     given: BTreeMap<&'static str, String>,
     variable: &'a dyn Fn(&str) -> Option<String>,
@@ -129,13 +130,13 @@ impl Values<'_> {
             return value.clone();
         }
         let Some(flag) = FLAGS.iter().find(|flag| flag.name == name) else { return String::new() };
-        // A variable that cannot be read counts for nothing.
-        let variable = (self.variable)(&flag.variable()).filter(|value| flag.fits(value));
-        variable.unwrap_or_else(|| flag.usual())
+        // A variable with an invalid value is ignored.
+        let variable = (self.variable)(&flag.variable()).filter(|value| flag.accepts(value));
+        variable.unwrap_or_else(|| flag.default_value())
     }
 
     fn is(&self, name: &str) -> bool {
-        truth(&self.text(name)).unwrap_or_default()
+        parse_bool(&self.text(name)).unwrap_or_default()
     }
 
     fn number(&self, name: &str) -> u64 {
@@ -148,12 +149,14 @@ impl Values<'_> {
                 return Err(format!("--{name} is not supported"));
             }
         }
-        let manner = self.manner()?;
+        let client_config = self.client_config()?;
         let password_file = self.text("redis.password-file");
         let passwords = match passwords(&password_file) {
             Ok(passwords) => passwords,
             // With `--redis.password`, `redis_exporter` starts even if the file is missing.
-            Err(_) if password_file.is_empty() || !manner.password.is_empty() => Passwords::new(),
+            Err(_) if password_file.is_empty() || !client_config.password.is_empty() => {
+                Passwords::new()
+            }
             Err(text) => return Err(text),
         };
         let patterns = self.text("redis.password-targets");
@@ -161,11 +164,11 @@ impl Values<'_> {
         let level = Level::parse(&self.text("log-level")).unwrap_or(Level::Info);
         Ok(Box::new(Options {
             address: self.text("redis.addr"),
-            manner,
+            client_config,
             password_targets: patterns.map(str::to_owned).collect(),
             password_file,
             passwords,
-            wanted: self.wanted()?,
+            selection: self.selection()?,
             pings: self.is("ping-on-connect"),
             names_nodes: self.is("cluster-discover-hostnames"),
             namespace: self.text("namespace"),
@@ -179,7 +182,7 @@ impl Values<'_> {
         }))
     }
 
-    fn manner(&self) -> Result<Manner, String> {
+    fn client_config(&self) -> Result<ClientOptions, String> {
         let timeout = self.text("connection-timeout");
         let timeout = duration(&timeout)
             .ok_or_else(|| format!("Couldn't parse connection timeout duration: \"{timeout}\""))?;
@@ -188,26 +191,26 @@ impl Values<'_> {
         if certificate.is_empty() != key.is_empty() {
             return Err("TLS client key file and cert file should both be present".to_owned());
         }
-        let manner = Manner {
+        let client_config = ClientOptions {
             user: self.text("redis.user"),
             password: self.text("redis.password"),
             timeout,
             server_name: self.text("tls-server-name"),
-            is_credulous: self.is("skip-tls-verification"),
+            skips_verification: self.is("skip-tls-verification"),
             certificate,
             key,
             authorities: self.text("tls-ca-cert-file"),
         };
-        if !manner.certificate.is_empty() || !manner.authorities.is_empty() {
-            // Files that cannot be used are told at the start, not at the first scrape.
-            manner.connector()?;
+        if !client_config.certificate.is_empty() || !client_config.authorities.is_empty() {
+            // Report unusable files at startup instead of at the first scrape.
+            client_config.connector()?;
         }
-        Ok(manner)
+        Ok(client_config)
     }
 
-    fn wanted(&self) -> Result<Wanted, String> {
+    fn selection(&self) -> Result<MetricSelection, String> {
         let config = self.text("config-command");
-        let keys = keys::Wanted {
+        let keys = keys::KeySelection {
             check: self.text("check-keys"),
             single: self.text("check-single-keys"),
             streams: self.text("check-streams"),
@@ -226,20 +229,20 @@ impl Values<'_> {
             let text = text.map_err(|error| format!("Error loading script files: {name}: {error}"));
             text.map(|text| (name.to_owned(), text))
         };
-        Ok(Wanted {
+        Ok(MetricSelection {
             config: (config != "-").then_some(config),
-            settings: config::Wanted {
+            settings: config::ConfigSelection {
                 all: self.is("include-config-metrics"),
                 redacted: self.is("redact-config-metrics"),
                 rdb_size: self.is("include-rdb-file-size-metric"),
             },
             keys,
-            clients: clients::Wanted {
+            clients: clients::ClientSelection {
                 each: self.is("export-client-list"),
                 ports: self.is("export-client-port"),
                 idle_s: self.number("export-client-idle-threshold"),
             },
-            spares_primary: self.is("skip-checkkeys-for-role-master"),
+            skips_keys_on_primary: self.is("skip-checkkeys-for-role-master"),
             is_cluster: self.is("is-cluster"),
             slots: self.is("include-cluster-slot-stats"),
             key_sizes: self.is("include-keysizes-metrics"),
@@ -269,7 +272,7 @@ impl Values<'_> {
             return Err(text.to_owned());
         }
         if !hash.is_empty() {
-            // It says by itself whether it is a hash.
+            // Verification fails with an error if the hash is malformed.
             let tried = bcrypt::verify("", &hash);
             tried.map_err(|error| format!("basic-auth-hash-password: {error}"))?;
         }
@@ -294,18 +297,18 @@ impl Values<'_> {
     }
 }
 
-/// Reads the file of passwords: a JSON object from addresses to passwords.
+/// Reads the password file: a JSON object that maps addresses to passwords.
 ///
 /// # Errors
-/// Why it cannot be read.
+/// Returns an error if the file cannot be read or parsed.
 pub(crate) fn passwords(path: &str) -> Result<Passwords, String> {
     let text = std::fs::read(path).map_err(|error| error.to_string());
     let read = text.and_then(|text| serde_json::from_slice(&text).map_err(|e| e.to_string()));
     read.map_err(|text| format!("Error loading redis passwords from file {path}, err: {text}"))
 }
 
-/// The words that Go's programs take for a switch.
-fn truth(text: &str) -> Option<bool> {
+/// Parses a boolean as Go's `flag` package does.
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
@@ -313,13 +316,13 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// Reads `1m30s`, `500ms` and the like.
+/// Parses a duration such as `1m30s` or `500ms`.
 fn duration(text: &str) -> Option<Duration> {
     let (mut rest, mut sum) = (text, 0.0);
     while !rest.is_empty() {
-        let end = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
+        let end = rest.find(|character: char| !character.is_ascii_digit() && character != '.')?;
         let (number, tail) = rest.split_at(end);
-        let end = tail.find(|letter: char| letter.is_ascii_digit()).unwrap_or(tail.len());
+        let end = tail.find(|character: char| character.is_ascii_digit()).unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(end);
         let unit = match unit {
             "ms" => 1e-3,
@@ -331,7 +334,7 @@ fn duration(text: &str) -> Option<Duration> {
         sum += number.parse::<f64>().ok()? * unit;
         rest = tail;
     }
-    // None at all would wait for ever.
+    // A timeout of zero would wait forever.
     Duration::try_from_secs_f64(sum).ok().filter(|duration| !duration.is_zero())
 }
 

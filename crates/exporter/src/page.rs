@@ -1,22 +1,21 @@
-//! A page of metrics in Prometheus's text format.
+//! A page of metrics in the Prometheus text format.
 //!
-//! Series are collected first and written at the end, since all samples of a name have to stand together, under
-//! one `# TYPE` line. One series stands there once, whatever a server says twice: Prometheus refuses a page with
-//! the same series on two lines.
+//! Series are collected first and written at the end, because all samples of a metric must be grouped under one
+//! `# TYPE` line. Duplicates are merged, because Prometheus rejects a page that has the same series twice.
 //!
-//! Source: the text format 0.0.4 of Prometheus.
+//! Source: Prometheus text exposition format 0.0.4.
 
 use crate::help;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-/// What a page is, for whoever fetches it.
+/// The `Content-Type` of a page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=values";
 
-/// Names of labels with their values.
+/// Label names and values.
 pub(crate) type Labels<'a> = [(&'a str, &'a str)];
 
-/// What kind of number a series is.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Counter,
@@ -36,57 +35,57 @@ impl Kind {
     }
 }
 
-/// All series of one name: from the name's ending and the labels, as they are written, to the value.
+/// All samples of one metric, keyed by their sort order and their formatted suffix and labels.
 #[derive(Debug)]
 struct Family {
     kind: Kind,
-    samples: BTreeMap<(Rank, String), f64>,
+    samples: BTreeMap<(SortKey, String), f64>,
 }
 
-/// Where a line of a histogram or summary stands among its own: its labels without the bound, then the bound.
+/// The sort order of a histogram or summary line: by its labels without the bound, then by the bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct SortKey {
     series: String,
-    place: usize,
+    position: usize,
 }
 
-/// A page under way.
+/// A page under construction.
 #[derive(Debug)]
 pub struct Page {
     namespace: String,
     families: BTreeMap<String, Family>,
-    /// Labels of every series that is added from here on.
+    /// The labels for every series that is added from now on.
     common: Vec<(String, String)>,
 }
 
 impl Page {
-    /// An empty page, all of whose names begin with `namespace`.
+    /// Creates an empty page whose metric names start with `namespace`.
     pub fn new(namespace: &str) -> Page {
         Page { namespace: namespace.to_owned(), families: BTreeMap::new(), common: Vec::new() }
     }
 
-    /// Gives every series that is added from here on one label more.
+    /// Adds a label to every series that is added from now on.
     pub fn label_all(&mut self, name: &str, value: &str) {
         self.common.push((name.to_owned(), value.to_owned()));
     }
 
-    /// A number that goes up and down.
+    /// Adds a gauge.
     pub(crate) fn gauge(&mut self, name: &str, value: f64, labels: &Labels<'_>) {
         self.number(name, Kind::Gauge, value, labels);
     }
 
-    /// A number that only grows, until its server starts anew.
+    /// Adds a counter.
     pub(crate) fn counter(&mut self, name: &str, value: f64, labels: &Labels<'_>) {
         self.number(name, Kind::Counter, value, labels);
     }
 
-    /// One number.
+    /// Adds a single sample.
     pub(crate) fn number(&mut self, name: &str, kind: Kind, value: f64, labels: &Labels<'_>) {
         let written = self.written(labels, None);
-        self.add(name, kind, (Rank::default(), written), value);
+        self.add(name, kind, (SortKey::default(), written), value);
     }
 
-    /// Quantiles with the count and the sum of what they are of.
+    /// Adds a summary: quantiles, with the count and sum of the observations.
     pub(crate) fn summary(
         &mut self,
         name: &str,
@@ -94,10 +93,17 @@ impl Page {
         quantiles: &[(f64, f64)],
         (count, sum): (f64, f64),
     ) {
-        self.ladder(name, Kind::Summary, labels, ("", "quantile"), quantiles, (count, sum));
+        self.add_distribution(
+            name,
+            Kind::Summary,
+            labels,
+            ("", "quantile"),
+            quantiles,
+            (count, sum),
+        );
     }
 
-    /// How many values are at most as large as each bound, with the count and the sum of all.
+    /// Adds a histogram: cumulative buckets, with the count and sum of the observations.
     pub(crate) fn histogram(
         &mut self,
         name: &str,
@@ -107,10 +113,17 @@ impl Page {
     ) {
         let mut buckets = buckets.to_vec();
         buckets.push((f64::INFINITY, count));
-        self.ladder(name, Kind::Histogram, labels, ("_bucket", "le"), &buckets, (count, sum));
+        self.add_distribution(
+            name,
+            Kind::Histogram,
+            labels,
+            ("_bucket", "le"),
+            &buckets,
+            (count, sum),
+        );
     }
 
-    fn ladder(
+    fn add_distribution(
         &mut self,
         name: &str,
         kind: Kind,
@@ -120,16 +133,16 @@ impl Page {
         (count, sum): (f64, f64),
     ) {
         let series = self.written(labels, None);
-        let rank = |place| Rank { series: series.clone(), place };
-        for (place, (at, value)) in steps.iter().enumerate() {
+        let sort_key = |position| SortKey { series: series.clone(), position };
+        for (position, (at, value)) in steps.iter().enumerate() {
             let written = self.written(labels, Some((bound, &Number(*at).to_string())));
-            self.add(name, kind, (rank(place), format!("{ending}{written}")), *value);
+            self.add(name, kind, (sort_key(position), format!("{ending}{written}")), *value);
         }
-        self.add(name, kind, (rank(steps.len()), format!("_sum{series}")), sum);
-        self.add(name, kind, (rank(steps.len() + 1), format!("_count{series}")), count);
+        self.add(name, kind, (sort_key(steps.len()), format!("_sum{series}")), sum);
+        self.add(name, kind, (sort_key(steps.len() + 1), format!("_count{series}")), count);
     }
 
-    fn add(&mut self, name: &str, kind: Kind, line: (Rank, String), value: f64) {
+    fn add(&mut self, name: &str, kind: Kind, line: (SortKey, String), value: f64) {
         let name = if self.namespace.is_empty() {
             name.to_owned()
         } else {
@@ -142,12 +155,12 @@ impl Page {
         }
     }
 
-    /// Labels in the order of their names, as the line has them.
+    /// Formats the labels, sorted by name.
     fn written(&self, labels: &Labels<'_>, bound: Option<(&str, &str)>) -> String {
         let common = self.common.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let mut all: Vec<(&str, &str)> = labels.iter().copied().chain(common).collect();
         all.sort_by_key(|(name, _)| *name);
-        // What a series says of itself counts more than what is said of all.
+        // A label of the series overrides a common label.
         all.dedup_by_key(|(name, _)| *name);
         all.extend(bound);
         if all.is_empty() {
@@ -172,13 +185,13 @@ impl fmt::Display for Page {
     }
 }
 
-/// The value of a label as it stands between quotes.
+/// Formats a label value with escapes.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for letter in self.0.chars() {
-            match letter {
+        for character in self.0.chars() {
+            match character {
                 '\\' => out.write_str("\\\\")?,
                 '"' => out.write_str("\\\"")?,
                 '\n' => out.write_str("\\n")?,
@@ -189,7 +202,7 @@ impl fmt::Display for Escaped<'_> {
     }
 }
 
-/// A number as Prometheus reads it.
+/// Formats a number in Prometheus syntax.
 struct Number(f64);
 
 impl fmt::Display for Number {
@@ -208,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_reads_as_the_format_wants_it() {
+    fn page_follows_the_text_format() {
         let mut page = Page::new("redis");
         page.counter("b_total", 2.0, &[("z", "1"), ("a", "say \"hi\"\\\n")]);
         page.gauge("a", 0.5, &[]);

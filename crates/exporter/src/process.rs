@@ -1,4 +1,4 @@
-//! What the system says of this process, under the names that all exporters have for it.
+//! The standard Prometheus process metrics of this process.
 //!
 //! Source: the Prometheus documentation, "Writing client libraries", process metrics.
 
@@ -7,7 +7,7 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 use std::fs;
 
-/// A page of what concerns this process, whatever the namespace of the others is.
+/// Returns a page of process metrics. Its namespace is always `process`.
 #[allow(clippy::cast_precision_loss, reason = "metrics are floating-point numbers")]
 pub(crate) fn page() -> Page {
     let mut page = Page::new("process");
@@ -15,16 +15,16 @@ pub(crate) fn page() -> Page {
     page.gauge("max_fds", limit(Resource::Nofile), &[]);
     page.gauge("virtual_memory_max_bytes", limit(Resource::As), &[]);
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // One of them reads the folder.
+        // One descriptor is used to read the directory.
         page.gauge("open_fds", crate::keys::count(open.count().saturating_sub(1)), &[]);
     }
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name may hold blanks, and stands in brackets.
+    // The process name is in parentheses and may contain spaces.
     let fields: Vec<f64> = stat
         .rsplit_once(')')
         .map(|(_, rest)| rest.split_whitespace().map(|word| word.parse().unwrap_or(0.0)).collect())
         .unwrap_or_default();
-    // The fields count from 1, and the third is the first behind the name.
+    // Fields are numbered from 1, and field 3 is the first after the name.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
     let ticks = clock_ticks_per_second() as f64;
     page.counter("cpu_seconds_total", (field(14) + field(15)) / ticks, &[]);
@@ -37,7 +37,7 @@ pub(crate) fn page() -> Page {
     page
 }
 
-/// Bytes that this machine, or container, has sent and received.
+/// Adds the bytes that this host or container has sent and received.
 fn network(page: &mut Page) {
     let text = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
     let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("IpExt:")).collect();

@@ -1,27 +1,27 @@
-//! Series that a user's own Lua script gives: it returns names and numbers in turn.
+//! Metrics from a user's Lua script, which returns alternating names and numbers.
 
-use crate::asker::{Asker, texts};
+use crate::connection::{Connection, texts};
 use crate::page::Page;
 
-/// What `script_result` says of a script that gave nothing.
+/// The value of `script_result` for a script that returned nothing.
 const NOTHING: f64 = 2.0;
 
-/// Runs the script `text`, and adds what it returns under the name of its file.
+/// Runs the script `text` and adds its results, labeled with its file name.
 ///
 /// # Errors
-/// It failed, or what it returned are no numbers.
+/// Returns an error if the script fails or returns a value that is not a number.
 pub(crate) fn collect(
     page: &mut Page,
-    asker: &mut Asker,
+    connection: &mut Connection,
     (name, text): (&str, &str),
     reads: bool,
 ) -> Result<(), String> {
     let command = if reads { "EVAL_RO" } else { "EVAL" };
     let file = [("filename", name)];
-    let result = asker.ask(&[command, text, "0"]).and_then(|reply| {
+    let result = connection.query(&[command, text, "0"]).and_then(|reply| {
         let pairs = texts(&reply);
         for (key, value) in &pairs {
-            let number = value.parse().map_err(|_| format!("{name}: '{value}' is no number"))?;
+            let number = value.parse().map_err(|_| format!("{name}: '{value}' is not a number"))?;
             page.gauge("script_values", number, &[("key", key), file[0]]);
         }
         Ok(if pairs.is_empty() { NOTHING } else { 1.0 })

@@ -1,12 +1,12 @@
-//! What a sentinel knows of the groups that it watches.
+//! Metrics about a sentinel and the groups that it monitors.
 
-use crate::asker::{Asker, find, texts};
 use crate::config;
+use crate::connection::{Connection, find, texts};
 use crate::info::{Info, part};
 use crate::page::Page;
 use resp::Value;
 
-/// Numbers that a sentinel says of itself.
+/// The INFO fields about the sentinel itself.
 const OWN: [&str; 5] = [
     "sentinel_masters",
     "sentinel_tilt",
@@ -15,17 +15,22 @@ const OWN: [&str; 5] = [
     "sentinel_simulate_failure_flags",
 ];
 
-/// What is wanted besides the usual.
+/// The optional Sentinel metrics to collect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted {
-    /// A series for each other sentinel.
+pub(crate) struct SentinelSelection {
+    /// Whether to export a series for each peer sentinel.
     pub(crate) peers: bool,
-    /// A series for each setting, with or without secrets.
+    /// If set, exports a series for each setting; `true` omits secrets.
     pub(crate) settings: Option<bool>,
 }
 
-/// Adds the series of a sentinel that said `info` of itself; nothing if it is none.
-pub(crate) fn collect(page: &mut Page, asker: &mut Asker, info: &Info<'_>, wanted: Wanted) {
+/// Adds the series of a sentinel whose INFO reply is `info`. Does nothing for other servers.
+pub(crate) fn collect(
+    page: &mut Page,
+    connection: &mut Connection,
+    info: &Info<'_>,
+    selection: SentinelSelection,
+) {
     if info.section("Sentinel").next().is_none() {
         return;
     }
@@ -36,18 +41,18 @@ pub(crate) fn collect(page: &mut Page, asker: &mut Asker, info: &Info<'_>, wante
             status(page, field, value);
         }
     }
-    let groups = asker.ask(&["SENTINEL", "MASTERS"]);
+    let groups = connection.query(&["SENTINEL", "MASTERS"]);
     for group in groups.iter().filter_map(Value::as_array).flatten() {
-        self::group(page, asker, &texts(group), wanted.peers);
+        self::group(page, connection, &texts(group), selection.peers);
     }
-    if let Some(redacted) = wanted.settings
-        && let Ok(settings) = asker.ask(&["SENTINEL", "CONFIG", "GET", "*"])
+    if let Some(redacted) = selection.settings
+        && let Ok(settings) = connection.query(&["SENTINEL", "CONFIG", "GET", "*"])
     {
         config::each(page, &texts(&settings), redacted, "sentinel_");
     }
 }
 
-/// A line `masterN` of INFO.
+/// Adds a `masterN` line of INFO.
 fn status(page: &mut Page, field: &str, value: &str) {
     let is_group = field.strip_prefix("master").is_some_and(|number| number.parse::<u32>().is_ok());
     let text = |name| part(value, name);
@@ -67,13 +72,13 @@ fn status(page: &mut Page, field: &str, value: &str) {
     }
 }
 
-/// One group, as SENTINEL MASTERS describes it.
-fn group(page: &mut Page, asker: &mut Asker, told: &[(String, String)], peers: bool) {
-    let text = |name| find(told, name);
+/// Adds one group from the reply to SENTINEL MASTERS.
+fn group(page: &mut Page, connection: &mut Connection, reply: &[(String, String)], peers: bool) {
+    let text = |name| find(reply, name);
     let (Some(name), Some(ip), Some(port)) = (text("name"), text("ip"), text("port")) else {
         return;
     };
-    let quorum = asker.text(&["SENTINEL", "CKQUORUM", name]);
+    let quorum = connection.text(&["SENTINEL", "CKQUORUM", name]);
     let (holds, message) = match quorum {
         Ok(message) => (1.0, message),
         Err(message) => (0.0, message),
@@ -93,8 +98,8 @@ fn group(page: &mut Page, asker: &mut Asker, told: &[(String, String)], peers: b
         let number: f64 = text(field).and_then(|text| text.parse().ok()).unwrap_or_default();
         page.gauge(series, number / scale, &labels);
     }
-    let sentinels = instances(asker, "SENTINELS", name);
-    // This one is not among them.
+    let sentinels = instances(connection, "SENTINELS", name);
+    // The list does not include this sentinel.
     page.gauge("sentinel_master_ok_sentinels", 1.0 + up(&sentinels), &labels);
     if peers {
         for peer in &sentinels {
@@ -105,18 +110,18 @@ fn group(page: &mut Page, asker: &mut Asker, told: &[(String, String)], peers: b
             page.gauge("sentinel_peer_info", 1.0, &all);
         }
     }
-    let replicas = instances(asker, "SLAVES", name);
+    let replicas = instances(connection, "SLAVES", name);
     page.gauge("sentinel_master_ok_slaves", up(&replicas), &labels);
 }
 
 type Instance = Vec<(String, String)>;
 
-fn instances(asker: &mut Asker, kind: &str, group: &str) -> Vec<Instance> {
-    let told = asker.ask(&["SENTINEL", kind, group]);
-    told.iter().filter_map(Value::as_array).flatten().map(texts).collect()
+fn instances(connection: &mut Connection, kind: &str, group: &str) -> Vec<Instance> {
+    let reply = connection.query(&["SENTINEL", kind, group]);
+    reply.iter().filter_map(Value::as_array).flatten().map(texts).collect()
 }
 
-/// How many of them nobody calls down.
+/// Returns the number of instances that are not marked down.
 fn up(instances: &[Instance]) -> f64 {
     let is_up = |instance: &&Instance| {
         let flags = find(instance, "flags");

@@ -1,25 +1,25 @@
-//! The pages of `redoubt exporter`.
+//! The HTTP endpoints of `redoubt exporter`.
 
 use crate::collect;
 use crate::log::Level;
 use crate::options::{self, Options};
 use crate::page::{CONTENT_TYPE, Page};
-use crate::target::{Manner, Passwords, Target};
+use crate::target::{ClientOptions, Passwords, Target};
 use crate::{cluster, process};
 use base::lock::{Mutex, Rank};
 use subtle::ConstantTimeEq;
 use web::{Request, Response};
 
-/// The exporter, as its pages see it.
+/// The state that the endpoints share.
 #[derive(Debug)]
 pub(crate) struct Service {
     options: Options,
-    /// They can be read anew.
+    /// The passwords from the password file, which can be reloaded.
     passwords: Mutex<Passwords>,
     counts: Mutex<Counts>,
 }
 
-/// What the exporter counts of itself.
+/// The exporter's own counters.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     scrapes: f64,
@@ -32,16 +32,16 @@ impl Service {
         if sends_password_everywhere(&options) {
             let text = "--redis.password is sent to every /scrape target, because --redis.addr is \
                         empty; restrict the targets with --redis.password-targets";
-            options.log.say(Level::Warning, text);
+            options.log.emit(Level::Warning, text);
         }
         let passwords = Mutex::new(Rank::Settings, options.passwords.clone());
         Service { options, passwords, counts: Mutex::new(Rank::Leaf, Counts::default()) }
     }
 
-    /// Answers a request.
+    /// Handles an HTTP request.
     pub(crate) fn answer(&self, request: &Request) -> Response {
-        if !self.lets_in(request) {
-            return Response::wants_login("redis-exporter", "Unauthorized");
+        if !self.is_authorized(request) {
+            return Response::unauthorized("redis-exporter", "Unauthorized");
         }
         match request.path.as_str() {
             path if path == self.options.web.path => self.metrics(),
@@ -54,7 +54,7 @@ impl Service {
         }
     }
 
-    fn lets_in(&self, request: &Request) -> bool {
+    fn is_authorized(&self, request: &Request) -> bool {
         let web = &self.options.web;
         if web.user.is_empty() || web.password.is_empty() && web.hash.is_empty() {
             return true;
@@ -80,10 +80,10 @@ impl Service {
         Response::page("text/html; charset=utf-8", page)
     }
 
-    /// The server that the options name, and this process.
+    /// Serves the metrics of the configured server and of this process.
     fn metrics(&self) -> Response {
         let target = (!self.options.address.is_empty()).then(|| self.target(&self.options.address));
-        let (page, took) = self.scraped(target, &self.options.wanted);
+        let (page, took) = self.scraped(target, &self.options.selection);
         let counts = {
             let mut counts = self.counts.lock();
             counts.scrapes += 1.0;
@@ -97,47 +97,51 @@ impl Service {
         Response::page(CONTENT_TYPE, text)
     }
 
-    /// The server that the request names.
+    /// Serves the metrics of the server in the `target` parameter.
     fn scrape(&self, request: &Request) -> Response {
         let refused = |text: &str| {
             self.counts.lock().refused += 1.0;
             Response::text(400, text)
         };
-        let Some(address) = request.asked(&["target"]) else {
+        let Some(address) = request.parameter(&["target"]) else {
             return refused("'target' parameter must be specified");
         };
-        let mut wanted = self.options.wanted.clone();
-        let mut manner = self.options.manner.clone();
-        // Names of Prometheus's labels hold no dashes.
+        let mut selection = self.options.selection.clone();
+        let mut client_config = self.options.client_config.clone();
+        // Prometheus label names cannot contain dashes.
         for (names, option) in [
-            (["check-keys", "check_keys"], &mut wanted.keys.check),
-            (["check-single-keys", "check_single_keys"], &mut wanted.keys.single),
-            (["check-streams", "check_streams"], &mut wanted.keys.streams),
-            (["check-single-streams", "check_single_streams"], &mut wanted.keys.single_streams),
-            (["count-keys", "count_keys"], &mut wanted.keys.count),
-            (["tls_server_name", "tls-server-name"], &mut manner.server_name),
+            (["check-keys", "check_keys"], &mut selection.keys.check),
+            (["check-single-keys", "check_single_keys"], &mut selection.keys.single),
+            (["check-streams", "check_streams"], &mut selection.keys.streams),
+            (["check-single-streams", "check_single_streams"], &mut selection.keys.single_streams),
+            (["count-keys", "count_keys"], &mut selection.keys.count),
+            (["tls_server_name", "tls-server-name"], &mut client_config.server_name),
         ] {
-            if let Some(value) = request.asked(&names) {
+            if let Some(value) = request.parameter(&names) {
                 value.clone_into(option);
             }
         }
-        if let Err(text) = wanted.keys.check() {
+        if let Err(text) = selection.keys.check() {
             return refused(&text);
         }
-        // A password in an address would stand in the logs of whoever asks; the file of passwords has it.
+        // A password in the address would end up in the HTTP client's logs, so only the password file is used.
         let (address, user) = without_secrets(address);
         if let Some(user) = user {
-            manner.user = user;
+            client_config.user = user;
         }
-        let parse = |manner: &Manner| Target::parse(&address, manner, &self.passwords.lock());
-        if !manner.password.is_empty() && !parse(&manner).is_ok_and(|to| self.gets_password(&to)) {
-            manner.password.clear();
+        let parse = |client_config: &ClientOptions| {
+            Target::parse(&address, client_config, &self.passwords.lock())
+        };
+        if !client_config.password.is_empty()
+            && !parse(&client_config).is_ok_and(|to| self.gets_password(&to))
+        {
+            client_config.password.clear();
         }
-        let target = match parse(&manner) {
+        let target = match parse(&client_config) {
             Ok(target) => target,
             Err(text) => return refused(&format!("Invalid 'target' parameter: {text}")),
         };
-        let (page, took) = self.scraped(Some(Ok(target)), &wanted);
+        let (page, took) = self.scraped(Some(Ok(target)), &selection);
         let counts = Counts { scrapes: 1.0, seconds: took.unwrap_or_default(), refused: 0.0 };
         Response::page(CONTENT_TYPE, format!("{page}{}", self.counted(counts, true)))
     }
@@ -162,14 +166,14 @@ impl Service {
             })
         };
         own.endpoint().eq_ignore_ascii_case(&endpoint)
-            || options.wanted.is_cluster && is_in_cluster()
+            || options.selection.is_cluster && is_in_cluster()
     }
 
     fn target(&self, address: &str) -> Result<Target, String> {
-        Target::parse(address, &self.options.manner, &self.passwords.lock())
+        Target::parse(address, &self.options.client_config, &self.passwords.lock())
     }
 
-    /// A page without series.
+    /// Returns an empty page.
     fn page(&self) -> Page {
         let mut page = Page::new(&self.options.namespace);
         if !self.options.group.is_empty() {
@@ -178,7 +182,7 @@ impl Service {
         page
     }
 
-    /// What the exporter has counted, which is about no server and has nothing of its labels.
+    /// Returns the exporter's own counters, without the labels of any server.
     fn counted(&self, counts: Counts, is_timed: bool) -> Page {
         let mut page = self.page();
         page.counter("exporter_scrapes_total", counts.scrapes, &[]);
@@ -188,11 +192,11 @@ impl Service {
         page
     }
 
-    /// The series of one server, and the seconds that they took; of none there are none.
+    /// Scrapes one server, and returns its series and the duration in seconds. Without a target, there is no duration.
     fn scraped(
         &self,
         target: Option<Result<Target, String>>,
-        wanted: &collect::Wanted,
+        selection: &collect::MetricSelection,
     ) -> (Page, Option<f64>) {
         let mut page = self.page();
         if !self.options.redis_only {
@@ -205,12 +209,12 @@ impl Service {
             page.gauge("exporter_build_info", 1.0, &labels);
         }
         let Some(target) = target else { return (page, None) };
-        let began = base::clock::monotonic();
-        let scraped = target.and_then(|target| self.ask(&mut page, &target, wanted));
-        let took = collect::seconds_since(began);
+        let started = base::clock::monotonic();
+        let scraped = target.and_then(|target| self.query(&mut page, &target, selection));
+        let took = collect::seconds_since(started);
         let error = scraped.as_ref().err().map_or("", String::as_str);
         if !error.is_empty() {
-            self.options.log.say(Level::Error, &format!("Couldn't scrape: {error}"));
+            self.options.log.emit(Level::Error, &format!("Couldn't scrape: {error}"));
         }
         let failed = f64::from(!error.is_empty());
         page.gauge("exporter_last_scrape_error", failed, &[("err", error)]);
@@ -219,32 +223,36 @@ impl Service {
         (page, Some(took))
     }
 
-    fn ask(
+    fn query(
         &self,
         page: &mut Page,
         target: &Target,
-        wanted: &collect::Wanted,
+        selection: &collect::MetricSelection,
     ) -> Result<(), String> {
-        let began = base::clock::monotonic();
+        let started = base::clock::monotonic();
         let connected = target.connect();
-        page.gauge("exporter_last_scrape_connect_time_seconds", collect::seconds_since(began), &[]);
-        let mut asker = connected?;
+        page.gauge(
+            "exporter_last_scrape_connect_time_seconds",
+            collect::seconds_since(started),
+            &[],
+        );
+        let mut connection = connected?;
         if self.options.pings {
-            let began = base::clock::monotonic();
-            asker.ask(&["PING"])?;
+            let started = base::clock::monotonic();
+            connection.query(&["PING"])?;
             page.gauge(
                 "exporter_last_scrape_ping_time_seconds",
-                collect::seconds_since(began),
+                collect::seconds_since(started),
                 &[],
             );
         }
-        let complain = |text: String| self.options.log.say(Level::Error, &text);
-        collect::collect(page, &mut asker, Some(target), wanted, &complain)
+        let on_error = |text: String| self.options.log.emit(Level::Error, &text);
+        collect::collect(page, &mut connection, Some(target), selection, &on_error)
     }
 
-    /// The nodes of the cluster, as Prometheus's `http_sd_configs` reads them.
+    /// Serves the nodes of the cluster in the format of Prometheus's `http_sd_configs`.
     fn discover(&self) -> Response {
-        if !self.options.wanted.is_cluster {
+        if !self.options.selection.is_cluster {
             let text = "The discovery endpoint is only available on a redis cluster";
             return Response::text(400, text);
         }
@@ -262,7 +270,7 @@ impl Service {
         }
     }
 
-    /// Reads the file of passwords again.
+    /// Reloads the password file.
     fn reload(&self) -> Response {
         if self.options.password_file.is_empty() {
             return Response::text(400, "There is no pwd file specified");
@@ -273,8 +281,8 @@ impl Service {
                 Response::page("text/plain; charset=utf-8", "ok")
             }
             Err(text) => {
-                self.options.log.say(Level::Error, &text);
-                Response::text(500, "failed to reload passwords file; the log says why")
+                self.options.log.emit(Level::Error, &text);
+                Response::text(500, "failed to reload passwords file; see the log for the cause")
             }
         }
     }
@@ -286,16 +294,16 @@ fn sends_password_everywhere(options: &Options) -> bool {
     options.address.is_empty()
         && options.password_targets.is_empty()
         && options.web.scrapes_others
-        && !options.manner.password.is_empty()
+        && !options.client_config.password.is_empty()
 }
 
-/// `address` without the user and the password in it, and the user.
+/// Returns `address` without its credentials, and the user name.
 fn without_secrets(address: &str) -> (String, Option<String>) {
     let (scheme, rest) = address.split_once("://").unwrap_or(("redis", address));
     match rest.rsplit_once('@') {
-        Some((secrets, place)) => {
+        Some((secrets, host_part)) => {
             let user = secrets.split(':').next().unwrap_or_default();
-            (format!("{scheme}://{place}"), Some(user.to_owned()))
+            (format!("{scheme}://{host_part}"), Some(user.to_owned()))
         }
         None => (format!("{scheme}://{rest}"), None),
     }

@@ -1,11 +1,11 @@
-//! Where the server that is asked listens, and what it wants of whoever connects.
+//! The address, credentials and TLS settings of a server to scrape.
 
-use crate::asker::{Asker, reason};
+use crate::connection::{Connection, reason};
 use base::HostPort;
 use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::time::Duration;
-use wireclient::tls::{Authorities, ClientRules, Connector, Pair, Speech};
+use wireclient::tls::{Authorities, ClientTlsOptions, Connector, Pair, ProtocolConfig};
 use wireclient::{Address, Client, ClientError, uri};
 
 const PORT: u16 = 6379;
@@ -13,23 +13,23 @@ const PORT: u16 = 6379;
 /// Passwords by address, `redis://[user@]host:port`.
 pub type Passwords = HashMap<String, String>;
 
-/// How servers are spoken to, whichever they are.
+/// The connection settings that apply to all servers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Manner {
+pub(crate) struct ClientOptions {
     pub(crate) user: String,
     pub(crate) password: String,
     pub(crate) timeout: Duration,
-    /// The name that an encrypted server must have, if not that of its address.
+    /// The name to verify in the server's certificate; empty for the host of its address.
     pub(crate) server_name: String,
-    /// Every server is believed.
-    pub(crate) is_credulous: bool,
+    /// Whether to skip the verification of server certificates.
+    pub(crate) skips_verification: bool,
     pub(crate) certificate: String,
     pub(crate) key: String,
     pub(crate) authorities: String,
 }
 
-impl Manner {
-    /// What encrypts connections. Files are read anew, since certificates are renewed.
+impl ClientOptions {
+    /// Creates a TLS connector. The files are reloaded each time to support certificate rotation.
     pub(crate) fn connector(&self) -> Result<Connector, String> {
         let pair = (!self.certificate.is_empty()).then(|| Pair {
             certificate: self.certificate.clone().into(),
@@ -38,16 +38,16 @@ impl Manner {
         });
         let file = (!self.authorities.is_empty()).then(|| self.authorities.clone().into());
         let authorities = Authorities { file, directory: None };
-        let rules = ClientRules {
+        let rules = ClientTlsOptions {
             pair,
-            authorities: (!self.is_credulous).then_some(authorities),
-            speech: Speech::default(),
+            authorities: (!self.skips_verification).then_some(authorities),
+            protocol_config: ProtocolConfig::default(),
         };
         Connector::new(&rules).map_err(|error| error.to_string())
     }
 }
 
-/// A server that can be asked.
+/// A server to scrape.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     address: Address,
@@ -55,36 +55,42 @@ pub(crate) struct Target {
     /// The host through which this cluster node was discovered.
     seed_host: Option<String>,
     db: u32,
-    manner: Manner,
+    client_config: ClientOptions,
 }
 
 impl Target {
-    /// The server that `text` names: `redis://[[user]:password@]host[:port][/db]` with the schemes `redis`, `rediss`,
-    /// `valkey` and `valkeys`, `unix://path`, or a host with its port alone. A password in `text` takes precedence
-    /// over the password of `manner`, and that over `passwords`.
+    /// Parses an address: `redis://[[user]:password@]host[:port][/db]` with the schemes `redis`, `rediss`, `valkey` and
+    /// `valkeys`, `unix://path`, or `host:port`. A password in `text` takes precedence over the password of `client_config`,
+    /// which takes precedence over `passwords`.
     ///
     /// # Errors
-    /// Why it cannot be read; it may hold a password, and is not repeated.
+    /// Returns an error if the address is invalid. The error omits the address, which may contain a password.
     pub(crate) fn parse(
         text: &str,
-        manner: &Manner,
+        client_config: &ClientOptions,
         passwords: &Passwords,
     ) -> Result<Target, String> {
-        let mut manner = manner.clone();
+        let mut client_config = client_config.clone();
         if let Some(path) = text.strip_prefix("unix://") {
             let address = Address::Unix(path.into());
-            return Ok(Target { address, is_encrypted: false, seed_host: None, db: 0, manner });
+            return Ok(Target {
+                address,
+                is_encrypted: false,
+                seed_host: None,
+                db: 0,
+                client_config,
+            });
         }
         let text = if text.contains("://") { text.to_owned() } else { format!("redis://{text}") };
         let uri = uri::parse(&text).map_err(|error| format!("invalid redis address: {error}"))?;
-        if manner.password.is_empty()
-            && let Some(password) = passwords.get(&without_password(&text, &manner.user))
+        if client_config.password.is_empty()
+            && let Some(password) = passwords.get(&without_password(&text, &client_config.user))
         {
-            manner.password.clone_from(password);
+            client_config.password.clone_from(password);
         }
         if let Some(password) = uri.password {
-            manner.user = uri.user.unwrap_or_default();
-            manner.password = password;
+            client_config.user = uri.user.unwrap_or_default();
+            client_config.password = password;
         }
         let host = uri.host.unwrap_or_else(|| "localhost".to_owned());
         Ok(Target {
@@ -92,11 +98,11 @@ impl Target {
             is_encrypted: uri.is_encrypted,
             seed_host: None,
             db: uri.db.unwrap_or(0),
-            manner,
+            client_config,
         })
     }
 
-    /// Another node, spoken to in the same way.
+    /// Returns a target for another node, with the same settings.
     pub(crate) fn at(&self, node: HostPort) -> Target {
         let seed_host = self.seed_host.as_deref().or(self.host()).map(str::to_owned);
         Target { address: Address::Tcp(node), seed_host, ..self.clone() }
@@ -121,36 +127,36 @@ impl Target {
         self.is_encrypted
     }
 
-    /// The scheme of addresses like this.
+    /// Returns the URL scheme of the target.
     pub(crate) fn scheme(&self) -> &'static str {
         if self.is_encrypted { "rediss" } else { "redis" }
     }
 
-    /// Connects, says who asks and chooses the database.
+    /// Connects, authenticates and selects the database.
     ///
     /// # Errors
-    /// Why the server cannot be asked.
-    pub(crate) fn connect(&self) -> Result<Asker, String> {
+    /// Returns an error if any of these steps fails.
+    pub(crate) fn connect(&self) -> Result<Connection, String> {
         let mut client = self.open()?;
-        if !self.manner.password.is_empty() {
-            let user = Some(self.manner.user.as_str()).filter(|user| !user.is_empty());
-            client.auth(user, &self.manner.password).map_err(|error| reason(&error))?;
+        if !self.client_config.password.is_empty() {
+            let user = Some(self.client_config.user.as_str()).filter(|user| !user.is_empty());
+            client.auth(user, &self.client_config.password).map_err(|error| reason(&error))?;
         }
-        let mut asker = Asker::new(client);
+        let mut connection = Connection::new(client);
         if self.db != 0 {
-            asker.ask(&["SELECT", &self.db.to_string()])?;
+            connection.query(&["SELECT", &self.db.to_string()])?;
         }
-        Ok(asker)
+        Ok(connection)
     }
 
     /// Opens the connection. The certificate must be valid for `--tls-server-name`, or else for the host.
     fn open(&self) -> Result<Client, String> {
-        let connector = self.is_encrypted.then(|| self.manner.connector()).transpose()?;
+        let connector = self.is_encrypted.then(|| self.client_config.connector()).transpose()?;
         let open = |name| {
             let tls = connector.as_ref().map(|connector| (connector, name));
-            Client::connect_over(&self.address, self.manner.timeout, tls)
+            Client::connect_over(&self.address, self.client_config.timeout, tls)
         };
-        let name = Some(self.manner.server_name.as_str()).filter(|name| !name.is_empty());
+        let name = Some(self.client_config.server_name.as_str()).filter(|name| !name.is_empty());
         let opened = match open(name.or(self.host())) {
             // Cluster nodes announce IP addresses, but often share the certificate of their seed.
             Err(ClientError::Connect { source, .. })
@@ -166,14 +172,14 @@ impl Target {
     }
 }
 
-/// `text` as the file of passwords names it: with the user, if there is one, and no password.
+/// Returns the key of `text` in the password file: the address with the user, if any, and without a password.
 fn without_password(text: &str, user: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
-    let (secrets, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let (secrets, host_part) = rest.rsplit_once('@').unwrap_or(("", rest));
     let named = secrets.split(':').next().unwrap_or_default();
     let user = if user.is_empty() { named } else { user };
     let at = if user.is_empty() { "" } else { "@" };
-    format!("{scheme}://{user}{at}{place}")
+    format!("{scheme}://{user}{at}{host_part}")
 }
 
 #[cfg(test)]
@@ -181,8 +187,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_says_where_and_as_whom() {
-        let manner = Manner { user: "u".into(), password: "flag".into(), ..Manner::default() };
+    fn address_specifies_endpoint_and_credentials() {
+        let client_config =
+            ClientOptions { user: "u".into(), password: "flag".into(), ..ClientOptions::default() };
         let passwords = [("redis://u@h:7", "file")].map(|(a, b)| (a.into(), b.into())).into();
         for (text, address, password) in [
             ("h:7", Address::tcp("h", 7), "flag"),
@@ -191,17 +198,24 @@ mod tests {
             ("redis://:own@h:7/3", Address::tcp("h", 7), "own"),
             ("unix:///run/s", Address::Unix("/run/s".into()), "flag"),
         ] {
-            let target = Target::parse(text, &manner, &passwords).unwrap();
-            assert_eq!((target.address, &*target.manner.password), (address, password), "{text}");
+            let target = Target::parse(text, &client_config, &passwords).unwrap();
+            assert_eq!(
+                (target.address, &*target.client_config.password),
+                (address, password),
+                "{text}"
+            );
         }
-        let manner = Manner { password: String::new(), ..manner };
-        assert_eq!(Target::parse("h:7", &manner, &passwords).unwrap().manner.password, "file");
+        let client_config = ClientOptions { password: String::new(), ..client_config };
+        assert_eq!(
+            Target::parse("h:7", &client_config, &passwords).unwrap().client_config.password,
+            "file"
+        );
     }
 
     #[test]
     fn the_certificate_must_be_valid_for_the_host() {
-        use transport::tls::authority::{Authority, Term};
-        use transport::tls::{Acceptor, ServerRules, Strangers};
+        use transport::tls::authority::{Authority, Lifetime};
+        use transport::tls::{Acceptor, ClientAuth, ServerTlsOptions};
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             std::fs::write(dir.path().join(name), text).unwrap();
@@ -209,10 +223,14 @@ mod tests {
         };
         let ca = Authority::new("ca").unwrap();
         let authorities = write("ca.crt", ca.certificate()).display().to_string();
-        let issued = ca.issue("server", &["localhost", "db.example"], Term::Open).unwrap();
+        let issued = ca.issue("server", &["localhost", "db.example"], Lifetime::Unlimited).unwrap();
         let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
         let pair = Pair { certificate, key, password: Vec::new() };
-        let rules = ServerRules { pair, strangers: Strangers::Unasked, ..ServerRules::default() };
+        let rules = ServerTlsOptions {
+            pair,
+            client_auth: ClientAuth::Disabled,
+            ..ServerTlsOptions::default()
+        };
         let acceptor = Acceptor::new(&rules).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -222,7 +240,7 @@ mod tests {
                 let _ = acceptor.accept(socket).unwrap().read(&mut Vec::new());
             }
         });
-        for (host, name, is_credulous, through_seed, is_accepted) in [
+        for (host, name, skips_verification, through_seed, is_accepted) in [
             ("localhost", "", false, false, true),
             ("127.0.0.1", "", false, false, false),
             ("127.0.0.1", "db.example", false, false, true),
@@ -231,15 +249,15 @@ mod tests {
             ("localhost", "", false, true, true),
             ("other.example", "", false, true, false),
         ] {
-            let manner = Manner {
+            let client_config = ClientOptions {
                 timeout: Duration::from_secs(30),
                 server_name: name.into(),
-                is_credulous,
+                skips_verification,
                 authorities: authorities.clone(),
-                ..Manner::default()
+                ..ClientOptions::default()
             };
             let address = format!("rediss://{host}:{port}");
-            let mut target = Target::parse(&address, &manner, &Passwords::new()).unwrap();
+            let mut target = Target::parse(&address, &client_config, &Passwords::new()).unwrap();
             if through_seed {
                 target = target.at(HostPort::new("127.0.0.1", port));
             }
@@ -251,7 +269,8 @@ mod tests {
 
     #[test]
     fn a_bad_address_is_not_repeated() {
-        let error = Target::parse("redis://:secret@h:x", &Manner::default(), &Passwords::new());
+        let error =
+            Target::parse("redis://:secret@h:x", &ClientOptions::default(), &Passwords::new());
         assert_eq!(error.unwrap_err(), "invalid redis address: Invalid server port.");
     }
 }

@@ -1,8 +1,8 @@
-//! The databases of a shard. One that holds no key here is none: it has no memory, so that a shard costs
-//! what its keys cost, and keys that go give all of it back.
+//! The databases of a shard. A database without keys in the shard is not allocated, so the memory of a shard is
+//! proportional to its keys and is released when they are deleted.
 //!
-//! Nearly every shard holds keys of one database, which stands in the shard itself; of several, each is
-//! found by its number among a few.
+//! Nearly every shard holds keys of a single database, which is stored inline. If there are several, they are looked up
+//! by number in a short sorted list.
 
 use crate::Entry;
 use crate::opaque::OpaqueCounts;
@@ -13,36 +13,36 @@ use std::fmt;
 use structures::{KeyHash, Table};
 use values::Object;
 
-/// "No key expires."
+/// The expiry bound of a database in which no key expires.
 pub(crate) const NEVER: Millis = Millis(u64::MAX);
 
-/// One database's part in one shard.
+/// The part of a database that belongs to one shard.
 pub struct Db {
     pub(crate) table: Table<Object>,
-    /// How many entries have an expiry.
+    /// The number of entries with an expiry.
     pub(crate) volatile: usize,
-    pub(crate) ends: Ends,
-    /// Its keys by slot, where they are known.
+    pub(crate) expiry_bound: ExpiryBound,
+    /// The index of keys by slot. Empty unless the shard indexes slots.
     pub(crate) slots: SlotKeys,
     pub(crate) opaque: OpaqueCounts,
 }
 
-/// When the first thing of a database's part ends.
+/// A lower bound on the next expiry in a [`Db`].
 #[derive(Debug)]
-pub(crate) struct Ends {
-    /// No entry, nor element of an entry, expires before this.
+pub(crate) struct ExpiryBound {
+    /// No entry, field or member expires before this time.
     pub(crate) soonest: Millis,
-    /// While a pass over the expired is under way: the least expiry set since it began.
-    pub(crate) gathered: Option<Millis>,
+    /// During an expiry pass, the earliest expiry set since the pass started.
+    pub(crate) pass_min: Option<Millis>,
 }
 
-impl Ends {
-    /// Something ends at `at`.
+impl ExpiryBound {
+    /// Lowers the bound to account for an item that expires at `at`.
     #[inline]
     pub(crate) fn note(&mut self, at: Option<Millis>) {
         if let Some(at) = at {
             self.soonest = self.soonest.min(at);
-            self.gathered = self.gathered.map(|least| least.min(at));
+            self.pass_min = self.pass_min.map(|least| least.min(at));
         }
     }
 }
@@ -55,39 +55,39 @@ impl fmt::Debug for Db {
 
 impl Default for Db {
     fn default() -> Db {
-        let ends = Ends { soonest: NEVER, gathered: None };
+        let expiry_bound = ExpiryBound { soonest: NEVER, pass_min: None };
         let (slots, opaque) = (SlotKeys::default(), OpaqueCounts::default());
-        Db { table: Table::new(), volatile: 0, ends, slots, opaque }
+        Db { table: Table::new(), volatile: 0, expiry_bound, slots, opaque }
     }
 }
 
 impl Db {
-    /// The number of keys.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether there is no key.
+    /// Returns whether the database has no keys in this shard.
     pub fn is_empty(&self) -> bool {
         self.table.len() == 0
     }
 
-    /// The number of keys with an expiry.
+    /// Returns the number of keys with an expiry.
     pub fn volatile(&self) -> usize {
         self.volatile
     }
 
-    /// The entries, in no order.
+    /// Iterates over the entries in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.table.iter()
     }
 
-    /// Whether a key may have expired by `now`.
+    /// Returns whether a key may have expired by `now`.
     pub fn may_have_expired(&self, now: Millis) -> bool {
-        self.ends.soonest <= now
+        self.expiry_bound.soonest <= now
     }
 
-    /// Whether `key` is there, and has expired by `now`.
+    /// Returns whether `key` is absent, expired or live at `now`.
     pub(crate) fn presence(&self, key: &[u8], now: Millis) -> Presence {
         match self.table.find(KeyHash::of(key), key).map(Entry::expire_at) {
             None => Presence::Absent,
@@ -96,24 +96,24 @@ impl Db {
         }
     }
 
-    /// An entry's expiry was `before` and is `after`.
+    /// Records that the expiry of an entry changed from `before` to `after`.
     pub(crate) fn note_expiry(&mut self, before: Option<Millis>, after: Option<Millis>) {
         self.volatile =
             self.volatile + usize::from(after.is_some()) - usize::from(before.is_some());
-        self.ends.note(after);
+        self.expiry_bound.note(after);
     }
 }
 
-/// Whether a key is there.
+/// The state of a key in a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
     Absent,
-    /// It is, and waits to be taken out.
+    /// The key has expired but has not been removed yet.
     Expired,
     Live,
 }
 
-/// The databases of a shard that hold keys, by ascending number.
+/// The non-empty databases of a shard, in ascending order of number.
 #[derive(Debug, Default)]
 pub(crate) struct Databases(SmallVec<[(u32, Db); 1]>);
 
@@ -125,7 +125,7 @@ impl Databases {
     #[inline]
     pub(crate) fn get(&self, db: u32) -> Option<&Db> {
         match self.0.first() {
-            Some((number, place)) if *number == db => Some(place),
+            Some((number, database)) if *number == db => Some(database),
             _ => self.find(db).ok().map(|at| &self.0[at].1),
         }
     }
@@ -133,10 +133,10 @@ impl Databases {
     #[inline]
     pub(crate) fn get_mut(&mut self, db: u32) -> Option<&mut Db> {
         let at = self.find(db).ok()?;
-        self.0.get_mut(at).map(|(_, place)| place)
+        self.0.get_mut(at).map(|(_, database)| database)
     }
 
-    /// The database of that number, which is to get a key.
+    /// Returns database `db`, creating it if needed. The caller must insert a key into it.
     #[inline]
     pub(crate) fn get_or_make(&mut self, db: u32) -> &mut Db {
         let at = self.find(db).unwrap_or_else(|at| {
@@ -146,7 +146,7 @@ impl Databases {
         &mut self.0[at].1
     }
 
-    /// Gives a database's memory back if its last key has gone.
+    /// Frees database `db` if it has no keys left.
     #[inline]
     pub(crate) fn drop_empty(&mut self, db: u32) {
         if let Ok(at) = self.find(db)
@@ -157,35 +157,34 @@ impl Databases {
     }
 
     fn remove(&mut self, at: usize) -> Db {
-        let (_, place) = self.0.remove(at);
-        // Those that were many may be few again.
+        let (_, database) = self.0.remove(at);
+        // Move a single remaining database back to inline storage.
         if self.0.len() <= 1 {
             self.0.shrink_to_fit();
         }
-        place
+        database
     }
 
     pub(crate) fn take(&mut self, db: u32) -> Option<Db> {
         self.find(db).ok().map(|at| self.remove(at))
     }
 
-    /// Exchanges the numbers of two databases. A pass over the expired, which knows them by number, is
-    /// given up.
+    /// Swaps the numbers of two databases. Aborts their expiry passes, which identify databases by number.
     pub(crate) fn swap(&mut self, one: u32, other: u32) {
-        for (number, place) in &mut self.0 {
+        for (number, database) in &mut self.0 {
             if *number == one || *number == other {
                 *number = if *number == one { other } else { one };
-                place.ends.gathered = None;
+                database.expiry_bound.pass_min = None;
             }
         }
         self.0.sort_unstable_by_key(|(number, _)| *number);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Db)> {
-        self.0.iter().map(|(number, place)| (*number, place))
+        self.0.iter().map(|(number, database)| (*number, database))
     }
 
-    /// The first number from `from` on.
+    /// Returns the lowest database number that is at least `from`.
     pub(crate) fn next(&self, from: u32) -> Option<u32> {
         let at = self.0.partition_point(|(number, _)| *number < from);
         self.0.get(at).map(|(number, _)| *number)

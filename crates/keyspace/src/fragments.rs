@@ -1,59 +1,58 @@
-//! Large collections that walks save fragment by fragment: where each of them is, and its turn.
+//! Tracks the large collections that snapshot scans save fragment by fragment.
 //!
-//! A walk that lacks such a collection does not record it but hangs a [`Walked`] on it, as the side of
-//! `values::fragment`. From then on the collection may be renamed, moved to another database, swapped with
-//! it, deleted, overwritten, evicted or flushed. Its shard tells the side each new key; the walk's thread
-//! finds it under that key in whatever database it is. A collection that is dropped comes to the side
-//! itself, for whose walk alone it lives until it is saved.
+//! A scan that needs such a collection does not record it at once. It attaches a [`CollectionScan`] to it as a sink (see
+//! `values::fragment`). The collection may then be renamed, moved to another database, swapped with its database,
+//! deleted, overwritten, evicted or flushed. Its shard notifies the sink of each new key, and the scan thread looks
+//! that key up in every database. A dropped collection is transferred to the sink, which keeps it alive until it is
+//! saved.
 //!
-//! The walk's thread goes through one collection after the other, in the order in which they were begun,
-//! before it goes on with its shards. Each visit holds one lock, that of the shard or of the dropped
-//! collection, for a few hundred members; if somebody has tried in vain to lock the shard meanwhile, the walk
-//! leaves it alone for a while.
+//! The scan thread saves the collections one at a time, in the order in which their records were started, before it
+//! continues with the shards. Each visit holds one lock, of the shard or of the dropped collection, for a few hundred
+//! members. If another thread failed to lock the shard in that time, the scan backs off.
 
 use crate::keyspace::Keyspace;
-use crate::walk::{Record, Walk};
+use crate::snapshot_scan::{Record, SnapshotScan};
 use base::lock::{Mutex, Rank};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use values::fragment::{Detached, Fragment, Fragmented, Position, Side};
+use values::fragment::{Detached, Fragment, FragmentSink, Fragmented, Position};
 
-/// Where a collection is.
+/// The location of a collection.
 #[derive(Clone)]
-enum Home {
-    /// Under this key, or on its way.
+enum Location {
+    /// The collection is stored under this key, or is in transit from it.
     Key(Arc<[u8]>),
-    /// Without a key; so many bytes of it are this walk's.
+    /// The collection no longer has a key. The number is the share of its bytes that is charged to this scan.
     Detached(Arc<Detached>, usize),
-    /// Of no concern any more.
-    Left,
+    /// The scan no longer needs the collection.
+    Released,
 }
 
-/// A collection that a walk saves.
-pub(crate) struct Walked {
+/// The state of one snapshot scan for one large collection.
+pub(crate) struct CollectionScan {
     record: Arc<dyn Record>,
-    home: Mutex<Home>,
+    location: Mutex<Location>,
     is_aborted: Arc<AtomicBool>,
 }
 
-/// What came of a visit.
+/// The result of one visit to a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Visit {
-    /// Some members were visited, and there are more.
+    /// Some members were visited, and more remain.
     More,
-    /// The rest was visited.
+    /// All remaining members were visited.
     Last,
-    /// It is between two places.
+    /// The collection is in transit between two locations.
     Absent,
 }
 
-impl std::fmt::Debug for Walked {
+impl std::fmt::Debug for CollectionScan {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Walked").field("record", &self.record).finish_non_exhaustive()
+        f.debug_struct("CollectionScan").field("record", &self.record).finish_non_exhaustive()
     }
 }
 
-impl Side for Walked {
+impl FragmentSink for CollectionScan {
     fn save(&self, fragment: Fragment<'_>) {
         if !self.is_aborted.load(Ordering::Relaxed) {
             self.record.push(fragment);
@@ -61,76 +60,79 @@ impl Side for Walked {
     }
 
     fn moved(&self, key: &[u8]) {
-        let mut home = self.home.lock();
-        if let Home::Key(old) = &mut *home {
+        let mut location = self.location.lock();
+        if let Location::Key(old) = &mut *location {
             *old = key.into();
         }
     }
 
     fn adopt(&self, detached: &Arc<Detached>, bytes: usize) -> bool {
-        let mut home = self.home.lock();
-        let is_wanted = matches!(*home, Home::Key(_)) && !self.is_aborted.load(Ordering::Acquire);
-        if is_wanted {
-            *home = Home::Detached(Arc::clone(detached), bytes);
-            self.record.keep(bytes);
+        let mut location = self.location.lock();
+        let is_needed =
+            matches!(*location, Location::Key(_)) && !self.is_aborted.load(Ordering::Acquire);
+        if is_needed {
+            *location = Location::Detached(Arc::clone(detached), bytes);
+            self.record.retain(bytes);
         }
-        is_wanted
+        is_needed
     }
 
     fn is_over(&self) -> bool {
-        self.is_aborted.load(Ordering::Acquire) || matches!(*self.home.lock(), Home::Left)
+        self.is_aborted.load(Ordering::Acquire)
+            || matches!(*self.location.lock(), Location::Released)
     }
 }
 
-impl Walked {
-    pub(crate) fn new(walk: &Walk, record: Arc<dyn Record>, key: &[u8]) -> Walked {
-        let home = Mutex::new(Rank::Walk, Home::Key(key.into()));
-        Walked { record, home, is_aborted: walk.aborted_flag() }
+impl CollectionScan {
+    pub(crate) fn new(scan: &SnapshotScan, record: Arc<dyn Record>, key: &[u8]) -> CollectionScan {
+        let location = Mutex::new(Rank::SnapshotScan, Location::Key(key.into()));
+        CollectionScan { record, location, is_aborted: scan.aborted_flag() }
     }
 
-    /// What has been saved of it.
+    /// Returns the record that holds the saved members.
     pub(crate) fn record(&self) -> &Arc<dyn Record> {
         &self.record
     }
 
-    /// Lets `act` have the collection under its lock; `None` if it is between two places.
+    /// Calls `act` with the collection locked. Returns `None` if the collection is in transit.
     fn with<T>(
-        self: &Arc<Walked>,
+        self: &Arc<CollectionScan>,
         keyspace: &Keyspace,
         act: impl FnOnce(&mut dyn Fragmented) -> T,
     ) -> Option<T> {
-        let side: Arc<dyn Side> = Arc::clone(self) as Arc<dyn Side>;
+        let sink: Arc<dyn FragmentSink> = Arc::clone(self) as Arc<dyn FragmentSink>;
         loop {
-            let home = self.home.lock().clone();
-            match &home {
-                Home::Key(key) => {
+            let location = self.location.lock().clone();
+            match &location {
+                Location::Key(key) => {
                     let mut shard = keyspace.lock(Keyspace::shard_of(key));
-                    if let Some(found) = shard.fragmented_mut(Keyspace::hash(key), key, &side) {
+                    if let Some(found) = shard.fragmented_mut(Keyspace::hash(key), key, &sink) {
                         return Some(act(found));
                     }
                     drop(shard);
-                    // Whoever moves it tells so before letting its shard go.
-                    if matches!(&*self.home.lock(), Home::Key(now) if Arc::ptr_eq(now, key)) {
+                    // A thread that moves the collection updates its location before it unlocks the shard.
+                    if matches!(&*self.location.lock(), Location::Key(now) if Arc::ptr_eq(now, key))
+                    {
                         return None;
                     }
                 }
-                Home::Detached(detached, _) => return Some(act(&mut **detached.lock())),
-                Home::Left => return None,
+                Location::Detached(detached, _) => return Some(act(&mut **detached.lock())),
+                Location::Released => return None,
             }
         }
     }
 
-    /// Saves some members for the walk of `cut`; with the last ones it takes its leave.
+    /// Saves some members for the scan with epoch `scan_epoch`. Detaches from the collection after the last member.
     pub(crate) fn visit(
-        self: &Arc<Walked>,
+        self: &Arc<CollectionScan>,
         keyspace: &Keyspace,
-        cut: u32,
+        scan_epoch: u32,
         position: &mut Position,
     ) -> Visit {
         let more = self.with(keyspace, |collection| {
-            let more = collection.save_some(cut, position);
+            let more = collection.save_some(scan_epoch, position);
             if !more {
-                collection.sides_mut().leave(&(Arc::clone(self) as Arc<dyn Side>));
+                collection.sinks_mut().leave(&(Arc::clone(self) as Arc<dyn FragmentSink>));
             }
             more
         });
@@ -144,29 +146,29 @@ impl Walked {
         }
     }
 
-    /// Whether others have tried to lock its shard in vain since this was asked last.
-    pub(crate) fn is_wanted(&self, keyspace: &Keyspace) -> bool {
-        match &*self.home.lock() {
-            Home::Key(key) => keyspace.is_wanted(Keyspace::shard_of(key)),
-            Home::Detached(..) | Home::Left => false,
+    /// Returns whether another thread has failed to lock the collection's shard since the last call.
+    pub(crate) fn is_contended(&self, keyspace: &Keyspace) -> bool {
+        match &*self.location.lock() {
+            Location::Key(key) => keyspace.is_contended(Keyspace::shard_of(key)),
+            Location::Detached(..) | Location::Released => false,
         }
     }
 
-    /// Takes leave early.
-    pub(crate) fn give_up(self: &Arc<Walked>, keyspace: &Keyspace) {
+    /// Detaches from the collection before it is completely saved.
+    pub(crate) fn detach(self: &Arc<CollectionScan>, keyspace: &Keyspace) {
         self.with(keyspace, |collection| {
-            collection.sides_mut().leave(&(Arc::clone(self) as Arc<dyn Side>));
+            collection.sinks_mut().leave(&(Arc::clone(self) as Arc<dyn FragmentSink>));
         });
         self.forget();
     }
 
-    /// Lets go of a collection without a key, which is freed if no other walk wants it.
+    /// Releases a collection without a key. The collection is freed unless another scan needs it.
     fn forget(&self) {
-        let home = std::mem::replace(&mut *self.home.lock(), Home::Left);
-        if let Home::Detached(detached, bytes) = home {
-            // What counts no longer must be free already, or it would seem to be in use.
+        let location = std::mem::replace(&mut *self.location.lock(), Location::Released);
+        if let Location::Detached(detached, bytes) = location {
+            // Free the memory before uncounting it; otherwise it would be reported as used by the dataset.
             drop(detached);
-            self.record.let_go(bytes);
+            self.record.release(bytes);
         }
     }
 }

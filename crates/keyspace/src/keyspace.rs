@@ -1,10 +1,10 @@
-//! The keyspace of one node: 1024 shards, the gate, and the walks under way.
+//! The keyspace of a node: 1024 shards, the global keyspace lock and the running snapshot scans.
 
-use crate::fragments::{Visit, Walked};
-use crate::gate::{Exclusive, Gate};
+use crate::fragments::{CollectionScan, Visit};
+use crate::global_lock::{Exclusive, GlobalLock};
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, Slot};
-use crate::walk::{Recorder, Step, WALKS_MAX, Walk};
+use crate::snapshot_scan::{Recorder, SCANS_MAX, SnapshotScan, Step};
 use base::clock;
 use base::lock::{Mutex, MutexGuard, Rank};
 use std::collections::BTreeMap;
@@ -17,76 +17,76 @@ use structures::Lines;
 use values::OpaqueType;
 use values::fragment::Position;
 
-/// Bucket chains a walk visits before it lets a shard go.
-const WALK_STEP_BUCKETS: usize = 32;
+/// The number of bucket chains that a scan visits before it unlocks a shard.
+const SCAN_STEP_BUCKETS: usize = 32;
 
 #[derive(Debug)]
 #[repr(align(64))]
-struct Place(Mutex<Shard>);
+struct PaddedShard(Mutex<Shard>);
 
 /// The keys of a node.
 #[derive(Debug)]
 pub struct Keyspace {
-    shards: Box<[Place]>,
-    /// Of each shard: whether somebody has given up trying to lock it.
-    wanted: Box<[AtomicBool]>,
-    /// Who may touch it, and how one gets it alone.
-    pub gate: Gate,
+    shards: Box<[PaddedShard]>,
+    /// For each shard, whether a thread has failed to acquire its lock.
+    contended: Box<[AtomicBool]>,
+    /// The global keyspace lock, which controls shared and exclusive access.
+    pub global_lock: GlobalLock,
     epoch: AtomicU32,
-    walks: AtomicUsize,
+    scans: AtomicUsize,
 }
 
 impl Keyspace {
-    /// An empty keyspace that at most `threads` threads touch.
+    /// Creates an empty keyspace for use by at most `threads` threads.
     pub fn new(threads: usize) -> Keyspace {
-        let shard = || Place(Mutex::new(Rank::Shard, Shard::default()));
+        let shard = || PaddedShard(Mutex::new(Rank::Shard, Shard::default()));
         Keyspace {
             shards: (0..SHARD_COUNT).map(|_| shard()).collect(),
-            wanted: (0..SHARD_COUNT).map(|_| AtomicBool::new(false)).collect(),
-            gate: Gate::new(threads),
+            contended: (0..SHARD_COUNT).map(|_| AtomicBool::new(false)).collect(),
+            global_lock: GlobalLock::new(threads),
             epoch: AtomicU32::new(0),
-            walks: AtomicUsize::new(0),
+            scans: AtomicUsize::new(0),
         }
     }
 
-    /// The shard of `key`.
+    /// Returns the shard of `key`.
     #[inline]
     pub fn shard_of(key: &[u8]) -> u16 {
         Slot::of(key).shard()
     }
 
-    /// The hash of `key` that shards are asked with.
+    /// Returns the hash of `key` that the methods of a shard expect.
     #[inline]
     pub fn hash(key: &[u8]) -> u64 {
         KeyHash::of(key)
     }
 
-    /// Waits for shard `index`. For threads that are not loops, and for an exclusive owner.
+    /// Locks shard `index`, blocking if necessary. Event loops may call this only with exclusive access.
     pub fn lock(&self, index: u16) -> MutexGuard<'_, Shard> {
         self.shards[usize::from(index)].0.lock()
     }
 
-    /// Where the lock of shard `index` lies, and the table behind it.
+    /// Returns the cache lines of the lock of shard `index` and of the table that follows it.
     #[inline]
     pub fn lines_of(&self, index: u16) -> Lines {
         Lines::two(&raw const self.shards[usize::from(index)])
     }
 
-    /// Takes shard `index` if it is free.
+    /// Locks shard `index` if it is free.
     #[inline]
     pub fn try_lock(&self, index: u16) -> Option<MutexGuard<'_, Shard>> {
         self.shards[usize::from(index)].0.try_lock()
     }
 
-    /// Notes that somebody has tried to lock shard `index` for a while, and will try again.
+    /// Records that a thread failed to lock shard `index` after spinning and will retry.
     #[cold]
-    pub fn want(&self, index: u16) {
-        self.wanted[usize::from(index)].store(true, Ordering::Relaxed);
+    pub fn mark_contended(&self, index: u16) {
+        self.contended[usize::from(index)].store(true, Ordering::Relaxed);
     }
 
-    /// Whether somebody has tried in vain to lock shard `index` since this was asked last.
-    pub fn is_wanted(&self, index: u16) -> bool {
-        self.wanted[usize::from(index)].swap(false, Ordering::Relaxed)
+    /// Returns whether a thread has failed to lock shard `index` since the last call.
+    pub fn is_contended(&self, index: u16) -> bool {
+        self.contended[usize::from(index)].swap(false, Ordering::Relaxed)
     }
 
     /// Visits every shard, one lock at a time.
@@ -96,19 +96,19 @@ impl Keyspace {
         }
     }
 
-    /// Lets the shards, which are empty, know from now on which keys each slot has.
-    pub fn know_slots(&self) {
-        self.each_shard(|_, shard| shard.know_slots());
+    /// Enables the index of keys by slot in every shard. The shards must be empty.
+    pub fn enable_slot_index(&self) {
+        self.each_shard(|_, shard| shard.enable_slot_index());
     }
 
-    /// The number of keys of each opaque type, in all databases. O(shards).
+    /// Returns the number of keys of each opaque type, in all databases. O(shards).
     pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
         let mut totals = BTreeMap::new();
         self.each_shard(|_, shard| shard.dbs().for_each(|(_, db)| db.opaque.add_to(&mut totals)));
         totals
     }
 
-    /// The number of keys of `db`, and how many of them have an expiry. O(shards).
+    /// Returns the number of keys of `db`, and how many of them have an expiry. O(shards).
     pub fn count(&self, db: u32) -> (usize, usize) {
         let (mut keys, mut volatile) = (0, 0);
         self.each_shard(|_, shard| {
@@ -120,139 +120,153 @@ impl Keyspace {
         (keys, volatile)
     }
 
-    /// How many walks are under way.
-    pub fn walks(&self) -> usize {
-        self.walks.load(Ordering::Acquire)
+    /// Returns the number of running snapshot scans.
+    pub fn scans(&self) -> usize {
+        self.scans.load(Ordering::Acquire)
     }
 
-    /// Cuts: from here on `recorder` gets every entry as it is now. `None` if too many walks are
-    /// under way. The caller then runs [`Keyspace::walk`] on a thread of its own.
-    pub fn cut(&self, _alone: &Exclusive<'_>, recorder: Box<dyn Recorder>) -> Option<Arc<Walk>> {
-        if self.walks.load(Ordering::Acquire) >= WALKS_MAX {
+    /// Starts a snapshot: `recorder` will receive every entry in its current state. Returns `None` if too many scans
+    /// are running. The caller must then run [`Keyspace::run_scan`] on a dedicated thread.
+    pub fn start_scan(
+        &self,
+        _exclusive: &Exclusive<'_>,
+        recorder: Box<dyn Recorder>,
+    ) -> Option<Arc<SnapshotScan>> {
+        if self.scans.load(Ordering::Acquire) >= SCANS_MAX {
             return None;
         }
-        self.walks.fetch_add(1, Ordering::AcqRel);
-        let cut = self.epoch.fetch_add(1, Ordering::AcqRel) + 1;
-        let walk = Arc::new(Walk::new(cut, recorder));
-        self.each_shard(|_, shard| shard.join(&walk));
-        Some(walk)
+        self.scans.fetch_add(1, Ordering::AcqRel);
+        let scan_epoch = self.epoch.fetch_add(1, Ordering::AcqRel) + 1;
+        let scan = Arc::new(SnapshotScan::new(scan_epoch, recorder));
+        self.each_shard(|_, shard| shard.join(&scan));
+        Some(scan)
     }
 
-    /// Visits everything that `walk` must save, a few buckets or members to a lock, calling `between`
-    /// after each; ends early when it answers false or the walk is aborted. True if it came to the end.
-    pub fn walk(&self, walk: &Arc<Walk>, mut between: impl FnMut(Step<'_>) -> bool) -> bool {
-        let mut reached = Reached::default();
+    /// Visits everything that `scan` must save, a few buckets or members per lock acquisition, and calls `between`
+    /// after each step. Stops early if `between` returns false or the scan is aborted. Returns true if the scan
+    /// completed.
+    pub fn run_scan(
+        &self,
+        scan: &Arc<SnapshotScan>,
+        mut between: impl FnMut(Step<'_>) -> bool,
+    ) -> bool {
+        let mut reached = ScanProgress::default();
         loop {
-            let begun_us = clock::monotonic_us();
-            let Some(stepped) = self.walk_step(walk, &mut reached) else { break };
-            let goes_on = match &stepped {
-                Stepped::Entries => between(Step::Entries),
-                Stepped::Fragments(walked, Visit::More) => {
-                    if walked.is_wanted(self) {
-                        let held_us = clock::monotonic_us().saturating_sub(begun_us);
-                        let rest_us = (WANTED_REST * held_us).min(WANTED_REST_US_MAX);
+            let started_us = clock::monotonic_us();
+            let Some(stepped) = self.scan_step(scan, &mut reached) else { break };
+            let proceed = match &stepped {
+                StepOutcome::Entries => between(Step::Entries),
+                StepOutcome::Fragments(collection_scan, Visit::More) => {
+                    if collection_scan.is_contended(self) {
+                        let held_us = clock::monotonic_us().saturating_sub(started_us);
+                        let rest_us = (BACKOFF_FACTOR * held_us).min(BACKOFF_US_MAX);
                         thread::sleep(Duration::from_micros(rest_us));
                     }
-                    between(Step::Fragments(&**walked.record()))
+                    between(Step::Fragments(&**collection_scan.record()))
                 }
-                Stepped::Fragments(walked, Visit::Last) => {
-                    between(Step::LastFragments(&**walked.record()))
+                StepOutcome::Fragments(collection_scan, Visit::Last) => {
+                    between(Step::LastFragments(&**collection_scan.record()))
                 }
-                Stepped::Fragments(_, Visit::Absent) => {
+                StepOutcome::Fragments(_, Visit::Absent) => {
                     thread::sleep(ABSENT_WAIT);
                     true
                 }
             };
-            if !goes_on {
-                walk.abort();
+            if !proceed {
+                scan.abort();
             }
         }
-        !walk.is_aborted()
+        !scan.is_aborted()
     }
 
-    /// One step of a walk: some members of a large collection, or some buckets of one shard, or, if the
-    /// walk is aborted, its way out of everything. `None` when the walk is over.
-    pub(crate) fn walk_step(&self, walk: &Arc<Walk>, reached: &mut Reached) -> Option<Stepped> {
+    /// Performs one scan step: visits some members of a large collection or some buckets of one shard. If the scan is
+    /// aborted, detaches it from all shards and collections instead. Returns `None` when the scan is finished.
+    pub(crate) fn scan_step(
+        &self,
+        scan: &Arc<SnapshotScan>,
+        reached: &mut ScanProgress,
+    ) -> Option<StepOutcome> {
         if reached.is_over {
             return None;
         }
-        if walk.is_aborted() {
-            self.walk_out(walk, reached);
-        } else if let Some(walked) = reached.collection.take().or_else(|| walk.next_begun()) {
-            let visit = walked.visit(self, walk.cut, &mut reached.position);
+        if scan.is_aborted() {
+            self.detach_scan(scan, reached);
+        } else if let Some(collection_scan) =
+            reached.collection.take().or_else(|| scan.next_pending())
+        {
+            let visit = collection_scan.visit(self, scan.scan_epoch, &mut reached.position);
             if visit == Visit::Last {
                 reached.position = Position::Start;
             } else {
-                reached.collection = Some(Arc::clone(&walked));
+                reached.collection = Some(Arc::clone(&collection_scan));
             }
-            return Some(Stepped::Fragments(walked, visit));
+            return Some(StepOutcome::Fragments(collection_scan, visit));
         } else if reached.shard < SHARD_COUNT {
-            self.walk_buckets(walk, reached);
-            return Some(Stepped::Entries);
+            self.scan_buckets(scan, reached);
+            return Some(StepOutcome::Entries);
         }
         reached.is_over = true;
-        self.walks.fetch_sub(1, Ordering::AcqRel);
+        self.scans.fetch_sub(1, Ordering::AcqRel);
         None
     }
 
-    fn walk_buckets(&self, walk: &Arc<Walk>, reached: &mut Reached) {
+    fn scan_buckets(&self, scan: &Arc<SnapshotScan>, reached: &mut ScanProgress) {
         let mut shard = self.lock(reached.shard);
         if let Some(db) = shard.db(reached.db) {
-            db.table.prefetch_scan(reached.cursor, WALK_STEP_BUCKETS);
+            db.table.prefetch_scan(reached.cursor, SCAN_STEP_BUCKETS);
         }
-        for _ in 0..WALK_STEP_BUCKETS {
+        for _ in 0..SCAN_STEP_BUCKETS {
             let Some(db) = shard.next_db(reached.db) else { break };
             if db != reached.db {
                 (reached.db, reached.cursor) = (db, 0);
             }
-            reached.cursor = shard.walk_some(walk, reached.db, reached.cursor);
+            reached.cursor = shard.save_entries(scan, reached.db, reached.cursor);
             if reached.cursor == 0 {
                 reached.db += 1;
             }
-            if walk.is_busy() {
+            if scan.is_busy() {
                 break;
             }
         }
         if shard.next_db(reached.db).is_none() {
-            shard.leave(walk);
+            shard.leave(scan);
             (reached.shard, reached.db, reached.cursor) = (reached.shard + 1, 0, 0);
         }
     }
 
-    fn walk_out(&self, walk: &Arc<Walk>, reached: &mut Reached) {
-        (reached.shard..SHARD_COUNT).for_each(|index| self.lock(index).leave(walk));
+    fn detach_scan(&self, scan: &Arc<SnapshotScan>, reached: &mut ScanProgress) {
+        (reached.shard..SHARD_COUNT).for_each(|index| self.lock(index).leave(scan));
         let current = reached.collection.take();
-        let begun = std::iter::from_fn(|| walk.next_begun());
-        current.into_iter().chain(begun).for_each(|walked| walked.give_up(self));
+        let pending = std::iter::from_fn(|| scan.next_pending());
+        current.into_iter().chain(pending).for_each(|collection_scan| collection_scan.detach(self));
     }
 }
 
-/// How many times longer than it held the lock of a shard a walk leaves it to others who wanted it: a
-/// large value takes many turns with one lock, and whoever tries and never waits would not get it.
-const WANTED_REST: u64 = 3;
+/// The backoff of a scan after holding a contended shard lock, as a multiple of the hold time. A large value needs the
+/// same lock many times in a row, which would starve threads that only try the lock and never block.
+const BACKOFF_FACTOR: u64 = 3;
 
-/// Microseconds of the longest such rest.
-const WANTED_REST_US_MAX: u64 = 1_000;
+/// The maximum backoff, in microseconds.
+const BACKOFF_US_MAX: u64 = 1_000;
 
-/// How long a walk waits for a collection that is between two places: one that is on its way to be freed,
-/// behind others.
+/// How long a scan waits for a collection that is in transit, such as one that is queued to be freed.
 const ABSENT_WAIT: Duration = Duration::from_millis(1);
 
-/// What a step has done.
+/// The outcome of a scan step.
 #[derive(Debug)]
-pub(crate) enum Stepped {
+pub(crate) enum StepOutcome {
     Entries,
-    Fragments(Arc<Walked>, Visit),
+    Fragments(Arc<CollectionScan>, Visit),
 }
 
-/// How far a walk has come.
+/// The progress of a scan.
 #[derive(Debug, Default)]
-pub(crate) struct Reached {
+pub(crate) struct ScanProgress {
     shard: u16,
     db: u32,
     cursor: u64,
-    /// The large collection it is in, and where.
-    collection: Option<Arc<Walked>>,
+    /// The large collection that is being saved. `position` is the position within it.
+    collection: Option<Arc<CollectionScan>>,
     position: Position,
     is_over: bool,
 }

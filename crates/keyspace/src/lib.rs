@@ -1,13 +1,13 @@
-//! The shared keyspace: slots, shards, lock sets, expiry, watched keys and snapshot walks.
+//! The shared keyspace: slots, shards, lock sets, expiry, watched keys and snapshot scans.
 //!
-//! Every key lives in the shard `slot mod 1024` (CRC16 with hash tags, in every mode); a shard holds
-//! its part of all databases behind one short lock. A command locks the shards of its keys in
-//! ascending order ([`LockSet`]) or has the whole keyspace to itself for an instant ([`gate`]).
-//! Nothing here knows commands, clients or the log.
+//! Every key is stored in shard `slot mod 1024` (CRC16 with hash tags, in every mode). A shard protects its part of all
+//! databases with one short-lived lock. A command either locks the shards of its keys in ascending order ([`LockSet`])
+//! or briefly takes exclusive access to the entire keyspace ([`GlobalLock`]). This crate is independent of commands, clients
+//! and the replication log.
 
 mod db;
 mod fragments;
-pub mod gate;
+pub mod global_lock;
 mod keyspace;
 mod lockset;
 mod opaque;
@@ -15,19 +15,19 @@ mod relocate;
 mod shard;
 mod slot;
 mod slot_keys;
+mod snapshot_scan;
 mod sync;
-mod trial;
-mod walk;
+mod undo_log;
 mod watch;
 
 pub use db::Db;
-pub use gate::{Exclusive, Gate, Reservation, Seat};
+pub use global_lock::{Exclusive, GlobalLock, ReaderSlot, Reservation};
 pub use keyspace::Keyspace;
 pub use lockset::LockSet;
-pub use relocate::Unmoved;
-pub use shard::{Change, Ended, Shard};
+pub use relocate::PendingRelocation;
+pub use shard::{Change, ExpiredItem, Shard};
 pub use slot::{SHARD_COUNT, SLOT_COUNT, Slot, first_stage};
-pub use walk::{Record, Recorder, Step, Visitor, WALKS_MAX, Walk};
+pub use snapshot_scan::{Record, Recorder, SCANS_MAX, SnapshotScan, Step, Visitor};
 pub use watch::WatchFlag;
 
 /// An entry of the keyspace: a key with its value, in one allocation.

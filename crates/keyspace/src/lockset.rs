@@ -1,8 +1,8 @@
-//! The locks a command holds: the shards of its keys, ascending, or everything.
+//! The locks that a command holds: the shards of its keys in ascending order, or all shards.
 //!
-//! A loop never sleeps on a shard: [`LockSet::keys`] tries, spins briefly, and gives up, and the
-//! caller parks the session. Under the gate ([`LockSet::all`]) shards are locked as they are asked
-//! for; nobody else is inside, so this cannot wait for long or deadlock.
+//! An event loop never sleeps on a shard lock: [`LockSet::keys`] spins briefly and then fails, and the caller parks the
+//! session. With exclusive access ([`LockSet::all`]), shards are locked on demand. No other thread is running commands
+//! then, so this cannot block for long or deadlock.
 
 use crate::keyspace::Keyspace;
 use crate::shard::Shard;
@@ -13,22 +13,22 @@ use smallvec::SmallVec;
 #[derive(Debug)]
 pub struct LockSet<'a> {
     keyspace: &'a Keyspace,
-    /// The shard of a command with one key.
+    /// The shard of a single-key command.
     one: Option<(u16, MutexGuard<'a, Shard>)>,
-    /// The others, ascending.
+    /// All other shards, in ascending order.
     held: SmallVec<[(u16, MutexGuard<'a, Shard>); 2]>,
     all: bool,
 }
 
 impl<'a> LockSet<'a> {
-    /// The lock of one shard. `None` if it stays taken.
+    /// Locks one shard. Returns `None` if the shard stays locked by another thread.
     #[inline]
     pub fn one(keyspace: &'a Keyspace, shard: u16) -> Option<LockSet<'a>> {
         let guard = try_for_a_while(keyspace, shard)?;
         Some(LockSet { one: Some((shard, guard)), ..LockSet::none(keyspace) })
     }
 
-    /// The locks of `shards`, which are sorted and dedupled here. `None` if one stays taken.
+    /// Sorts, deduplicates and locks `shards`. Returns `None` if one of them stays locked by another thread.
     pub fn keys(keyspace: &'a Keyspace, shards: &mut SmallVec<[u16; 8]>) -> Option<LockSet<'a>> {
         if let [shard] = shards[..] {
             return LockSet::one(keyspace, shard);
@@ -42,23 +42,23 @@ impl<'a> LockSet<'a> {
         Some(LockSet { held, ..LockSet::none(keyspace) })
     }
 
-    /// No locks: for commands without keys.
+    /// Creates an empty lock set, for commands without keys.
     #[inline]
     pub fn none(keyspace: &'a Keyspace) -> LockSet<'a> {
         LockSet { keyspace, one: None, held: SmallVec::new(), all: false }
     }
 
-    /// Any shard, for a caller that has the keyspace to itself.
+    /// Creates a lock set that locks any shard on demand. The caller must have exclusive access.
     pub fn all(keyspace: &'a Keyspace) -> LockSet<'a> {
         LockSet { all: true, ..LockSet::none(keyspace) }
     }
 
-    /// Whether every shard may be asked for.
+    /// Returns whether the set gives access to every shard.
     pub fn is_all(&self) -> bool {
         self.all
     }
 
-    /// The shard `index`, if it is held or may be taken now.
+    /// Returns shard `index` if it is locked by this set or can be locked on demand.
     #[inline]
     pub fn shard(&mut self, index: u16) -> Option<&mut Shard> {
         if self.is_the_one(index) {
@@ -84,14 +84,14 @@ impl<'a> LockSet<'a> {
         Some(&mut self.held[at].1)
     }
 
-    /// The shards that are held.
+    /// Iterates over the locked shards.
     pub fn held(&mut self) -> impl Iterator<Item = &mut Shard> {
         let guards = self.one.iter_mut().chain(&mut self.held);
         guards.map(|(_, guard)| &mut **guard)
     }
 
-    /// Takes more shards, if they are free now; out of order, so without waiting. Whether all are held:
-    /// if not, some of them may be.
+    /// Locks additional shards if they are free. Never blocks, because they may be out of order. Returns whether all of
+    /// them are now locked; on failure, some may remain locked.
     pub fn extend(&mut self, shards: &[u16]) -> bool {
         self.all
             || shards.iter().all(|&shard| {
@@ -109,8 +109,8 @@ impl<'a> LockSet<'a> {
             })
     }
 
-    /// Lets the shards go that were taken under `all`, so that a walk over everything does not
-    /// gather them.
+    /// Unlocks the shards that were locked on demand under `all`, so that iterating over the keyspace does not
+    /// accumulate locks.
     pub fn release(&mut self) {
         if self.all {
             self.held.clear();
@@ -126,6 +126,6 @@ fn try_for_a_while(keyspace: &Keyspace, shard: u16) -> Option<MutexGuard<'_, Sha
         }
         spin_loop();
     }
-    keyspace.want(shard);
+    keyspace.mark_contended(shard);
     None
 }

@@ -1,57 +1,57 @@
-//! Moving the entries of a shard, and what their values own, to better places in memory.
+//! Defragmentation of the entries of a shard and of the allocations that their values own.
 //!
-//! That is no change: nobody who watches a key is told, and no walk saves anything before, since what a
-//! walk has to know of an entry or of a fragment, its epoch, goes along.
+//! Relocation is not a modification. Watchers are not notified, and nothing is saved for snapshot scans, because the
+//! epoch of an entry or fragment moves with it.
 
 use crate::Entry;
 use crate::shard::Shard;
 use structures::{Mover, ValueMut};
 
-/// A value of which not all parts were looked at.
+/// A value whose relocation is incomplete.
 #[derive(Debug)]
-pub struct Unmoved {
-    /// The database of its key.
+pub struct PendingRelocation {
+    /// The database that contains the key.
     pub db: u32,
-    /// Its key.
+    /// The key of the value.
     pub key: Box<[u8]>,
-    /// How far it has come, as [`values::Object::relocate`] has it.
+    /// The progress so far, as returned by [`values::Object::relocate`].
     pub reached: u128,
 }
 
 impl Shard {
-    /// Moves the entries of some buckets of `db`, as SCAN visits them, where `mover` wants them, and what
-    /// their values own, up to about `elements` elements of each. `left` is given the values that have
-    /// more; `looked` is told of every key whether anything was moved.
+    /// Relocates the entries in some buckets of `db`, in SCAN order, as `mover` decides, along with up to about
+    /// `elements` elements of each value. Appends values with more elements to `left`. Calls `looked` for each key with
+    /// whether anything moved. Returns the next cursor.
     pub fn relocate_some(
         &mut self,
         db: u32,
         cursor: u64,
         elements: usize,
         mover: &mut Mover,
-        left: &mut Vec<Unmoved>,
+        left: &mut Vec<PendingRelocation>,
         mut looked: impl FnMut(bool),
     ) -> u64 {
-        let Some(place) = self.dbs.get_mut(db) else { return 0 };
-        place.table.relocate_some(cursor, mover, |entry, mover| {
+        let Some(database) = self.dbs.get_mut(db) else { return 0 };
+        database.table.relocate_some(cursor, mover, |entry, mover| {
             let before = mover.moved;
             entry.relocate(mover, |_| {});
             let reached = relocate_value(entry, 0, elements, mover);
             if reached != 0 {
-                left.push(Unmoved { db, key: entry.key().into(), reached });
+                left.push(PendingRelocation { db, key: entry.key().into(), reached });
             }
             looked(mover.moved > before);
         })
     }
 
-    /// Goes on with a value. False if it is through, or gone.
+    /// Continues to relocate a value. Returns false if the value is finished or no longer exists.
     pub fn relocate_more(
         &mut self,
         hash: u64,
-        value: &mut Unmoved,
+        value: &mut PendingRelocation,
         elements: usize,
         mover: &mut Mover,
     ) -> bool {
-        let table = self.dbs.get_mut(value.db).map(|place| &mut place.table);
+        let table = self.dbs.get_mut(value.db).map(|database| &mut database.table);
         let entry = table.and_then(|table| table.find_mut(hash, &value.key));
         value.reached =
             entry.map_or(0, |entry| relocate_value(entry, value.reached, elements, mover));

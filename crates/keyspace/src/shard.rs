@@ -1,85 +1,84 @@
-//! A shard: its part of every database, with what must be told before and after a key changes.
+//! A shard: one part of every database, and the bookkeeping that surrounds each change of a key.
 //!
-//! All changes of entries go through the methods here, because each must, in this order: copy the entry
-//! if the change may be taken back, save it for snapshot walks that still need it, change it, keep the
-//! count of volatile keys and the lower bound of the next expiry right, and set the flags of transactions
-//! that watch the key.
+//! All changes to entries go through this module, because each change must do the following in order: copy the entry to
+//! the undo log if there is one, save it for the snapshot scans that still need it, modify it, update the count of
+//! volatile keys and the lower bound on the next expiry, and set the flags of the transactions that watch the key.
 
 use crate::Entry;
-use crate::db::{Databases, Db, Ends, NEVER, Presence};
-use crate::trial::Trial;
-use crate::walk::{Visitor, Walk};
+use crate::db::{Databases, Db, ExpiryBound, NEVER, Presence};
+use crate::snapshot_scan::{SnapshotScan, Visitor};
+use crate::undo_log::UndoLog;
 use crate::watch::{WatchFlag, Watchers};
 use base::Millis;
 use base::random::Random;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use structures::{Fetched, KeyHash, Lines};
+use structures::{KeyHash, Lines, PrefetchStage};
 use structures::{NewValue, ValueMut, ValueRef};
-use values::fragment::{Fragmented, Side};
+use values::fragment::{FragmentSink, Fragmented};
 use values::{Kind, Object};
 
-/// Buckets of a hash's fields that are looked through at once for ended ones.
+/// The number of buckets of a collection that one sweep checks for expired fields.
 const FIELD_BUCKETS: usize = 1024;
 
-/// What has ended.
+/// An item that was removed because it expired.
 #[derive(Debug)]
-pub enum Ended<'a> {
-    /// A key, which has been taken out, to be freed elsewhere.
+pub enum ExpiredItem<'a> {
+    /// A removed key. The caller frees the entry.
     Key(Entry),
-    /// Fields of a hash or members of a set or sorted set, which have been taken out.
+    /// Fields removed from a hash, or members removed from a set or sorted set.
     Fields {
         /// The key.
         key: &'a [u8],
-        /// Which of the three.
+        /// The type of the collection.
         kind: Kind,
-        /// The fields, at least one.
+        /// The removed fields. Never empty.
         fields: &'a [Vec<u8>],
-        /// They were the last, and the key has been taken out as well.
+        /// Whether the collection became empty, in which case the key was removed too.
         emptied: bool,
     },
 }
 
-/// A key whose fields or members have ended, and whether they were the last.
-struct Lost {
+/// The expired fields or members of one key, and whether the collection became empty.
+struct ExpiredFields {
     key: Vec<u8>,
     kind: Kind,
     fields: Vec<Vec<u8>>,
     emptied: bool,
 }
 
-/// An entry that may be changed: it has been saved for every walk that needs it. When that is over, its
-/// database knows whether something in it ends sooner than before.
+/// Mutable access to an entry that has been saved for every scan that needs it. Dropping the guard updates the
+/// database's bound on the next expiry.
 #[derive(Debug)]
 pub struct Change<'a> {
     entry: &'a mut Entry,
-    ends: &'a mut Ends,
+    expiry_bound: &'a mut ExpiryBound,
 }
 
 impl Drop for Change<'_> {
     #[inline]
     fn drop(&mut self) {
-        self.ends.note(end_of_fields(self.entry));
+        self.expiry_bound.note(next_field_expiry(self.entry));
     }
 }
 
 impl Change<'_> {
-    /// The entry as it is.
+    /// Returns the entry.
     pub fn entry(&self) -> &Entry {
         self.entry
     }
 
-    /// The value in place.
+    /// Returns the value for modification in place.
     pub fn value_mut(&mut self) -> ValueMut<'_, Object> {
         self.entry.value_mut()
     }
 
-    /// Replaces the value; key and expiry stay.
+    /// Replaces the value, preserving the key and the expiry.
     pub fn set_value(&mut self, value: NewValue<'_, Object>) {
         self.entry.set_value(value);
     }
 
-    /// Replaces the value by one of another type or form.
+    /// Replaces the value with one of another type or encoding.
     pub fn set_tagged(&mut self, tag: u8, value: NewValue<'_, Object>) {
         self.entry.set_value(value);
         self.entry.set_tag(tag);
@@ -90,130 +89,135 @@ impl Change<'_> {
 #[derive(Debug, Default)]
 pub struct Shard {
     pub(crate) dbs: Databases,
-    walks: SmallVec<[Arc<Walk>; 1]>,
+    scans: SmallVec<[Arc<SnapshotScan>; 1]>,
     pub(crate) watchers: Watchers,
-    /// Copies entries before they change, while that may be taken back.
-    pub(crate) trial: Option<Box<Trial>>,
-    /// Its databases know the keys of each slot.
-    pub(crate) knows_slots: bool,
+    /// The undo log, present during speculative execution.
+    pub(crate) undo_log: Option<Box<UndoLog>>,
+    /// Whether the databases index their keys by slot.
+    pub(crate) has_slot_index: bool,
 }
 
 impl Shard {
-    /// The database's part here; `None` if it holds no key.
+    /// Returns this shard's part of database `db`, or `None` if it has no keys.
     #[inline]
     pub fn db(&self, db: u32) -> Option<&Db> {
         self.dbs.get(db)
     }
 
-    /// The databases that hold keys here, with their numbers, ascending.
+    /// Iterates over the non-empty databases of this shard and their numbers, in ascending order.
     pub fn dbs(&self) -> impl Iterator<Item = (u32, &Db)> {
         self.dbs.iter()
     }
 
-    /// The first database from number `from` on that holds a key here.
+    /// Returns the first non-empty database of this shard whose number is at least `from`.
     pub fn next_db(&self, from: u32) -> Option<u32> {
         self.dbs.next(from)
     }
 
-    /// What a look-up of `hash` will want next, behind what is `fetched`; and how much is fetched with that.
+    /// Returns the cache lines that a lookup of `hash` needs after the stage `fetched`, and the next stage.
     #[inline]
-    pub fn next_lines(&self, db: u32, hash: u64, fetched: Fetched) -> Option<(Lines, Fetched)> {
+    pub fn next_lines(
+        &self,
+        db: u32,
+        hash: u64,
+        fetched: PrefetchStage,
+    ) -> Option<(Lines, PrefetchStage)> {
         self.dbs.get(db)?.table.next_lines(hash, fetched)
     }
 
-    /// The entry of `key`, expired or not. O(1).
+    /// Returns the entry of `key`, even if it has expired. O(1).
     #[allow(
         clippy::inline_always,
-        reason = "every command's way to its key: a call costs 30 instructions"
+        reason = "on the hot path of every command; a call costs 30 instructions"
     )]
     #[inline(always)]
     pub fn find(&self, db: u32, hash: u64, key: &[u8]) -> Option<&Entry> {
         self.dbs.get(db)?.table.find(hash, key)
     }
 
-    /// The entry of `key`, to be changed.
+    /// Returns the entry of `key` for modification.
     pub fn change(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Change<'_>> {
-        if self.trial.is_some() {
-            self.keep(db, hash, key, false);
+        if self.undo_log.is_some() {
+            self.log_for_undo(db, hash, key, false);
         }
-        let Db { table, ends, .. } = self.dbs.get_mut(db)?;
+        let Db { table, expiry_bound, .. } = self.dbs.get_mut(db)?;
         let entry = table.find_mut(hash, key)?;
-        raise(&self.walks, db, entry);
+        raise(&self.scans, db, entry);
         self.watchers.changed(db, key);
-        Some(Change { entry, ends })
+        Some(Change { entry, expiry_bound })
     }
 
-    /// Puts `entry` in, giving back what had its key.
+    /// Inserts `entry` and returns the entry that it replaced.
     pub fn insert(&mut self, db: u32, hash: u64, entry: Entry) -> Option<Entry> {
-        if self.trial.is_some() {
-            self.keep(db, hash, entry.key(), true);
+        if self.undo_log.is_some() {
+            self.log_for_undo(db, hash, entry.key(), true);
         }
         self.watchers.changed(db, entry.key());
-        if let Some(newest) = self.walks.last() {
-            entry.set_epoch(newest.cut);
+        if let Some(newest) = self.scans.last() {
+            entry.set_epoch(newest.scan_epoch);
             if let Some(old) =
                 self.dbs.get_mut(db).and_then(|db| db.table.find_mut(hash, entry.key()))
             {
-                raise(&self.walks, db, old);
+                raise(&self.scans, db, old);
             }
         }
-        let (after, place) = (entry.expire_at(), self.dbs.get_or_make(db));
+        let (after, database) = (entry.expire_at(), self.dbs.get_or_make(db));
         if let ValueRef::Boxed(object) = entry.value() {
             if let Some(collection) = object.fragmented() {
-                collection.sides().moved(entry.key());
+                collection.sinks().moved(entry.key());
             }
-            place.ends.note(object.soonest());
-            place.opaque.add(object);
+            database.expiry_bound.note(object.soonest());
+            database.opaque.add(object);
         }
-        let (slots, knows_slots) = (&mut place.slots, self.knows_slots);
-        let old = place.table.insert_telling(hash, entry, &KeyHash, |key| {
-            if knows_slots {
+        let (slots, has_slot_index) = (&mut database.slots, self.has_slot_index);
+        let old = database.table.insert_with(hash, entry, &KeyHash, |key| {
+            if has_slot_index {
                 slots.add(hash, key);
             }
         });
-        place.note_expiry(old.as_ref().and_then(Entry::expire_at), after);
-        place.opaque.remove(old.as_ref());
+        database.note_expiry(old.as_ref().and_then(Entry::expire_at), after);
+        database.opaque.remove(old.as_ref());
         old
     }
 
-    /// Takes the entry of `key` out.
+    /// Removes and returns the entry of `key`.
     pub fn remove(&mut self, db: u32, hash: u64, key: &[u8]) -> Option<Entry> {
-        if self.trial.is_some() {
-            self.keep(db, hash, key, false);
+        if self.undo_log.is_some() {
+            self.log_for_undo(db, hash, key, false);
         }
-        let place = self.dbs.get_mut(db)?;
-        if !self.walks.is_empty()
-            && let Some(entry) = place.table.find_mut(hash, key)
+        let database = self.dbs.get_mut(db)?;
+        if !self.scans.is_empty()
+            && let Some(entry) = database.table.find_mut(hash, key)
         {
-            raise(&self.walks, db, entry);
+            raise(&self.scans, db, entry);
         }
-        let entry = place.table.remove(hash, key)?;
-        place.slots.remove(&place.table, key);
-        place.note_expiry(entry.expire_at(), None);
-        place.opaque.remove(Some(&entry));
+        let entry = database.table.remove(hash, key)?;
+        database.slots.remove(&database.table, key);
+        database.note_expiry(entry.expire_at(), None);
+        database.opaque.remove(Some(&entry));
         self.dbs.drop_empty(db);
         self.watchers.gone(db, key);
         Some(entry)
     }
 
-    /// Sets or removes the expiry of `key`; false if there is no such key.
+    /// Sets or removes the expiry of `key`. Returns false if the key does not exist.
     pub fn set_expire_at(&mut self, db: u32, hash: u64, key: &[u8], at: Option<Millis>) -> bool {
-        if self.trial.is_some() {
-            self.keep(db, hash, key, false);
+        if self.undo_log.is_some() {
+            self.log_for_undo(db, hash, key, false);
         }
-        let Some(place) = self.dbs.get_mut(db) else { return false };
-        let Some(entry) = place.table.find_mut(hash, key) else { return false };
-        raise(&self.walks, db, entry);
+        let Some(database) = self.dbs.get_mut(db) else { return false };
+        let Some(entry) = database.table.find_mut(hash, key) else { return false };
+        raise(&self.scans, db, entry);
         let before = entry.expire_at();
         entry.set_expire_at(at);
-        place.note_expiry(before, at);
+        database.note_expiry(before, at);
         self.watchers.changed(db, key);
         true
     }
 
-    /// Takes members out of the collection of type `kind` at `key` that have ended by `now`, and the key
-    /// with the last. Gives the members, and whether the key is gone.
-    pub fn end_members(
+    /// Removes the members that have expired by `now` from the collection of type `kind` at `key`, and removes the key
+    /// if none remain. Returns the removed members and whether the key was removed.
+    pub fn expire_members(
         &mut self,
         db: u32,
         hash: u64,
@@ -222,7 +226,7 @@ impl Shard {
         now: Millis,
     ) -> Option<(Vec<Vec<u8>>, bool)> {
         let entry = self.find(db, hash, key)?;
-        let soonest = end_of_fields(entry).filter(|_| Kind::of_tag(entry.tag()).0 == kind);
+        let soonest = next_field_expiry(entry).filter(|_| Kind::of_tag(entry.tag()).0 == kind);
         soonest.filter(|&at| at <= now)?;
         let (mut members, mut emptied) = (Vec::new(), false);
         let mut change = self.change(db, hash, key)?;
@@ -230,7 +234,7 @@ impl Shard {
             let swept =
                 object.sweep(now, FIELD_BUCKETS, &mut |member| members.push(member.to_vec()));
             emptied = object.is_empty();
-            // A pass that an earlier look had begun has gone by what ended since: then it takes another one.
+            // A pass started earlier may have skipped members that have since expired; if so, run another.
             if swept && object.soonest().is_none_or(|at| at > now) {
                 break;
             }
@@ -242,98 +246,98 @@ impl Shard {
         (!members.is_empty()).then_some((members, emptied))
     }
 
-    /// Visits some entries, as SCAN does: pass 0 first, then what it returns, until that is 0.
+    /// Visits some entries, as SCAN does. Start with cursor 0 and pass the returned cursor until it is 0.
     pub fn scan(&self, db: u32, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
         self.dbs.get(db).map_or(0, |db| db.table.scan(cursor, visit))
     }
 
-    /// A key chosen about evenly.
+    /// Returns a random entry, with approximately uniform distribution.
     pub fn random(&self, db: u32, random: &mut Random) -> Option<&Entry> {
         self.dbs.get(db)?.table.random(random)
     }
 
-    /// Takes out what has expired by `now` among some entries and their fields; continues from `cursor`
-    /// as SCAN does. Stands between `begin_expiry_pass` and `end_expiry_pass`; the pass is over at a
-    /// result of 0.
+    /// Checks some entries from `cursor`, as SCAN does, and removes the keys and fields that have expired by `now`.
+    /// Call this between `begin_expiry_pass` and `end_expiry_pass`. Returns the next cursor, or 0 when the pass is
+    /// complete.
     pub fn drain_expired(
         &mut self,
         db: u32,
         cursor: u64,
         now: Millis,
         soonest: &mut Millis,
-        mut ended: impl FnMut(Ended<'_>),
+        mut on_expired: impl FnMut(ExpiredItem<'_>),
     ) -> u64 {
-        let Some(place) = self.dbs.get_mut(db) else { return 0 };
-        let (walks, watchers) = (&self.walks, &self.watchers);
-        let mut lost: Vec<Lost> = Vec::new();
+        let Some(database) = self.dbs.get_mut(db) else { return 0 };
+        let (scans, watchers) = (&self.scans, &self.watchers);
+        let mut lost: Vec<ExpiredFields> = Vec::new();
         let expired = |entry: &mut Entry| {
             if entry.expire_at().is_some_and(|at| at <= now) {
-                raise(walks, db, entry);
+                raise(scans, db, entry);
                 return true;
             }
-            if end_of_fields(entry).is_some_and(|at| at <= now) {
-                raise(walks, db, entry);
+            if next_field_expiry(entry).is_some_and(|at| at <= now) {
+                raise(scans, db, entry);
                 let mut fields = Vec::new();
                 let emptied = sweep(entry, now, &mut fields);
                 if !fields.is_empty() {
                     watchers.changed(db, entry.key());
                     let kind = Kind::of_tag(entry.tag()).0;
-                    lost.push(Lost { key: entry.key().to_vec(), kind, fields, emptied });
+                    lost.push(ExpiredFields { key: entry.key().to_vec(), kind, fields, emptied });
                 }
                 if emptied {
                     return true;
                 }
             }
-            for at in [entry.expire_at(), end_of_fields(entry)].into_iter().flatten() {
+            for at in [entry.expire_at(), next_field_expiry(entry)].into_iter().flatten() {
                 *soonest = (*soonest).min(at);
             }
             false
         };
         let mut count = 0;
         let mut gone = Vec::new();
-        let next = place.table.drain_where(cursor, expired, |entry| {
+        let next = database.table.drain_where(cursor, expired, |entry| {
             count += usize::from(entry.expire_at().is_some());
             gone.push(entry);
         });
-        place.volatile -= count;
+        database.volatile -= count;
         for entry in &gone {
-            place.slots.remove(&place.table, entry.key());
-            place.opaque.remove(Some(entry));
+            database.slots.remove(&database.table, entry.key());
+            database.opaque.remove(Some(entry));
         }
         self.dbs.drop_empty(db);
         for entry in &gone {
             self.watchers.gone(db, entry.key());
         }
-        for Lost { key, kind, fields, emptied } in &lost {
-            ended(Ended::Fields { key, kind: *kind, fields, emptied: *emptied });
+        for ExpiredFields { key, kind, fields, emptied } in &lost {
+            on_expired(ExpiredItem::Fields { key, kind: *kind, fields, emptied: *emptied });
         }
         for entry in gone {
             if !lost.iter().any(|lost| lost.key == entry.key()) {
-                ended(Ended::Key(entry));
+                on_expired(ExpiredItem::Key(entry));
             }
         }
         next
     }
 
-    /// Begins a pass of `drain_expired` over a whole database. The bound of the next expiry stays
-    /// as it is until the pass has come to its end, for it may be given up before.
+    /// Starts a `drain_expired` pass over an entire database. The bound on the next expiry is not raised until the pass
+    /// completes, because the pass may be aborted.
     pub fn begin_expiry_pass(&mut self, db: u32) {
-        if let Some(place) = self.dbs.get_mut(db) {
-            place.ends.gathered = Some(NEVER);
+        if let Some(database) = self.dbs.get_mut(db) {
+            database.expiry_bound.pass_min = Some(NEVER);
         }
     }
 
-    /// Ends a pass, in which `soonest` was the least expiry left: the bound is exact again. It stays
-    /// as it was if the database was exchanged or emptied during the pass.
+    /// Completes a pass in which `soonest` was the earliest remaining expiry, which makes the bound exact. Leaves the
+    /// bound unchanged if the database was swapped or emptied during the pass.
     pub fn end_expiry_pass(&mut self, db: u32, soonest: Millis) {
-        if let Some(place) = self.dbs.get_mut(db)
-            && let Some(gathered) = place.ends.gathered.take()
+        if let Some(database) = self.dbs.get_mut(db)
+            && let Some(pass_min) = database.expiry_bound.pass_min.take()
         {
-            place.ends.soonest = gathered.min(soonest);
+            database.expiry_bound.soonest = pass_min.min(soonest);
         }
     }
 
-    /// Empties database `db`, giving its entries back to be freed elsewhere.
+    /// Empties database `db` and returns its contents for the caller to free.
     pub fn clear(&mut self, db: u32) -> Option<Db> {
         self.settle(db);
         let old = self.dbs.take(db)?;
@@ -341,30 +345,30 @@ impl Shard {
         Some(old)
     }
 
-    /// Exchanges two databases; `now` tells those who watch keys there which have expired.
+    /// Swaps two databases. `now` determines which watched keys count as expired.
     pub fn swap(&mut self, one: u32, other: u32, now: Millis) {
         self.settle(one);
         self.settle(other);
         self.dbs.swap(one, other);
         let (left, right) = (self.dbs.get(one), self.dbs.get(other));
         for (db, before, after) in [(one, right, left), (other, left, right)] {
-            let in_one = |place: Option<&Db>, key: &[u8]| {
-                place.map_or(Presence::Absent, |place| place.presence(key, now))
+            let in_one = |database: Option<&Db>, key: &[u8]| {
+                database.map_or(Presence::Absent, |database| database.presence(key, now))
             };
             self.watchers.exchanged(db, |key| (in_one(before, key), in_one(after, key)));
         }
     }
 
-    /// Puts a whole database in place of `db`'s, as a loaded snapshot does. It is one that knows its slots if this one
-    /// does.
+    /// Replaces database `db` with `new`, as when a snapshot is loaded, and returns the old one. `new` must have a slot
+    /// index if this shard indexes slots.
     pub fn replace(&mut self, db: u32, mut new: Db, now: Millis) -> Db {
         self.settle(db);
-        new.ends.gathered = None;
-        if let Some(newest) = self.walks.last() {
-            // What comes in was not there at any cut.
-            let mut cursor = new.table.scan_mut(0, |entry| entry.set_epoch(newest.cut));
+        new.expiry_bound.pass_min = None;
+        if let Some(newest) = self.scans.last() {
+            // The new entries belong to none of the running snapshots.
+            let mut cursor = new.table.scan_mut(0, |entry| entry.set_epoch(newest.scan_epoch));
             while cursor != 0 {
-                cursor = new.table.scan_mut(cursor, |entry| entry.set_epoch(newest.cut));
+                cursor = new.table.scan_mut(cursor, |entry| entry.set_epoch(newest.scan_epoch));
             }
         }
         let old = self.dbs.take(db).unwrap_or_default();
@@ -375,58 +379,58 @@ impl Shard {
         old
     }
 
-    /// Sets `flag` when `key` changes. If it has expired by `now`, that it goes is no change.
-    /// False if `flag` watches the key already.
+    /// Registers `flag` to be set when `key` changes. If the key has already expired by `now`, its removal does not
+    /// count as a change. Returns false if `flag` already watches the key.
     pub fn watch(&mut self, db: u32, key: &[u8], flag: &WatchFlag, now: Millis) -> bool {
-        let presence = self.db(db).map_or(Presence::Absent, |place| place.presence(key, now));
+        let presence = self.db(db).map_or(Presence::Absent, |database| database.presence(key, now));
         self.watchers.add(db, key, flag, presence == Presence::Expired)
     }
 
-    /// Whether a watched key has expired by `now`, and had not when it was watched.
+    /// Returns whether a watched key has expired by `now` but was not expired when it was watched.
     pub fn has_expired_watched(&self, db: u32, key: &[u8], flag: &WatchFlag, now: Millis) -> bool {
-        let presence = self.db(db).map_or(Presence::Absent, |place| place.presence(key, now));
+        let presence = self.db(db).map_or(Presence::Absent, |database| database.presence(key, now));
         presence == Presence::Expired && !self.watchers.had_expired(db, key, flag)
     }
 
-    /// Ends `watch`.
+    /// Cancels a `watch`.
     pub fn unwatch(&mut self, db: u32, key: &[u8], flag: &WatchFlag) {
         self.watchers.remove(db, key, flag);
     }
 
-    /// Enters a walk, at its cut.
-    pub(crate) fn join(&mut self, walk: &Arc<Walk>) {
-        self.walks.push(Arc::clone(walk));
+    /// Registers a scan at its snapshot point.
+    pub(crate) fn join(&mut self, scan: &Arc<SnapshotScan>) {
+        self.scans.push(Arc::clone(scan));
     }
 
-    /// Ends a walk's business here.
-    pub(crate) fn leave(&mut self, walk: &Arc<Walk>) {
-        self.walks.retain(|other| !Arc::ptr_eq(other, walk));
+    /// Unregisters a scan from this shard.
+    pub(crate) fn leave(&mut self, scan: &Arc<SnapshotScan>) {
+        self.scans.retain(|other| !Arc::ptr_eq(other, scan));
     }
 
-    /// Whether a walk has still business here.
+    /// Returns whether any scan is still registered in this shard.
     #[cfg(test)]
-    pub(crate) fn is_walked(&self) -> bool {
-        !self.walks.is_empty()
+    pub(crate) fn has_scans(&self) -> bool {
+        !self.scans.is_empty()
     }
 
-    /// Saves some entries for `walk`, as SCAN visits them.
-    pub(crate) fn walk_some(&mut self, walk: &Walk, db: u32, cursor: u64) -> u64 {
-        let Some(place) = self.dbs.get_mut(db) else { return 0 };
-        let walks = &self.walks;
-        place.table.scan_mut(cursor, |entry| {
-            raise_to(walks, db, entry, walk.cut, Visitor::Walk);
+    /// Saves some entries for `scan`, in SCAN order, and returns the next cursor.
+    pub(crate) fn save_entries(&mut self, scan: &SnapshotScan, db: u32, cursor: u64) -> u64 {
+        let Some(database) = self.dbs.get_mut(db) else { return 0 };
+        let scans = &self.scans;
+        database.table.scan_mut(cursor, |entry| {
+            raise_to(scans, db, entry, scan.scan_epoch, Visitor::SnapshotScan);
         })
     }
 
-    /// The collection at `key`, in whatever database, on which `side` hangs.
+    /// Searches all databases for the collection at `key` to which `sink` is attached.
     pub(crate) fn fragmented_mut(
         &mut self,
         hash: u64,
         key: &[u8],
-        side: &Arc<dyn Side>,
+        sink: &Arc<dyn FragmentSink>,
     ) -> Option<&mut dyn Fragmented> {
         let is_it = |entry: &Entry| match entry.value() {
-            ValueRef::Boxed(object) => object.fragmented().is_some_and(|one| one.sides().has(side)),
+            ValueRef::Boxed(object) => object.fragmented().is_some_and(|one| one.sinks().has(sink)),
             _ => false,
         };
         let is_in = |db: &Db| db.table.find(hash, key).is_some_and(is_it);
@@ -437,12 +441,12 @@ impl Shard {
         }
     }
 
-    /// Saves every entry of `db` for the walks that still need it.
+    /// Saves every entry of `db` for the scans that still need it.
     fn settle(&mut self, db: u32) {
-        let Some(place) = self.dbs.get_mut(db) else { return };
+        let Some(database) = self.dbs.get_mut(db) else { return };
         let mut cursor = 0;
-        while !self.walks.is_empty() {
-            cursor = place.table.scan_mut(cursor, |entry| raise(&self.walks, db, entry));
+        while !self.scans.is_empty() {
+            cursor = database.table.scan_mut(cursor, |entry| raise(&self.scans, db, entry));
             if cursor == 0 {
                 break;
             }
@@ -450,38 +454,38 @@ impl Shard {
     }
 }
 
-/// When a field or member of `entry` ends at the soonest.
+/// Returns a lower bound on the next expiry of a field or member of `entry`.
 #[inline]
-fn end_of_fields(entry: &Entry) -> Option<Millis> {
+fn next_field_expiry(entry: &Entry) -> Option<Millis> {
     match entry.value() {
         ValueRef::Boxed(object) => object.soonest(),
         _ => None,
     }
 }
 
-/// Takes ended fields or members out. Whether none is left.
+/// Removes expired fields or members. Returns whether the collection is now empty.
 fn sweep(entry: &mut Entry, now: Millis, fields: &mut Vec<Vec<u8>>) -> bool {
     let ValueMut::Boxed(object) = entry.value_mut() else { return false };
     object.sweep(now, FIELD_BUCKETS, &mut |field| fields.push(field.to_vec()));
     object.is_empty()
 }
 
-/// Saves `entry` for every walk that needs it, before it is changed.
+/// Saves `entry` for every scan that needs it. Call this before modifying the entry.
 #[inline]
-fn raise(walks: &[Arc<Walk>], db: u32, entry: &mut Entry) {
-    if let Some(newest) = walks.last() {
-        raise_to(walks, db, entry, newest.cut, Visitor::Writer);
+fn raise(scans: &[Arc<SnapshotScan>], db: u32, entry: &mut Entry) {
+    if let Some(newest) = scans.last() {
+        raise_to(scans, db, entry, newest.scan_epoch, Visitor::Writer);
     }
 }
 
-fn raise_to(walks: &[Arc<Walk>], db: u32, entry: &mut Entry, epoch: u32, visitor: Visitor) {
+fn raise_to(scans: &[Arc<SnapshotScan>], db: u32, entry: &mut Entry, epoch: u32, visitor: Visitor) {
     let from = entry.epoch();
     if from >= epoch {
         return;
     }
-    for walk in walks {
-        if from < walk.cut && walk.cut <= epoch && !walk.is_aborted() {
-            walk.save(db, entry, visitor);
+    for scan in scans {
+        if from < scan.scan_epoch && scan.scan_epoch <= epoch && !scan.is_aborted() {
+            scan.save(db, entry, visitor);
         }
     }
     entry.set_epoch(epoch);

@@ -2,14 +2,14 @@
 //!
 //! Source: Redis cluster specification, "Key distribution model" and "Hash tags".
 
-/// How many slots there are.
+/// The number of hash slots.
 pub const SLOT_COUNT: u16 = 16384;
 
-/// How many shards there are. A power of two that divides the slot count.
+/// The number of shards. A power of two that divides the slot count.
 pub const SHARD_COUNT: u16 = 1024;
 
-/// The first of the databases in which keys stand that have come with slots of another node, where clients of the cluster have
-/// several databases, or one.
+/// Returns the number of the first staging database, which holds keys of slots that are being imported from another
+/// node. `has_databases` specifies whether clients of the cluster can use several databases.
 pub const fn first_stage(has_databases: bool) -> u32 {
     if has_databases { 1 << 30 } else { 1 }
 }
@@ -19,15 +19,15 @@ pub const fn first_stage(has_databases: bool) -> u32 {
 pub struct Slot(pub u16);
 
 impl Slot {
-    /// The slot of `key`. If the key holds a `{` with a `}` behind it and something between, only
-    /// that part counts. O(length).
+    /// Returns the slot of `key`. If the key contains a non-empty hash tag (`{...}`), only the tag is hashed.
+    /// O(length).
     #[inline]
     pub fn of(key: &[u8]) -> Slot {
         let register = crc16_without_brace(key).unwrap_or_else(|| crc16(tag(key)));
         Slot(register & (SLOT_COUNT - 1))
     }
 
-    /// The shard that holds its keys.
+    /// Returns the shard that holds the keys of this slot.
     #[inline]
     pub fn shard(self) -> u16 {
         self.0 % SHARD_COUNT
@@ -44,11 +44,11 @@ fn tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// Bytes that are taken at a time.
+/// The number of bytes processed per step.
 const STEP: usize = 8;
 
-/// `TABLES[n][b]`: the register after byte `b` followed by `n` zero bytes. Since the register is linear
-/// in what goes into it, the registers of the bytes of a step are added up.
+/// `TABLES[n][b]` is the CRC register after byte `b` followed by `n` zero bytes. CRC is linear, so the table values for
+/// the bytes of a step are combined with XOR.
 const TABLES: [[u16; 256]; STEP] = tables();
 
 const fn tables() -> [[u16; 256]; STEP] {
@@ -79,7 +79,7 @@ const fn tables() -> [[u16; 256]; STEP] {
     tables
 }
 
-/// The register behind `step`, which the one before it is added to.
+/// Returns the CRC register after processing `step`, starting from `register`.
 #[inline]
 #[allow(clippy::many_single_char_names, reason = "bytes of a step, in order")]
 fn after_step(register: u16, step: [u8; STEP]) -> u16 {
@@ -107,7 +107,7 @@ fn crc16(bytes: &[u8]) -> u16 {
     rest.iter().fold(register, |register, &byte| after_byte(register, byte))
 }
 
-/// The register behind `key`, if no `{` is in it: found out on the way.
+/// Returns the CRC of `key`, or `None` if it contains `{`. Does both in a single pass.
 #[inline]
 fn crc16_without_brace(key: &[u8]) -> Option<u16> {
     const ONES: u64 = u64::from_ne_bytes([1; STEP]);
@@ -115,7 +115,7 @@ fn crc16_without_brace(key: &[u8]) -> Option<u16> {
     let (steps, rest) = key.as_chunks::<STEP>();
     let (mut register, mut found) = (0, 0);
     for step in steps {
-        // A byte that is zero borrows from its highest bit. Some others may do so above it.
+        // A zero byte sets its high bit by borrowing. False positives occur only above a zero byte.
         let others = u64::from_ne_bytes(*step) ^ BRACES;
         found |= others.wrapping_sub(ONES) & !others & (ONES << 7);
         register = after_step(register, *step);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_as_many_bytes() {
+    fn stepwise_crc_matches_bytewise_crc() {
         let bytes: Vec<u8> = (0..=255).cycle().skip(3).take(700).collect();
         for (start, end) in (0..24).flat_map(|start| (start..60).map(move |end| (start, end))) {
             let part = &bytes[start * 11..start * 11 + end];

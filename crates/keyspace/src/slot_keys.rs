@@ -1,8 +1,8 @@
-//! The keys of each slot, which the nodes of a cluster know.
+//! The index of keys by slot, which cluster nodes maintain.
 //!
-//! A shard has the keys of sixteen slots in one table. When a slot is to move, its keys are counted and named a few at
-//! a time; so that this takes no longer than the answer is long, each database of a shard has the hashes of its keys by
-//! slot. Elsewhere nobody asks, and nothing is kept.
+//! A shard stores the keys of 16 slots in one table. Slot migration counts the keys of a slot and lists them a few at a
+//! time. To make the cost proportional to the size of the reply, each database of a shard indexes the hashes of its
+//! keys by slot. The index is not maintained outside cluster mode.
 
 use crate::shard::Shard;
 use crate::slot::{SHARD_COUNT, SLOT_COUNT, Slot};
@@ -11,27 +11,28 @@ use std::ops::Bound;
 use structures::{KeyHash, Table};
 use values::Object;
 
-/// Slots of one shard.
+/// The number of slots per shard.
 const SLOTS: usize = SLOT_COUNT as usize / SHARD_COUNT as usize;
 
 impl Shard {
-    /// Lets the shard, which is empty, know the keys of each slot from now on.
-    pub fn know_slots(&mut self) {
-        self.knows_slots = true;
+    /// Enables the index of keys by slot. The shard must be empty.
+    pub fn enable_slot_index(&mut self) {
+        self.has_slot_index = true;
     }
 
-    /// How many keys `slot`, which is one of this shard's, has in `db`. Only where slots are known.
+    /// Returns the number of keys of `slot` in `db`. The slot must belong to this shard. Requires the slot index.
     pub fn count_in_slot(&self, db: u32, slot: Slot) -> usize {
         self.db(db).map_or(0, |db| db.slots.count(slot))
     }
 
-    /// Up to `most` keys of `slot`, which is one of this shard's, in `db`. O(answer). Only where slots are known.
+    /// Returns up to `most` keys of `slot` in `db`. The slot must belong to this shard. O(result). Requires the slot
+    /// index.
     pub fn keys_in_slot(&self, db: u32, slot: Slot, most: usize) -> Vec<Box<[u8]>> {
         self.db(db).map_or_else(Vec::new, |db| db.slots.some(&db.table, slot, most))
     }
 
-    /// At least `most` keys of `slot` with their hashes, in the order of these, behind `after`, if there are so many.
-    /// Keys that share a hash come together. O(answer). Only where slots are known.
+    /// Returns at least `most` keys of `slot`, if available, with their hashes, in hash order starting after `after`.
+    /// Keys with the same hash are returned together. O(result). Requires the slot index.
     pub fn next_in_slot(
         &self,
         db: u32,
@@ -42,28 +43,28 @@ impl Shard {
         self.db(db).map_or_else(Vec::new, |db| db.slots.next(&db.table, slot, after, most))
     }
 
-    /// Slots have become another node's: whoever watches a key there is told that it has changed.
-    pub fn give_up(&self, is_given_up: impl Fn(Slot) -> bool) {
-        self.watchers.give_up(|key| is_given_up(Slot::of(key)));
+    /// Marks the watched keys of slots that have moved to another node as changed.
+    pub fn invalidate_watches(&self, is_lost: impl Fn(Slot) -> bool) {
+        self.watchers.invalidate_watches(|key| is_lost(Slot::of(key)));
     }
 }
 
-/// The hashes of a database's keys in each slot of a shard. Keys that share one count as one.
+/// The key hashes of one database, for each slot of a shard. Keys with the same hash count as one.
 #[derive(Debug, Default)]
 pub(crate) struct SlotKeys(Option<Box<[BTreeSet<u64>; SLOTS]>>);
 
-/// The place of a slot among those of its shard.
-fn place(slot: Slot) -> usize {
+/// Returns the index of a slot among the slots of its shard.
+fn slot_index(slot: Slot) -> usize {
     usize::from(slot.0 / SHARD_COUNT) % SLOTS
 }
 
 impl SlotKeys {
-    /// `key`, which is new, has come.
+    /// Adds a newly inserted key.
     pub(crate) fn add(&mut self, hash: u64, key: &[u8]) {
-        self.0.get_or_insert_default()[place(Slot::of(key))].insert(hash);
+        self.0.get_or_insert_default()[slot_index(Slot::of(key))].insert(hash);
     }
 
-    /// `key` goes, or has gone, from `table`.
+    /// Removes `key`, which has been or is about to be removed from `table`.
     pub(crate) fn remove(&mut self, table: &Table<Object>, key: &[u8]) {
         let Some(slots) = &mut self.0 else { return };
         let (hash, slot) = (KeyHash::of(key), Slot::of(key));
@@ -73,22 +74,22 @@ impl SlotKeys {
             is_shared |= other != key && KeyHash::of(other) == hash && Slot::of(other) == slot;
         });
         if !is_shared {
-            slots[place(slot)].remove(&hash);
+            slots[slot_index(slot)].remove(&hash);
         }
     }
 
-    /// How many keys `slot` has.
+    /// Returns the number of keys in `slot`.
     pub(crate) fn count(&self, slot: Slot) -> usize {
-        self.0.as_ref().map_or(0, |slots| slots[place(slot)].len())
+        self.0.as_ref().map_or(0, |slots| slots[slot_index(slot)].len())
     }
 
-    /// Up to `most` keys of `slot`, which are in `table`. O(answer).
+    /// Returns up to `most` keys of `slot`, looked up in `table`. O(result).
     pub(crate) fn some(&self, table: &Table<Object>, slot: Slot, most: usize) -> Vec<Box<[u8]>> {
         let found = self.next(table, slot, None, most);
         found.into_iter().take(most).map(|(_, key)| key).collect()
     }
 
-    /// The keys of the next `most` hashes of `slot` behind `after`, with these, ascending. O(answer).
+    /// Returns the next `most` hashes of `slot` after `after`, in ascending order, with their keys. O(result).
     pub(crate) fn next(
         &self,
         table: &Table<Object>,
@@ -99,7 +100,7 @@ impl SlotKeys {
         let mut found = Vec::new();
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let hashes =
-            self.0.iter().flat_map(|slots| slots[place(slot)].range((from, Bound::Unbounded)));
+            self.0.iter().flat_map(|slots| slots[slot_index(slot)].range((from, Bound::Unbounded)));
         for &hash in hashes.take(most) {
             table.each_like(hash, |entry| {
                 let key = entry.key();
@@ -120,7 +121,7 @@ mod tests {
     use std::collections::BTreeMap;
     use structures::NewValue;
 
-    /// The keys of each slot that has some in database 0, as they are known and as the entries have them.
+    /// Returns the keys of each non-empty slot in database 0, according to the index and according to the entries.
     fn known_and_there(keyspace: &Keyspace) -> [BTreeMap<u16, BTreeSet<Box<[u8]>>>; 2] {
         let (mut known, mut there) = (BTreeMap::new(), BTreeMap::<u16, BTreeSet<_>>::new());
         for slot in (0..SLOT_COUNT).map(Slot) {
@@ -147,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn each_slot_has_its_keys_whatever_becomes_of_them() {
+    fn the_slot_index_tracks_every_kind_of_change() {
         let keyspace = Keyspace::new(1);
-        keyspace.know_slots();
+        keyspace.enable_slot_index();
         let check = |what: &str, count: usize| {
             let [known, there] = known_and_there(&keyspace);
             assert_eq!(known, there, "{what}");
@@ -183,20 +184,20 @@ mod tests {
         check("expired", 2800);
         for key in [keys[200].as_str(), "new"].map(str::as_bytes) {
             let mut shard = keyspace.lock(Keyspace::shard_of(key));
-            shard.begin_trial();
+            shard.start_undo_log();
             shard.remove(0, Keyspace::hash(key), key);
             shard.insert(0, Keyspace::hash(key), Entry::new(key, NewValue::Int(2), None));
-            shard.take_back(|_| {});
+            shard.roll_back(|_| {});
         }
-        check("taken back", 2800);
+        check("rolled back", 2800);
         let aside = Keyspace::new(1);
-        aside.know_slots();
+        aside.enable_slot_index();
         put(&aside, "loaded", None);
         keyspace.each_shard(|index, shard| {
             let loaded = aside.lock(index).clear(0).unwrap_or_default();
             shard.replace(0, loaded, Millis(9));
         });
-        check("replaced as a whole", 1);
+        check("database replaced", 1);
         keyspace.each_shard(|_, shard| drop(shard.clear(0)));
         check("emptied", 0);
     }

@@ -1,13 +1,13 @@
-//! What gate and lock sets are built from. `tests/model.rs` compiles both once more with loom's in
-//! the place of these.
+//! The synchronization primitives of the global keyspace lock and of lock sets. `tests/model.rs` compiles both again
+//! with loom's primitives instead.
 
 pub(crate) use base::lock::{Mutex, MutexGuard, Rank};
 pub(crate) use std::hint::spin_loop;
 pub(crate) use std::sync::atomic::{AtomicBool, Ordering, fence};
 pub(crate) use std::thread::yield_now;
 
-/// Spins before somebody who waits at the gate gives its processor away.
+/// The number of spins before a thread that waits on the global keyspace lock yields the CPU.
 pub(crate) const SPINS_MAX: u32 = 200;
 
-/// Tries per shard before a command gives up and is parked.
+/// The number of attempts to lock a shard before the command is parked.
 pub(crate) const TRIES_MAX: u32 = 100;

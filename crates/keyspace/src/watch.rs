@@ -1,13 +1,13 @@
-//! Watched keys: who is to be told, under the shard's lock, that a key has changed.
+//! Watched keys: the transactions to notify, under the shard lock, when a key changes.
 //!
-//! A transaction owns one flag and registers it for each key it watches; a change sets the flag. The
-//! flag is tested when EXEC holds the locks of all queued and watched keys, so nothing can slip in.
+//! A transaction owns one flag and registers it for each key that it watches; a change sets the flag. EXEC tests the
+//! flag while it holds the locks of all queued and watched keys, so no change can be missed.
 //!
-//! A key that had expired when it was watched and is still there, taken out by nobody so far, carries a
-//! mark for this watcher: that it goes is no change, and takes the mark away. To the watcher of an
-//! absent key, one that comes with SWAPDB and has expired is as absent as before, and gets the mark.
+//! If a key has expired but has not been removed when it is watched, the watcher is marked. Removing the key then does
+//! not count as a change, and clears the mark. If a watched key is absent and SWAPDB brings in an expired key of that
+//! name, the key still counts as absent, and the watcher is marked.
 //!
-//! Source: behaviour observed with stock 7.0.15.
+//! Source: behavior observed with Redis 7.0.15.
 
 use crate::db::Presence;
 use ahash::AHashMap;
@@ -15,17 +15,17 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Set once a watched key has changed.
+/// A flag that is set when a watched key changes.
 #[derive(Clone, Debug, Default)]
 pub struct WatchFlag(Arc<AtomicBool>);
 
 impl WatchFlag {
-    /// Whether a watched key has changed.
+    /// Returns whether a watched key has changed.
     pub fn is_dirty(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Says that a watched key has changed.
+    /// Records that a watched key has changed.
     pub fn set_dirty(&self) {
         self.0.store(true, Ordering::Release);
     }
@@ -36,24 +36,24 @@ impl WatchFlag {
 struct Watcher {
     flag: WatchFlag,
     db: u32,
-    /// The key is there, and had expired before it was watched.
+    /// Whether the key is still stored but had expired before it was watched.
     had_expired: bool,
 }
 
-/// Room for so many keys stays when nobody watches, so that a small transaction allocates no table.
-const KEPT_KEYS: usize = 7;
+/// The capacity that is retained when no key is watched, so that a small transaction does not allocate a table.
+const RETAINED_CAPACITY: usize = 7;
 
-/// The watchers of one shard's keys, by name alone: a write looks its key up without copying it.
+/// The watchers of a shard's keys, indexed by key name only, so that a write can look up its key without copying it.
 #[derive(Debug, Default)]
 pub(crate) struct Watchers(AHashMap<Box<[u8]>, SmallVec<[Watcher; 1]>>);
 
 impl Watchers {
-    /// Whether there are none.
+    /// Returns whether no key is watched.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// False if the owner of `flag` watches the key already.
+    /// Adds a watcher. Returns false if the owner of `flag` already watches the key.
     pub(crate) fn add(&mut self, db: u32, key: &[u8], flag: &WatchFlag, had_expired: bool) -> bool {
         let watchers = self.0.entry(key.into()).or_default();
         let is_new = !watchers.iter().any(|one| one.is(db, flag));
@@ -70,16 +70,16 @@ impl Watchers {
             self.0.remove(key);
         }
         if self.0.is_empty() {
-            self.0.shrink_to(KEPT_KEYS);
+            self.0.shrink_to(RETAINED_CAPACITY);
         }
     }
 
-    /// Whether the key had expired when the owner of `flag` began to watch it, and is still there.
+    /// Returns whether the key is still stored and had already expired when the owner of `flag` watched it.
     pub(crate) fn had_expired(&self, db: u32, key: &[u8], flag: &WatchFlag) -> bool {
         self.0.get(key).into_iter().flatten().any(|one| one.had_expired && one.is(db, flag))
     }
 
-    /// The key has changed, and is there.
+    /// Notifies the watchers that the key was created or modified.
     #[inline]
     pub(crate) fn changed(&self, db: u32, key: &[u8]) {
         if self.0.is_empty() {
@@ -90,7 +90,7 @@ impl Watchers {
         }
     }
 
-    /// The key has gone.
+    /// Notifies the watchers that the key was removed.
     #[inline]
     pub(crate) fn gone(&mut self, db: u32, key: &[u8]) {
         if self.0.is_empty() {
@@ -101,13 +101,14 @@ impl Watchers {
         }
     }
 
-    /// What becomes of some keys is not seen here any more.
-    pub(crate) fn give_up(&self, mut is_given_up: impl FnMut(&[u8]) -> bool) {
-        let given_up = self.0.iter().filter(|(key, _)| is_given_up(key));
-        given_up.flat_map(|(_, watchers)| watchers).for_each(|watcher| watcher.flag.set_dirty());
+    /// Marks the matching keys as changed, because this node can no longer observe them.
+    pub(crate) fn invalidate_watches(&self, mut is_lost: impl FnMut(&[u8]) -> bool) {
+        let lost = self.0.iter().filter(|(key, _)| is_lost(key));
+        lost.flat_map(|(_, watchers)| watchers).for_each(|watcher| watcher.flag.set_dirty());
     }
 
-    /// The keys of `db` have become others; `presence` says of each what it was and what it is.
+    /// Notifies the watchers that the contents of `db` were replaced. `presence` returns the old and new state of each
+    /// key.
     pub(crate) fn exchanged(
         &mut self,
         db: u32,
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_another_key_in_each_database() {
+    fn watches_are_separate_per_database() {
         let (mut watchers, first, second) = <(Watchers, WatchFlag, WatchFlag)>::default();
         assert!(watchers.add(0, b"k", &first, false));
         assert!(watchers.add(1, b"k", &first, false));
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_room_of_many_keys_is_given_back() {
+    fn excess_capacity_is_released() {
         let (mut watchers, flag) = <(Watchers, WatchFlag)>::default();
         let keys = || (0..1000_u32).map(u32::to_le_bytes);
         keys().for_each(|key| assert!(watchers.add(0, &key, &flag, false)));

@@ -1,5 +1,5 @@
-//! The gate and lock sets, compiled with loom's atomics and locks: every interleaving of a few threads
-//! is tried.
+//! Compiles the global keyspace lock and lock sets with loom's atomics and locks, and checks every interleaving of a
+//! few threads.
 
 mod sync {
     pub(crate) use loom::hint::spin_loop;
@@ -11,8 +11,8 @@ mod sync {
     pub(crate) const TRIES_MAX: u32 = 2;
 
     pub(crate) enum Rank {
-        Gate,
-        ClosedGate,
+        GlobalLock,
+        ClosedGlobalLock,
         Shard,
     }
 
@@ -25,7 +25,7 @@ mod sync {
         }
 
         pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
-            self.0.lock().expect("nobody panics under it")
+            self.0.lock().expect("the mutex is not poisoned")
         }
 
         pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
@@ -34,7 +34,7 @@ mod sync {
     }
 }
 
-/// Two shards.
+/// A keyspace with two shards.
 mod keyspace {
     use crate::shard::Shard;
     use crate::sync::{Mutex, MutexGuard, Rank};
@@ -55,26 +55,26 @@ mod keyspace {
             self.0[usize::from(index)].try_lock()
         }
 
-        pub(crate) fn want(&self, index: u16) {
+        pub(crate) fn mark_contended(&self, index: u16) {
             assert!(usize::from(index) < self.0.len());
         }
     }
 }
 
 mod shard {
-    /// A counter, which loom watches for accesses at once.
+    /// A counter that loom checks for concurrent access.
     #[derive(Debug, Default)]
     pub(crate) struct Shard(pub(crate) u32);
 }
 
-#[allow(dead_code, unreachable_pub, reason = "a crate's module without its crate")]
-#[path = "../src/gate.rs"]
-mod gate;
-#[allow(dead_code, unreachable_pub, reason = "a crate's module without its crate")]
+#[allow(dead_code, unreachable_pub, reason = "the module is compiled outside its crate")]
+#[path = "../src/global_lock.rs"]
+mod global_lock;
+#[allow(dead_code, unreachable_pub, reason = "the module is compiled outside its crate")]
 #[path = "../src/lockset.rs"]
 mod lockset;
 
-use gate::Gate;
+use global_lock::GlobalLock;
 use keyspace::Keyspace;
 use lockset::LockSet;
 use loom::cell::UnsafeCell;
@@ -83,54 +83,54 @@ use loom::thread;
 use smallvec::SmallVec;
 
 #[test]
-fn who_has_everything_is_alone() {
+fn exclusive_access_excludes_readers() {
     loom::model(|| {
-        let shared = Arc::new((Gate::new(1), UnsafeCell::new(0)));
+        let shared = Arc::new((GlobalLock::new(1), UnsafeCell::new(0)));
         let other = Arc::clone(&shared);
         let visitor = thread::spawn(move || {
-            let seat = other.0.seat().expect("one seat for one thread");
-            seat.enter();
-            // The cell panics if two threads are at it.
+            let reader_slot = other.0.reader_slot().expect("one reader slot for one thread");
+            reader_slot.enter();
+            // The cell panics if two threads access it concurrently.
             other.1.with_mut(|_| ());
-            seat.leave();
+            reader_slot.leave();
         });
-        let alone = shared.0.exclusive();
+        let exclusive = shared.0.exclusive();
         shared.1.with_mut(|_| ());
-        drop(alone);
+        drop(exclusive);
         visitor.join().unwrap();
     });
 }
 
 #[test]
-fn who_has_reserved_the_gate_is_alone_when_it_wants_to_be() {
+fn reservation_holder_can_get_exclusive_access() {
     loom::model(|| {
-        let shared = Arc::new((Gate::new(1), UnsafeCell::new(0)));
+        let shared = Arc::new((GlobalLock::new(1), UnsafeCell::new(0)));
         let other = Arc::clone(&shared);
         let visitor = thread::spawn(move || {
-            let seat = other.0.seat().expect("one seat for one thread");
-            seat.enter();
+            let reader_slot = other.0.reader_slot().expect("one reader slot for one thread");
+            reader_slot.enter();
             other.1.with_mut(|_| ());
-            seat.leave();
-            if let Some(alone) = other.0.try_exclusive() {
+            reader_slot.leave();
+            if let Some(exclusive) = other.0.try_exclusive() {
                 other.1.with_mut(|_| ());
-                drop(alone);
+                drop(exclusive);
             }
         });
         let reservation = shared.0.reserve();
-        let alone = reservation.exclusive();
+        let exclusive = reservation.exclusive();
         shared.1.with_mut(|_| ());
-        drop(alone);
+        drop(exclusive);
         drop(reservation);
         visitor.join().unwrap();
     });
 }
 
-/// Adds one to each of `shards` until it has succeeded.
+/// Increments the counter of each of `shards`, retrying until it gets the locks.
 fn add_to_both(keyspace: &Keyspace, shards: [u16; 2]) {
     loop {
         if let Some(mut set) = LockSet::keys(keyspace, &mut SmallVec::from_slice(&shards)) {
             for shard in shards {
-                set.shard(shard).expect("it is held").0 += 1;
+                set.shard(shard).expect("the shard is locked").0 += 1;
             }
             return;
         }
@@ -139,7 +139,7 @@ fn add_to_both(keyspace: &Keyspace, shards: [u16; 2]) {
 }
 
 #[test]
-fn commands_on_the_same_shards_never_block_each_other_for_ever() {
+fn commands_on_the_same_shards_never_deadlock() {
     let mut model = loom::model::Builder::new();
     model.preemption_bound = Some(3);
     model.check(|| {
@@ -156,14 +156,14 @@ fn commands_on_the_same_shards_never_block_each_other_for_ever() {
 }
 
 #[test]
-fn a_set_that_grows_out_of_order_gives_up_instead_of_waiting() {
+fn extending_a_set_out_of_order_fails_instead_of_blocking() {
     let mut model = loom::model::Builder::new();
     model.preemption_bound = Some(3);
     model.check(|| {
         let keyspace = Arc::new(Keyspace::new());
         let other = Arc::clone(&keyspace);
         let thread = thread::spawn(move || {
-            // Holds the second and asks for the first, as who serves a waiting client does.
+            // Holds the second shard and requests the first, as when serving a blocked client.
             let mut set = LockSet::keys(&other, &mut SmallVec::from_slice(&[1]))?;
             if set.extend(&[0]) {
                 set.shard(0)?.0 += 1;

@@ -1,34 +1,34 @@
-//! What `bind` names, the addresses on which to listen; and `bind-source-addr`, those from which to connect.
+//! Resolves the listen addresses in `bind` and the source addresses in `bind-source-addr`.
 //!
-//! A word is an address or a name, which stands for all of its addresses; `*` is every IPv4 address
-//! and `::*` every IPv6 address. With `-` in front it may be missing on this machine.
+//! Each entry is an IP address or a host name, which represents all of its addresses. `*` is the IPv4 wildcard and
+//! `::*` the IPv6 wildcard. An entry prefixed with `-` is optional: the host need not have that address.
 
 use conf::Settings;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-/// Addresses of one name that are looked at.
+/// The maximum number of addresses used per host name.
 const ADDRESSES_MAX: usize = 16;
 
-/// A word of `bind`.
+/// One entry of `bind`.
 #[derive(Debug)]
-pub(crate) struct Word {
-    /// The word without its mark.
+pub(crate) struct BindEntry {
+    /// The entry without its `-` prefix.
     pub(crate) name: String,
-    /// Whether it may be missing.
+    /// Whether the address may be unavailable.
     pub(crate) is_optional: bool,
 }
 
-impl Word {
-    pub(crate) fn new(word: &[u8]) -> Word {
-        let text = String::from_utf8_lossy(word);
+impl BindEntry {
+    pub(crate) fn new(entry: &[u8]) -> BindEntry {
+        let text = String::from_utf8_lossy(entry);
         match text.strip_prefix('-') {
-            Some(name) => Word { name: name.to_owned(), is_optional: true },
-            None => Word { name: text.into_owned(), is_optional: false },
+            Some(name) => BindEntry { name: name.to_owned(), is_optional: true },
+            None => BindEntry { name: text.into_owned(), is_optional: false },
         }
     }
 
-    /// Its addresses, each once. Asks the resolver.
+    /// Resolves the entry and returns its distinct addresses.
     pub(crate) fn addresses(&self, port: u16) -> io::Result<Vec<SocketAddr>> {
         let every = |ip: IpAddr| Ok(vec![SocketAddr::new(ip, port)]);
         match self.name.as_str() {
@@ -50,7 +50,7 @@ impl Word {
     }
 }
 
-/// Whether who listens on `wide` is reached at `address` as well.
+/// Returns whether a listener on `wide` also accepts connections to `address`.
 pub(crate) fn covers(wide: SocketAddr, address: SocketAddr) -> bool {
     wide == address
         || wide.ip().is_unspecified()
@@ -58,20 +58,19 @@ pub(crate) fn covers(wide: SocketAddr, address: SocketAddr) -> bool {
             && wide.port() == address.port()
 }
 
-/// Whether `settings` have the server listen on `ip`, an address of this machine.
+/// Returns whether `settings` make the server listen on the local address `ip`.
 pub fn listens_on(settings: &Settings, ip: IpAddr) -> bool {
-    let words = settings.bind.get();
+    let entries = settings.bind.get();
     let at = SocketAddr::new(ip, 0);
-    let reaches = |word: &Vec<u8>| {
-        let addresses = Word::new(word).addresses(0).unwrap_or_default();
-        // A local address has a scope, which `ip` does not tell.
+    let reaches = |entry: &Vec<u8>| {
+        let addresses = BindEntry::new(entry).addresses(0).unwrap_or_default();
+        // A link-local address has a scope ID, which `ip` does not include.
         addresses.into_iter().any(|wide| wide.ip() == ip || covers(wide, at))
     };
-    words.iter().any(reaches)
+    entries.iter().any(reaches)
 }
 
-/// The addresses that `bind-source-addr` names, none if it is empty. Asks the resolver; goes on without what that
-/// does not know.
+/// Resolves `bind-source-addr`. Returns no addresses if the setting is empty or cannot be resolved.
 pub fn sources(bind_source_addr: &str) -> Vec<IpAddr> {
     if bind_source_addr.is_empty() {
         return Vec::new();
@@ -83,13 +82,13 @@ pub fn sources(bind_source_addr: &str) -> Vec<IpAddr> {
     found.map_or_else(|_| Vec::new(), |found| found.map(|address| address.ip()).collect())
 }
 
-/// Whether this machine lacks the address, or the whole protocol.
+/// Returns whether the error means that the address or its protocol is unavailable on this host.
 pub(crate) fn is_missing(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::AddrNotAvailable || is_foreign(error)
+    error.kind() == io::ErrorKind::AddrNotAvailable || is_unsupported_protocol(error)
 }
 
-/// Whether this machine does not speak the protocol of the address.
-pub(crate) fn is_foreign(error: &io::Error) -> bool {
+/// Returns whether the error means that this host does not support the address's protocol.
+pub(crate) fn is_unsupported_protocol(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let errors = [
         Errno::NOPROTOOPT,
@@ -106,24 +105,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_addresses_names_or_everything() {
-        for (word, is_optional, expected) in [
+    fn entries_are_addresses_host_names_or_wildcards() {
+        for (entry, is_optional, expected) in [
             ("127.0.0.1", false, "127.0.0.1:1"),
             ("-::1", true, "[::1]:1"),
             ("*", false, "0.0.0.0:1"),
             ("-::*", true, "[::]:1"),
         ] {
-            let word = Word::new(word.as_bytes());
-            assert_eq!(word.is_optional, is_optional);
-            assert_eq!(word.addresses(1).expect("no name"), [expected.parse().expect("one")]);
+            let entry = BindEntry::new(entry.as_bytes());
+            assert_eq!(entry.is_optional, is_optional);
+            assert_eq!(entry.addresses(1).expect("no name"), [expected.parse().expect("one")]);
         }
-        let named = Word::new(b"localhost").addresses(1).expect("every machine has it");
+        let named = BindEntry::new(b"localhost").addresses(1).expect("every machine has it");
         assert!(named.contains(&"127.0.0.1:1".parse().expect("one")), "{named:?}");
-        assert!(Word::new(b"nobody.invalid").addresses(1).is_err());
+        assert!(BindEntry::new(b"nobody.invalid").addresses(1).is_err());
     }
 
     #[test]
-    fn a_server_is_where_it_is_bound() {
+    fn listens_on_follows_the_bind_setting() {
         for (bind, ip, expected) in [
             ("* -::*", "192.0.2.1", true),
             ("* -::*", "::1", true),
@@ -134,15 +133,15 @@ mod tests {
             ("", "127.0.0.1", false),
         ] {
             let settings = Settings::default();
-            let words = bind.split_whitespace().map(|word| word.as_bytes().to_vec());
-            settings.bind.set(words.collect::<Vec<_>>().into());
+            let entries = bind.split_whitespace().map(|entry| entry.as_bytes().to_vec());
+            settings.bind.set(entries.collect::<Vec<_>>().into());
             let ip = ip.parse().expect("an address");
             assert_eq!(listens_on(&settings, ip), expected, "{bind} {ip}");
         }
     }
 
     #[test]
-    fn everything_covers_what_is_of_its_family_and_port() {
+    fn wildcard_covers_its_own_family_and_port() {
         for (wide, address, expected) in [
             ("0.0.0.0:1", "127.0.0.1:1", true),
             ("[::]:1", "[::1]:1", true),

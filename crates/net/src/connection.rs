@@ -1,6 +1,6 @@
-//! One connection: its socket, what was read and not yet run, and what is to be sent.
+//! A client connection: its socket, its unexecuted input and its pending output.
 
-use crate::pile::Pile;
+use crate::output_queue::OutputQueue;
 use crate::pool::Pool;
 use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
@@ -13,100 +13,102 @@ use std::io;
 use std::sync::atomic::Ordering;
 use transport::{Read, Socket};
 
-/// Bytes read from one socket in one turn, unless a large argument is on its way.
+/// The number of bytes read from one socket per iteration, unless a large argument is arriving.
 pub(crate) const READ_BYTES: usize = 16 << 10;
-/// The most that is read at once while a large argument comes in.
+/// The maximum size of one read while a large argument is arriving.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// An argument of this length or more gets room of its own.
+/// The minimum length of an argument for which buffer space is reserved exactly.
 const LARGE_BYTES: usize = 32 << 10;
-/// With less room than this, more is made for a large argument: seldom, for that may move it.
-const LARGE_ROOM_BYTES: usize = 128 << 10;
-/// By so many stock's list of replies grows.
-const LISTED_BYTES: usize = 20 << 10;
-/// A connection that has not logged in is closed when it leaves more replies than this unread.
-const STRANGER_OUTPUT_BYTES: usize = 64 << 10;
-/// Below this, limits of output are looked at only when the peer does not take it.
+/// The free capacity below which the buffer grows for a large argument. Growing may move the data, so it should be
+/// rare.
+const LARGE_SPARE_BYTES: usize = 128 << 10;
+/// The increment by which the reply list grows in Redis.
+const REPLY_BLOCK_BYTES: usize = 20 << 10;
+/// An unauthenticated client is closed if it has more unread reply bytes than this.
+const UNAUTHENTICATED_OUTPUT_BYTES: usize = 64 << 10;
+/// Below this size, output limits are checked only when the socket is full.
 const OUTPUT_CHECK_BYTES: usize = 16 << 10;
-/// An input buffer that has grown beyond this shrinks to what was needed lately.
+/// An input buffer larger than this shrinks to its recent peak usage.
 const GROWN_BYTES: usize = 32 << 10;
-/// How long a connection is idle before its buffers are taken away, in milliseconds.
+/// The idle time in milliseconds after which a connection's buffers are released.
 const IDLE_MS: u64 = 2_000;
-/// A connection that has so much more to say waits with its next requests until it was written to, once a turn.
-pub(crate) const TURN_OUTPUT_BYTES: usize = 1 << 20;
-/// Bytes written to one socket in one turn, about.
+/// A connection with more output than this executes no further requests until the write phase of the iteration.
+pub(crate) const ITERATION_OUTPUT_BYTES: usize = 1 << 20;
+/// The approximate number of bytes written to one socket per iteration.
 const WRITE_BYTES_MAX: usize = 1 << 20;
-/// A connection is not read while so much more waits for the server to run it.
+/// A connection is not read while it has more unexecuted input than this.
 const HELD_INPUT_BYTES: usize = 1 << 20;
 
-/// Why a connection does not go on by itself.
+/// The reason why a connection is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    /// It does.
+pub(crate) enum Suspension {
+    /// The connection is not suspended.
     None,
-    /// A shard was taken, or clients are paused: tried again each turn.
+    /// A shard was unavailable, or clients are paused. The request is retried in each iteration.
     Parked,
-    /// A reply comes later.
+    /// The reply is deferred.
     Blocked,
     /// Another thread or node executes its command. Redis executes these commands synchronously, so the end of input
     /// cancels neither the command nor the requests after it.
     Executing,
-    /// It has said enough for a turn: it goes on when that is written, as far as its socket takes it.
+    /// The connection has reached its output limit for this iteration. It resumes after the next write, even a partial
+    /// one.
     Writing,
 }
 
-/// One connection.
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own, not a state")]
+/// A client connection.
+#[allow(clippy::struct_excessive_bools, reason = "independent flags, not a state machine")]
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) socket: Socket,
     pub(crate) session: Session,
     pub(crate) parser: Parser,
-    /// Bytes read; those before `consumed` have been run.
+    /// The input buffer. The bytes before `consumed` have been executed.
     pub(crate) input: Vec<u8>,
-    /// Up to here requests have been run.
+    /// The end of the executed requests in `input`.
     pub(crate) consumed: usize,
-    /// Up to here requests have been parsed.
+    /// The end of the parsed requests in `input`.
     pub(crate) parsed: usize,
-    /// What the socket has not taken, before `output`.
-    pub(crate) pile: Pile,
-    /// Bytes to be sent; those before `sent` are on their way.
+    /// Output that the socket has not accepted yet. It precedes `output`.
+    pub(crate) queue: OutputQueue,
+    /// The output buffer. The bytes before `sent` have been written.
     pub(crate) output: Vec<u8>,
     pub(crate) sent: usize,
-    /// Bytes that the driver has taken, or encryption, and the socket has not, as far as we were told.
+    /// Bytes passed to the driver or the TLS layer that are not yet known to have reached the socket.
     pub(crate) in_flight: usize,
-    pub(crate) hold: Hold,
-    /// Nothing more is parsed until what is parsed has run (AUTH, HELLO, RESET).
+    pub(crate) hold: Suspension,
+    /// Whether parsing is suspended until the parsed requests have executed (AUTH, HELLO, RESET).
     pub(crate) parse_held: bool,
-    /// It is closed once its output is sent.
+    /// Whether the connection is closed once its output has been sent.
     pub(crate) closing: bool,
-    /// It is closed at the end of the turn.
+    /// Whether the connection is closed at the end of the iteration.
     pub(crate) dead: bool,
-    /// The peer has sent its last byte, but some of what it sent has not run yet, or not been answered. Its
-    /// socket is not read any more.
+    /// Whether the peer has reached end of input while requests or replies are still pending. The socket is no longer
+    /// read.
     pub(crate) ended: bool,
-    /// A protocol error, told once what came before it is answered.
+    /// A protocol error, which is sent after the replies to the preceding requests.
     pub(crate) fault: Option<Vec<u8>>,
-    /// The driver tells of input, and of room in the socket.
+    /// Whether the driver reports input and writability, respectively.
     pub(crate) interest: (bool, bool),
-    /// When it is to be looked at although nothing has happened, if it is blocked.
-    pub(crate) look_at: Option<Millis>,
-    /// It stands in the turn's list of connections to be parsed.
+    /// The time at which a blocked connection is rechecked even without an event.
+    pub(crate) recheck_at: Option<Millis>,
+    /// Whether the connection is in this iteration's parse list.
     pub(crate) queued: bool,
-    /// It stands in the turn's list of connections to be written.
+    /// Whether the connection is in this iteration's write list.
     pub(crate) dirty: bool,
-    /// The tag of the replies that wait, once it is known (see `engine::Barrier`).
+    /// The log offset that the pending replies wait for, once it is known (see `engine::Barrier`).
     pub(crate) tag: Option<Offset>,
-    /// The last write whose reply was let go.
+    /// The offset of the last write whose reply passed the reply barrier.
     pub(crate) passed: Offset,
-    /// The barrier's generation in which its replies were first held, while they are held.
+    /// The generation of the reply barrier in which the pending replies were first held.
     pub(crate) held_in: Option<u64>,
-    /// Since when its replies wait for a file that cannot be written.
+    /// The time since which the replies have been waiting for an AOF that cannot be written.
     pub(crate) held_since: Option<Millis>,
-    /// Since when its output is above the soft limit.
+    /// The time since which the output has exceeded the soft limit.
     pub(crate) soft_since: Option<Millis>,
-    /// A request came in pieces: the input buffer stays until the connection is idle.
+    /// Whether a request arrived in fragments. If so, the input buffer is retained until the connection is idle.
     pub(crate) keeps_input: bool,
-    /// The most that was in the input buffer since the last housekeeping.
+    /// The peak length of the input buffer since the last housekeeping.
     input_peak: usize,
 }
 
@@ -119,18 +121,18 @@ impl Connection {
             input: Vec::new(),
             consumed: 0,
             parsed: 0,
-            pile: Pile::default(),
+            queue: OutputQueue::default(),
             output: Vec::new(),
             sent: 0,
             in_flight: 0,
-            hold: Hold::None,
+            hold: Suspension::None,
             parse_held: false,
             closing: false,
             dead: false,
             ended: false,
             fault: None,
             interest: (true, false),
-            look_at: None,
+            recheck_at: None,
             queued: false,
             dirty: false,
             tag: None,
@@ -143,45 +145,46 @@ impl Connection {
         }
     }
 
-    /// Reads what is there, up to a limit.
+    /// Reads the available input, up to a limit.
     pub(crate) fn read(&mut self, pool: &mut Pool) -> Read {
-        self.make_room(pool, READ_BYTES / 2);
+        self.reserve_input(pool, READ_BYTES / 2);
         self.socket.read(&mut self.input).unwrap_or(Read::End)
     }
 
-    /// Takes bytes that were read already.
-    pub(crate) fn take_in(&mut self, bytes: &[u8], pool: &mut Pool) -> Read {
-        self.make_room(pool, bytes.len());
+    /// Appends bytes that the driver has already read.
+    pub(crate) fn append_input(&mut self, bytes: &[u8], pool: &mut Pool) -> Read {
+        self.reserve_input(pool, bytes.len());
         self.input.extend_from_slice(bytes);
         Read::Some(bytes.len())
     }
 
-    /// Makes room for `least` bytes more, or for the large argument that is on its way.
-    fn make_room(&mut self, pool: &mut Pool, least: usize) {
+    /// Reserves space for `least` more bytes, or for the large argument that is arriving.
+    fn reserve_input(&mut self, pool: &mut Pool, least: usize) {
         if self.input.capacity() == 0 {
             self.input = pool.take(READ_BYTES);
         } else if self.consumed > 0 && self.consumed == self.input.len() {
             self.discard_consumed();
         }
-        let room = self.input.capacity() - self.input.len();
-        let lacking = self.lacking().map(|bytes| bytes.min(self.input.len().max(READ_BYTES_MAX)));
-        if room < lacking.map_or(least, |bytes| bytes.min(LARGE_ROOM_BYTES)) {
+        let spare = self.input.capacity() - self.input.len();
+        let missing_bytes =
+            self.missing_bytes().map(|bytes| bytes.min(self.input.len().max(READ_BYTES_MAX)));
+        if spare < missing_bytes.map_or(least, |bytes| bytes.min(LARGE_SPARE_BYTES)) {
             self.discard_consumed();
-            match lacking {
+            match missing_bytes {
                 Some(bytes) => self.input.reserve_exact(bytes),
                 None => self.input.reserve(self.input.len().clamp(READ_BYTES, READ_BYTES_MAX)),
             }
         }
     }
 
-    /// How many bytes the large argument lacks that is on its way, its line end included.
-    fn lacking(&self) -> Option<usize> {
+    /// Returns the number of bytes missing from the large argument that is arriving, including its line terminator.
+    fn missing_bytes(&self) -> Option<usize> {
         let (at, length) = self.parser.awaited().filter(|&(_, length)| length >= LARGE_BYTES)?;
         let end = self.parsed.saturating_add(at).saturating_add(length).saturating_add(2);
         Some(end.saturating_sub(self.input.len()).max(1))
     }
 
-    /// Moves what has not been run to the front.
+    /// Moves the unexecuted input to the front of the buffer.
     fn discard_consumed(&mut self) {
         if self.consumed > 0 {
             self.input.drain(..self.consumed);
@@ -190,12 +193,13 @@ impl Connection {
         }
     }
 
-    /// Whether nothing of it is to run any more: it ends, or somebody else has called for its end.
+    /// Returns whether the connection must execute no more requests, because it is closing or another thread has
+    /// requested that.
     pub(crate) fn ends(&self) -> bool {
         self.closing || self.dead || self.session.info.closing.load(Ordering::Relaxed)
     }
 
-    /// Forgets what was parsed but has not run, so that it is parsed again.
+    /// Discards the parser state of unexecuted requests, so that they are parsed again.
     pub(crate) fn rewind(&mut self) {
         self.parsed = self.consumed;
         self.parser.reset();
@@ -203,12 +207,12 @@ impl Connection {
         self.fault = None;
     }
 
-    /// The barrier lets its replies pass. True if there is more to be parsed: it stood still until now, or has
-    /// ended, and is closed when all has run.
-    pub(crate) fn goes_on_once_passed(&mut self) -> bool {
-        let has_stood = self.tag.take().is_some();
-        let has_more = has_stood && self.parsed < self.input.len();
-        (has_more || self.ended) && self.hold == Hold::None && !self.queued && !self.closing
+    /// Called when the reply barrier releases the replies. Returns true if the connection must be parsed again: either
+    /// it was stalled and has more input, or its input has ended and it closes after the remaining requests.
+    pub(crate) fn resume_after_barrier(&mut self) -> bool {
+        let was_stalled = self.tag.take().is_some();
+        let has_more = was_stalled && self.parsed < self.input.len();
+        (has_more || self.ended) && self.hold == Suspension::None && !self.queued && !self.closing
     }
 
     /// Puts a request that was consumed but has not run back in front of the remaining input.
@@ -220,7 +224,7 @@ impl Connection {
         self.rewind();
     }
 
-    /// An empty request was passed over; it began at `start`. True if all before it has run.
+    /// Skips an empty request that starts at `start`. Returns true if all preceding requests have executed.
     pub(crate) fn skip_empty(&mut self, start: usize) -> bool {
         let is_first = start == self.consumed;
         if is_first {
@@ -229,33 +233,33 @@ impl Connection {
         is_first
     }
 
-    /// Whether what it sends stays in the socket, since there is much that waits for the server alone.
-    pub(crate) fn is_deaf(&self) -> bool {
+    /// Returns whether reading is suspended because too much input is waiting for the server to execute it.
+    pub(crate) fn is_input_throttled(&self) -> bool {
         self.input.len() - self.consumed > HELD_INPUT_BYTES
-            && self.hold != Hold::Blocked
+            && self.hold != Suspension::Blocked
             && self.parser.is_between_requests()
     }
 
-    /// Sends what there is, as much as a turn allows. An error means that the connection is over.
+    /// Writes pending output, up to the limit per iteration. An error is fatal for the connection.
     pub(crate) fn write(&mut self) -> io::Result<usize> {
-        if self.pile.len() + self.sent + self.in_flight > 0 || self.socket.is_encrypted() {
-            return self.write_on(0);
+        if self.queue.len() + self.sent + self.in_flight > 0 || self.socket.is_encrypted() {
+            return self.write_remaining(0);
         }
-        // Most replies are short, and the socket takes them at once.
+        // Most replies are short, and the socket accepts them in one write.
         let count = self.socket.write(&self.output)?;
         if count < self.output.len() {
             self.sent = count;
-            return self.write_on(count);
+            return self.write_remaining(count);
         }
         self.output.clear();
         Ok(count)
     }
 
-    /// Sends what is left piece by piece, `total` bytes having been sent in this turn.
-    fn write_on(&mut self, mut total: usize) -> io::Result<usize> {
+    /// Writes the remaining output chunk by chunk. `total` bytes have already been written in this iteration.
+    fn write_remaining(&mut self, mut total: usize) -> io::Result<usize> {
         while total < WRITE_BYTES_MAX {
-            let is_piled = self.pile.len() > 0;
-            let bytes = self.pile.front().unwrap_or(&self.output[self.sent..]);
+            let is_queued = self.queue.len() > 0;
+            let bytes = self.queue.front().unwrap_or(&self.output[self.sent..]);
             if bytes.is_empty() && self.in_flight == 0 {
                 break;
             }
@@ -264,14 +268,14 @@ impl Connection {
                 break;
             }
             total += count;
-            if is_piled {
-                self.pile.advance(count);
+            if is_queued {
+                self.queue.advance(count);
             } else {
                 self.sent += count;
             }
         }
         if self.socket.is_encrypted() {
-            self.in_flight = self.socket.owed_bytes();
+            self.in_flight = self.socket.pending_tls_bytes();
         }
         if self.sent == self.output.len() {
             self.output.clear();
@@ -291,25 +295,25 @@ impl Connection {
             && rustix::net::sockopt::set_tcp_cork(&self.socket, true).is_ok()
     }
 
-    /// Takes out what is to be sent next, whole.
+    /// Removes and returns the next chunk of output.
     pub(crate) fn take_output(&mut self) -> Vec<u8> {
-        self.pile.pop().unwrap_or_else(|| std::mem::take(&mut self.output))
+        self.queue.pop().unwrap_or_else(|| std::mem::take(&mut self.output))
     }
 
-    /// The socket takes no more at present: what is left waits in the pile.
-    pub(crate) fn pile_up(&mut self) {
-        self.pile.take(&mut self.output, &mut self.sent);
+    /// Moves the remaining output to the output queue when the socket is full.
+    pub(crate) fn queue_output(&mut self) {
+        self.queue.take(&mut self.output, &mut self.sent);
     }
 
-    /// Forgets what would have been sent, but for what is under way.
+    /// Discards all output that is not already in flight.
     pub(crate) fn drop_output(&mut self) {
-        self.pile = Pile::default();
+        self.queue = OutputQueue::default();
         self.output = Vec::new();
         self.sent = 0;
     }
 
-    /// Gives the room of what has been sent back, for the output of a peer that is always a little
-    /// behind is never empty. Moves at most as many bytes as were sent.
+    /// Reclaims the space of sent bytes, because the buffer of a peer that always lags slightly never becomes empty.
+    /// Moves at most as many bytes as were sent.
     fn discard_sent(&mut self) {
         if self.sent >= READ_BYTES && self.sent >= self.output.len() / 2 {
             self.output.drain(..self.sent);
@@ -317,12 +321,12 @@ impl Connection {
         }
     }
 
-    /// Bytes that wait to be sent.
+    /// Returns the number of bytes waiting to be sent.
     pub(crate) fn unsent(&self) -> usize {
-        self.output.len() - self.sent + self.pile.len() + self.in_flight
+        self.output.len() - self.sent + self.queue.len() + self.in_flight
     }
 
-    /// Gives buffers that hold nothing back.
+    /// Returns empty buffers to the pool.
     pub(crate) fn rest(&mut self, pool: &mut Pool) {
         if self.consumed == self.input.len() && self.parser.is_between_requests() {
             self.input_peak = self.input_peak.max(self.input.len());
@@ -339,16 +343,18 @@ impl Connection {
         }
     }
 
-    /// Whether the output is above the class's limits at `now`: the hard one, or the soft one for
-    /// too long.
+    /// Returns whether the output exceeds the hard limit of the client's class, or has exceeded the soft limit for too
+    /// long at `now`.
     pub(crate) fn exceeds_output_limit(&mut self, settings: &Settings, now: Millis) -> bool {
         let listed = self.unsent().saturating_sub(REPLY_BUFFER_BYTES);
-        let unsent = listed.next_multiple_of(LISTED_BYTES) as u64;
+        let unsent = listed.next_multiple_of(REPLY_BLOCK_BYTES) as u64;
         if unsent == 0 {
             self.soft_since = None;
             return false;
         }
-        if !self.session.info.login.is_let_in() && unsent > STRANGER_OUTPUT_BYTES as u64 {
+        if !self.session.info.login.is_authenticated()
+            && unsent > UNAUTHENTICATED_OUTPUT_BYTES as u64
+        {
             return true;
         }
         let limits = settings.client_output_buffer_limit.get();
@@ -365,12 +371,12 @@ impl Connection {
         now.since(since).0 > soft_seconds * 1000
     }
 
-    /// Whether there is so much to be sent that a limit may be exceeded.
+    /// Returns whether the output is large enough that it may exceed a limit.
     pub(crate) fn has_much_output(&self) -> bool {
         self.unsent() > OUTPUT_CHECK_BYTES
     }
 
-    /// Gives room back that was not needed lately. Ten times a second.
+    /// Releases buffer capacity that was not needed recently. Called every 100 ms.
     pub(crate) fn tidy(&mut self, pool: &mut Pool, now: Millis) {
         if self.input.capacity() == 0 {
             return;
@@ -383,25 +389,25 @@ impl Connection {
             self.keeps_input = false;
         } else if is_idle {
             self.input.shrink_to_fit();
-        } else if self.input.capacity() > GROWN_BYTES && self.lacking().is_none() {
+        } else if self.input.capacity() > GROWN_BYTES && self.missing_bytes().is_none() {
             self.input.shrink_to(peak.max(READ_BYTES));
         }
     }
 
-    /// Bytes that the connection holds.
+    /// Returns the memory used by the connection, in bytes.
     pub(crate) fn memory(&self) -> usize {
-        let output = self.output.capacity() + self.pile.memory() + self.in_flight;
+        let output = self.output.capacity() + self.queue.memory() + self.in_flight;
         size_of::<Connection>() + self.input.capacity() + output + self.session.held_bytes()
     }
 
-    /// Writes what CLIENT LIST shows of the buffers. A short reply that the driver has been given has gone, though it may
-    /// not have said so yet.
+    /// Publishes the buffer sizes for CLIENT LIST. A short reply that was passed to the driver counts as sent, even if
+    /// its completion has not been reported yet.
     pub(crate) fn publish(&self, clients: &Clients) {
         let info = &self.session.info;
         if !self.dead {
             clients.set_memory(info, self.memory());
         }
-        // A large argument stands alone in stock's buffer.
+        // In Redis, the query buffer contains only the large argument.
         let large = self.parser.awaited().filter(|&(_, length)| length >= LARGE_BYTES);
         let front = large.map_or(self.consumed, |(at, _)| self.parsed + at);
         info.query_buffer.store(self.input.len().saturating_sub(front), Ordering::Relaxed);
@@ -421,18 +427,18 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     fn connection() -> (Connection, UnixStream) {
-        let (ours, theirs) = UnixStream::pair().unwrap();
-        ours.set_nonblocking(true).unwrap();
+        let (local, remote) = UnixStream::pair().unwrap();
+        local.set_nonblocking(true).unwrap();
         let session = Session::new(Clients::default().add(Origin::default()));
-        (Connection::new(OwnedFd::from(ours).into(), session), theirs)
+        (Connection::new(OwnedFd::from(local).into(), session), remote)
     }
 
     #[test]
-    fn a_peer_that_is_always_behind_costs_no_more_than_what_it_lacks() {
+    fn lagging_peer_uses_memory_proportional_to_its_lag() {
         const PIECE: usize = 1 << 20;
         let (mut connection, mut peer) = connection();
         let mut read = vec![0; PIECE];
-        // Two pieces are always under way.
+        // Two chunks are always pending.
         connection.output.extend_from_slice(&vec![1; 2 * PIECE]);
         for _ in 0..50 {
             connection.output.extend_from_slice(&vec![1; PIECE]);
@@ -447,22 +453,22 @@ mod tests {
     }
 
     #[test]
-    fn a_large_argument_gets_room_of_its_own_and_gives_it_back() {
+    fn buffer_for_a_large_argument_is_reserved_and_released() {
         const LENGTH: usize = 3 << 20;
         let (mut connection, mut peer) = connection();
         let (mut pool, mut found) = (Pool::default(), resp::request::Arguments::new());
         let limits = resp::request::Limits { authenticated: true, bulk_bytes_max: LENGTH };
         let text = [format!("*1\r\n${LENGTH}\r\n").as_bytes(), &vec![b'v'; LENGTH]].concat();
-        let (mut sent, mut moves, mut room) = (0, 0, 0);
+        let (mut sent, mut moves, mut spare) = (0, 0, 0);
         while connection.input.len() < text.len() {
             sent += peer.write(&text[sent..text.len().min(sent + (64 << 10))]).unwrap();
             assert!(matches!(connection.read(&mut pool), Read::Some(_)));
-            moves += usize::from(connection.input.capacity() != room);
-            room = connection.input.capacity();
+            moves += usize::from(connection.input.capacity() != spare);
+            spare = connection.input.capacity();
             let progress = connection.parser.parse(&connection.input, &limits, &mut found);
             assert!(matches!(progress, Ok(resp::request::Progress::Incomplete { .. })));
         }
-        assert!(moves < 10 && room <= text.len() + 2, "{moves} times, {room} bytes");
+        assert!(moves < 10 && spare <= text.len() + 2, "{moves} times, {spare} bytes");
         let clients = Clients::default();
         connection.publish(&clients);
         assert_eq!(connection.session.info.query_buffer.load(Ordering::Relaxed), LENGTH);
@@ -485,7 +491,7 @@ mod tests {
         connection.discard_consumed();
         assert_eq!((connection.consumed, connection.parsed), (0, 0));
         assert!(connection.input.starts_with(b"PING\r\n*2"));
-        // Blank lines go with what stands before them.
+        // Blank lines are consumed with the preceding request.
         connection.parsed = 2;
         assert!(connection.skip_empty(0) && connection.consumed == 2);
         connection.parsed = 9;

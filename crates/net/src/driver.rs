@@ -1,11 +1,11 @@
-//! What moves bytes between sockets and a loop: epoll, or `io_uring` where it is wanted and allowed.
+//! The I/O driver of an event loop: epoll, or `io_uring` if it is configured and permitted.
 //!
-//! A loop is told of [`Event`]s and hands output over; whether a socket is read when it is ready or has
-//! been read already, and when a send happens, is the driver's business. Both tell of everything by the
-//! slot of a connection. Between two calls of `wait` the loop calls `flush` once.
+//! The event loop receives [`Event`]s and passes output to the driver. The driver determines whether it reports
+//! readiness or completed reads, and when a send is performed. Both drivers identify a connection by its slot. The
+//! event loop calls `flush` once between two calls of `wait`.
 //!
-//! `io_uring` moves bytes past [`transport::Socket`], as they are on the wire. Connections that are encrypted go through
-//! it all the same: theirs are told of as by epoll.
+//! `io_uring` transfers raw bytes and bypasses [`transport::Socket`]. TLS connections still need that layer, so they
+//! get readiness events as with epoll.
 
 mod ready;
 mod ring;
@@ -15,31 +15,31 @@ use conf::{IoBackend, Settings};
 use std::io;
 use std::os::fd::BorrowedFd;
 
-/// What has happened.
+/// An I/O event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// Another thread wants the loop.
+    /// Another thread has woken the event loop.
     Wake,
-    /// A listener has connections.
+    /// A listener has pending connections.
     Accept(usize),
     /// A connection's socket is ready.
     Ready {
         slot: usize,
-        /// There is something to be read.
+        /// The socket has input.
         readable: bool,
-        /// It can be written to.
+        /// The socket is writable.
         writable: bool,
-        /// It can no longer be written to.
+        /// The socket has hung up or failed, and can no longer be written to.
         gone: bool,
     },
-    /// Bytes of a connection are in a buffer of the driver, which gets it back by `recycle`.
+    /// Input was received into a driver buffer, which must be returned with `recycle`.
     Received { slot: usize, buffer: u16, len: usize },
-    /// A connection's peer has sent its last byte, or is gone.
+    /// The peer has finished sending or has disconnected.
     End { slot: usize },
 }
 
 impl Event {
-    /// The connection that it is about.
+    /// Returns the slot of the connection that the event belongs to.
     pub(crate) fn slot(self) -> Option<usize> {
         match self {
             Event::Wake | Event::Accept(_) => None,
@@ -50,88 +50,88 @@ impl Event {
     }
 }
 
-/// The end of a send that was under way.
+/// The completion of an asynchronous send.
 #[derive(Debug)]
-pub(crate) struct Sent {
+pub(crate) struct SendCompletion {
     pub(crate) slot: usize,
-    /// The buffer, to be used again.
+    /// The buffer, which can be reused.
     pub(crate) bytes: Vec<u8>,
-    /// How much of it the socket has taken.
+    /// The number of bytes that the socket accepted.
     pub(crate) done: usize,
     pub(crate) result: io::Result<()>,
 }
 
-/// What moves bytes.
+/// An I/O backend.
 pub(crate) trait Driver {
-    /// As INFO names it.
+    /// Returns the name shown in INFO.
     fn name(&self) -> &'static str;
 
-    /// Waits until something happens, at most `timeout_ms`.
+    /// Waits for events for at most `timeout_ms`.
     fn wait(&mut self, timeout_ms: u64) -> io::Result<()>;
 
-    /// The next thing that has happened.
+    /// Returns the next event.
     fn next_event(&mut self) -> Option<Event>;
 
-    /// Tells of `fd`, the loop's wake-up descriptor. Once.
+    /// Registers `fd`, the event loop's wake-up descriptor. Called once.
     fn watch_wake(&mut self, fd: BorrowedFd<'_>) -> io::Result<()>;
 
-    /// Tells of connections at listener `at`.
+    /// Starts reporting connections on listener `at`.
     fn listen(&mut self, at: usize, fd: BorrowedFd<'_>) -> io::Result<()>;
 
-    /// Tells of that listener no more; false if it did not before.
+    /// Stops reporting connections on listener `at`. Returns false if it was not registered.
     fn stop_listening(&mut self, at: usize, fd: BorrowedFd<'_>) -> bool;
 
-    /// Tells of a new connection's input.
+    /// Registers a new connection for input events.
     fn add(&mut self, slot: usize, fd: BorrowedFd<'_>, is_encrypted: bool) -> io::Result<()>;
 
-    /// Tells of input if `reads`, of room in the socket if `wants_room`.
+    /// Reports input if `reads` is set, and writability if `wants_write` is set.
     fn watch(
         &mut self,
         slot: usize,
         fd: BorrowedFd<'_>,
         reads: bool,
-        wants_room: bool,
+        wants_write: bool,
     ) -> io::Result<()>;
 
-    /// Tells of nothing any more; what is being sent goes on.
+    /// Stops reporting events for a connection. A send in progress continues.
     fn ignore(&mut self, slot: usize, fd: BorrowedFd<'_>);
 
-    /// Forgets a connection whose socket is about to be closed.
+    /// Deregisters a connection whose socket is about to be closed.
     fn forget(&mut self, slot: usize, fd: BorrowedFd<'_>);
 
-    /// Forgets a connection whose socket goes to somebody else. What was read is in its input
-    /// afterwards, what was not sent in its output.
+    /// Deregisters a connection whose socket moves to another owner. Afterwards, all received bytes are in its input
+    /// buffer and all unsent bytes in its output buffer.
     fn release(&mut self, slot: usize, connection: &mut Connection);
 
-    /// The bytes of a buffer.
+    /// Returns the first `len` bytes of a receive buffer.
     fn bytes(&self, buffer: u16, len: usize) -> &[u8];
 
-    /// Takes a buffer back.
+    /// Returns a receive buffer to the driver.
     fn recycle(&mut self, buffer: u16);
 
-    /// Sends a connection's output, or begins to. How many bytes it has taken.
+    /// Sends a connection's output, or starts to. Returns the number of bytes accepted.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an I/O error, which is fatal for the connection.
     fn send(&mut self, slot: usize, connection: &mut Connection) -> io::Result<usize>;
 
-    /// Carries out what was begun without waiting, if the next wait does not do it as well.
+    /// Submits queued operations without blocking, unless the next `wait` submits them anyway.
     fn flush(&mut self) -> io::Result<()>;
 
-    /// The next send that has ended.
-    fn next_sent(&mut self) -> Option<Sent>;
+    /// Returns the next completed send.
+    fn next_sent(&mut self) -> Option<SendCompletion>;
 }
 
-/// The driver that `settings` want. Where they leave it open it is `io_uring`, if that is allowed and not all clients are
-/// encrypted. If one that was asked for is not to be had, `tells` says so in the log, and epoll does it.
-pub(crate) fn open(settings: &Settings, tells: bool) -> io::Result<Box<dyn Driver>> {
-    let wanted = settings.io_backend.get();
+/// Opens the driver selected by `settings`. The automatic choice is `io_uring`, unless it is unavailable or all clients
+/// use TLS. If `io_uring` was requested but is unavailable, falls back to epoll, and logs a warning if `logs_fallback` is set.
+pub(crate) fn open(settings: &Settings, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
+    let backend = settings.io_backend.get();
     let is_all_encrypted = settings.port.get() == 0 && settings.tls_port.get() != 0;
-    if wanted == IoBackend::IoUring || wanted == IoBackend::Auto && !is_all_encrypted {
+    if backend == IoBackend::IoUring || backend == IoBackend::Auto && !is_all_encrypted {
         match ring::Ring::open() {
             Ok(ring) => return Ok(Box::new(ring)),
-            Err(error) if tells && wanted == IoBackend::IoUring => {
-                tracing::warn!("io_uring cannot be used here ({error}); epoll is used instead");
+            Err(error) if logs_fallback && backend == IoBackend::IoUring => {
+                tracing::warn!("Cannot use io_uring: {error}; falling back to epoll");
             }
             Err(_) => {}
         }

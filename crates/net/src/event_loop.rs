@@ -1,58 +1,60 @@
-//! One loop: what it owns, and the order of a turn.
+//! The event loop: its state and the phases of an iteration.
 //!
-//! A turn reads what has come ([`input`]), takes its mail ([`mail`]), lets those go on who have waited ([`waits`]),
-//! parses and runs windows of requests ([`windows`]), writes once per connection ([`output`]), keeps house, and
-//! frees connections that have ended ([`endings`]).
+//! An iteration reads input ([`input`]), processes the mailbox ([`mail`]), resumes waiting connections ([`waits`]),
+//! parses and executes request batches ([`batches`]), writes once per connection ([`output`]), does housekeeping, and
+//! frees closed connections ([`disconnect`]).
 //!
-//! Invariant: a connection belongs to one loop and has one place in its `slots`; the lists of a turn name places.
-//! A connection that is killed keeps its place until the end of the turn.
+//! Invariant: a connection belongs to one event loop and has one index in its `slots`. The per-iteration lists contain
+//! these indexes. A killed connection keeps its slot until the end of the iteration.
 
 mod accept;
-mod endings;
-mod greeters;
+mod batches;
+mod disconnect;
 mod handle;
+mod handshakes;
 mod input;
 mod mail;
 mod output;
 mod waits;
-mod windows;
 
 pub use handle::{EventLoop, LoopHandle, Loops, make_loops};
 
 use crate::connection::Connection;
-use crate::driver::{self, Driver, Event, Sent};
+use crate::driver::{self, Driver, Event, SendCompletion};
 use crate::listener::Listener;
 use crate::pool::Pool;
 use base::Millis;
 use engine::Node;
 use engine::expiry::Expirer;
 use engine::gates::LIMITED;
-use engine::pipeline::{Window, Worker};
+use engine::pipeline::{RequestBatch, Worker};
 use engine::stats::{LONG_TURN_US, add};
-use greeters::Greeters;
+use handshakes::HandshakePool;
 use resp::request::Arguments;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use waits::Waits;
+use waits::WaitLists;
 
 /// Milliseconds between two rounds of housekeeping.
 const CRON_MS: u64 = 100;
 
 impl EventLoop {
-    /// Runs until it is stopped.
+    /// Runs the event loop until it is stopped.
     ///
     /// # Errors
-    /// Those of the driver itself; what goes wrong with one connection ends only that connection.
+    /// Returns errors of the driver itself. An error on one connection closes only that connection.
     pub fn run(self, node: &Arc<Node>) -> io::Result<()> {
         let Some(worker) = Worker::new(node) else {
-            return Err(io::Error::other("no seat is left for this loop"));
+            return Err(io::Error::other(
+                "cannot start the event loop: all worker slots are in use",
+            ));
         };
         let loops = self.handles.len();
         let driver = driver::open(&node.settings, self.index == 0)?;
         node.loops.note_multiplexer(driver.name());
-        let mut running = Running {
+        let mut running = LoopState {
             shared: Arc::clone(node),
             node,
             worker,
@@ -66,28 +68,28 @@ impl EventLoop {
             by_id: ahash::HashMap::default(),
             pool: Pool::default(),
             ready: Vec::new(),
-            waits: Waits::default(),
+            waits: WaitLists::default(),
             detaching: Vec::new(),
             dirty: Vec::new(),
             dead: Vec::new(),
-            deaf: Vec::new(),
-            window: Window::default(),
+            suspended_listeners: Vec::new(),
+            window: RequestBatch::default(),
             reply_at: None,
             arguments: Arguments::new(),
             now: base::clock::monotonic(),
             ended: Millis(0),
-            patient_until: base::clock::monotonic() + Millis(CRON_MS),
+            accept_delayed_until: base::clock::monotonic() + Millis(CRON_MS),
             cron_at: Millis(0),
             next_home: 0,
-            greeters: None,
+            handshakes: None,
         };
         running.start()?;
         running.run()
     }
 }
 
-/// A loop that runs.
-struct Running<'n> {
+/// The state of a running event loop.
+struct LoopState<'n> {
     shared: Arc<Node>,
     node: &'n Node,
     worker: Worker<'n>,
@@ -100,34 +102,34 @@ struct Running<'n> {
     free: Vec<usize>,
     by_id: ahash::HashMap<u64, usize>,
     pool: Pool,
-    /// Connections with input to be parsed in this turn.
+    /// Connections with input to parse in this iteration.
     ready: Vec<usize>,
-    waits: Waits,
-    /// Connections that become replicas.
+    waits: WaitLists,
+    /// Connections that are leaving the event loop, for example to become replicas.
     detaching: Vec<usize>,
-    /// Connections with output to be written in this turn.
+    /// Connections with output to write in this iteration.
     dirty: Vec<usize>,
-    /// Connections to be freed at the end of the turn.
+    /// Connections to free at the end of the iteration.
     dead: Vec<usize>,
-    /// Listeners that could not accept for want of something; heard again after a while.
-    deaf: Vec<usize>,
-    window: Window,
-    /// The connection whose command has just run, and where its reply begins.
+    /// Listeners that are suspended because `accept` ran out of resources. They are resumed periodically.
+    suspended_listeners: Vec<usize>,
+    window: RequestBatch,
+    /// The connection whose command has just executed, and the offset of its reply in the output buffer.
     reply_at: Option<(usize, usize)>,
     arguments: Arguments,
-    /// Monotonic time of the turn.
+    /// The monotonic time at the start of the iteration.
     now: Millis,
-    /// When the last turn ended.
+    /// The time at which the last iteration ended.
     ended: Millis,
-    /// Until when a load keeps this loop from listening.
-    patient_until: Millis,
+    /// The time until which this event loop accepts no connections while data is loading.
+    accept_delayed_until: Millis,
     cron_at: Millis,
     next_home: usize,
-    /// Who greets those that connect encrypted, once there are any. Only of the loop that listens.
-    greeters: Option<Greeters>,
+    /// The TLS handshake threads, started on the first TLS connection. Only the listening event loop has them.
+    handshakes: Option<HandshakePool>,
 }
 
-impl Running<'_> {
+impl LoopState<'_> {
     fn start(&mut self) -> io::Result<()> {
         self.driver.watch_wake(self.home.handle().wake.as_fd())?;
         self.change_listeners();
@@ -140,8 +142,8 @@ impl Running<'_> {
             let began_us = base::clock::monotonic_us();
             let measures = self.node.stats.measures_turn_cpu.load(Ordering::Relaxed);
             let began_cpu_us = measures.then(base::clock::thread_cpu_us);
-            let last_turn = std::mem::replace(&mut self.now, Millis(began_us / 1000));
-            self.node.loop_turns(last_turn, self.now);
+            let last_iteration = std::mem::replace(&mut self.now, Millis(began_us / 1000));
+            self.node.detect_process_pause(last_iteration, self.now);
             let before = self.worker.stats().processed.load(Ordering::Relaxed);
             while let Some(event) = self.driver.next_event() {
                 self.take_event(event);
@@ -152,7 +154,7 @@ impl Running<'_> {
             }
             self.retry_held();
             self.pool.set_tight(self.node.shut_gates() & LIMITED != 0);
-            self.run_windows();
+            self.run_batches();
             self.limit_clients();
             self.write_all();
             self.limit_clients();
@@ -168,13 +170,13 @@ impl Running<'_> {
             self.free_dead();
             self.flush()?;
             self.home.mailbox.settle();
-            self.count_turn(began_us, began_cpu_us, before);
+            self.record_iteration(began_us, began_cpu_us, before);
         }
         self.close_all();
         Ok(())
     }
 
-    /// Lets the driver carry out what the turn has begun, and looks after what is done at once.
+    /// Submits the operations queued in this iteration, and handles those that complete immediately.
     fn flush(&mut self) -> io::Result<()> {
         self.driver.flush()?;
         while self.take_sent() {
@@ -185,17 +187,17 @@ impl Running<'_> {
         Ok(())
     }
 
-    /// Looks after sends that have ended. True if there is something to be written or ended since.
+    /// Handles completed sends. Returns true if a connection now needs to be written or closed.
     fn take_sent(&mut self) -> bool {
         let mut has_more = false;
-        while let Some(Sent { slot, mut bytes, result, .. }) = self.driver.next_sent() {
+        while let Some(SendCompletion { slot, mut bytes, result, .. }) = self.driver.next_sent() {
             self.pool.give(&mut bytes);
             let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else {
                 continue;
             };
             connection.in_flight = 0;
             if result.is_err() {
-                // Nobody will read it.
+                // The peer can no longer receive the output.
                 connection.drop_output();
                 self.end(slot);
                 has_more = true;
@@ -207,9 +209,8 @@ impl Running<'_> {
         has_more
     }
 
-    /// Notes how long a turn took, how long this thread ran in it if that is measured, and how many
-    /// commands it had.
-    fn count_turn(&mut self, began_us: u64, began_cpu_us: Option<u64>, commands_before: u64) {
+    /// Records the duration of an iteration, its CPU time if that is measured, and its number of commands.
+    fn record_iteration(&mut self, began_us: u64, began_cpu_us: Option<u64>, commands_before: u64) {
         let ended_us = base::clock::monotonic_us();
         self.ended = Millis(ended_us / 1000);
         let stats = self.worker.stats();
@@ -233,12 +234,12 @@ impl Running<'_> {
         }
     }
 
-    /// How long to wait for events behind a turn, which has just read the clock.
+    /// Returns how long to wait for events. Uses the time at which the last iteration ended.
     fn sleep_ms(&self) -> u64 {
         if !self.ready.is_empty() || self.expiry_pending {
             0
         } else if self.waits.any_parked() {
-            // A shard is held for microseconds; whoever holds it may want this processor.
+            // Shards are locked for only microseconds, and the holder may need this CPU.
             std::thread::yield_now();
             0
         } else {
@@ -252,7 +253,7 @@ impl Running<'_> {
             Event::Wake => {
                 let handle = &self.home.handle();
                 let mut counter = [0; 8];
-                // Nothing to be read means that somebody else's wake was merged with it.
+                // An empty counter means that this wake-up was merged with an earlier one.
                 let _ = rustix::io::read(&handle.wake, &mut counter);
                 let accepted = std::mem::take(&mut *handle.inbox.lock());
                 for accepted in accepted {
@@ -295,14 +296,14 @@ impl Running<'_> {
             engine::cron::tick(&self.shared);
             persist::tick(&self.shared);
         }
-        if let Some(greeters) = &self.greeters {
-            greeters.give_up(self.now);
+        if let Some(handshakes) = &self.handshakes {
+            handshakes.abort_timed_out(self.now);
         }
         self.worker.tidy_programs();
         self.close_idle();
     }
 
-    /// Where a connection of this loop is.
+    /// Returns the slot of the client with this ID, if it belongs to this event loop.
     fn slot_of(&self, id: u64) -> Option<usize> {
         self.by_id.get(&id).copied()
     }

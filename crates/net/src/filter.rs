@@ -1,21 +1,22 @@
-//! What a filter of system calls (seccomp) would do to this process, found out without harm.
+//! Safely probes whether a seccomp filter allows a system call.
 //!
-//! systemd's `SystemCallFilter` kills a process that makes a forbidden call, and no handler is told before. So for a
-//! call that merely makes things faster a child process goes first, with arguments that mean nothing: the kernel
-//! looks at the number of the call only.
+//! systemd's `SystemCallFilter` kills a process that makes a forbidden call, without running a signal handler. A call
+//! that is only an optimization is therefore tried in a child process first. Its arguments are dummies, because the
+//! filter checks only the call number.
 
 use rustix::process::{Pid, WaitOptions, waitpid};
 
 const NOTHING: libc::c_long = 0;
 
-/// Whether the call of that number may be made. Costs a file of `/proc`, and a short-lived process under a filter.
+/// Returns whether the system call with this number is allowed. Reads a file in `/proc` and, under a filter, forks a
+/// short-lived process.
 pub(crate) fn allows(call: libc::c_long) -> bool {
-    // Without `/proc` it cannot be told; then the child is asked.
+    // Without `/proc`, assume a filter and probe with a child process.
     let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
     !is_filtered(&status) || survives(call)
 }
 
-/// Whether threads may be bound to processors.
+/// Returns whether threads may set their CPU affinity.
 pub fn may_bind_threads() -> bool {
     allows(libc::SYS_sched_setaffinity)
 }
@@ -25,21 +26,22 @@ fn is_filtered(status: &str) -> bool {
     mode.is_none_or(|mode| mode.trim() != "0")
 }
 
-/// Whether a process lives on that makes the call.
+/// Returns whether a child process survives the system call.
 #[allow(unsafe_code, reason = "a process that makes a system call and nothing else")]
 fn survives(call: libc::c_long) -> bool {
-    // SAFETY: between `fork` and `_exit` the child calls nothing but the kernel: it takes no lock that another thread
-    // of this process may have held, and allocates nothing.
+    // SAFETY: between `fork` and `_exit`, the child makes only system calls. It takes no lock that another thread of
+    // this process may have held, and allocates nothing.
     let child = unsafe { libc::fork() };
     if child == 0 {
-        // SAFETY: as above. All arguments are zero: no pointer is followed. A core dump would only take time.
+        // SAFETY: as above. All arguments are zero, so no pointer is dereferenced. Core dumps are disabled to save
+        // time.
         unsafe {
             libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
             libc::syscall(call, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING);
             libc::_exit(0)
         }
     }
-    // Without a process it stays open; the call is left out then.
+    // If the fork failed, the result is unknown, so avoid the call.
     let Some(child) = Pid::from_raw(child.max(0)) else { return false };
     loop {
         match waitpid(Some(child), WaitOptions::empty()) {
@@ -55,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_says_whether_there_is_a_filter() {
+    fn detects_a_filter_from_proc_status() {
         for (status, expected) in [
             ("Name:\tx\nNoNewPrivs:\t0\nSeccomp:\t0\nSeccomp_filters:\t0\n", false),
             ("Name:\tx\nSeccomp:\t2\nSeccomp_filters:\t1\n", true),

@@ -1,10 +1,9 @@
-//! Loops: sockets in, requests to the engine, replies out.
+//! Event loops, which read requests from sockets, pass them to the engine and write the replies.
 //!
-//! One loop per core, each with its own connections, over epoll or `io_uring`. A turn has four phases: read every
-//! ready socket; parse their complete requests into windows, with hash and shard worked out;
-//! execute each window in order, prefetching for the requests ahead; write once per connection. A loop never
-//! sleeps but in its driver. `unsafe` is in that of `io_uring` (`driver/ring.rs`), `slice.rs` and
-//! `filter.rs` alone.
+//! There is one event loop per core, each with its own connections, based on epoll or `io_uring`. An iteration has four
+//! phases: read every ready socket; parse complete requests into batches and compute their hashes and shards; execute
+//! each batch in order, prefetching for later requests; write once per connection. An event loop blocks only in its
+//! driver. `unsafe` is used only in the `io_uring` driver (`driver/ring.rs`), `slice.rs` and `filter.rs`.
 
 mod addresses;
 mod connection;
@@ -12,7 +11,7 @@ mod driver;
 mod event_loop;
 mod filter;
 mod listener;
-mod pile;
+mod output_queue;
 mod pool;
 mod slice;
 

@@ -1,13 +1,14 @@
-//! Listening sockets: the TCP addresses of `bind` and the unix socket.
+//! Listening sockets: the TCP addresses of `bind` and the Unix socket.
 //!
-//! They are bound first and listen later: a server that may not serve yet holds its addresses, and
-//! whoever connects is refused. Once they listen they stay. A change opens what is new, all or nothing,
-//! and afterwards closes what is not wanted. Linux lets one socket listen on every address and another
-//! on one of them only if both share the port, so they do for the moment at which the second is opened;
-//! whoever connects to that address meets the narrower one. What `*` has come to cover stays open, so that
-//! no connection on its way there is lost.
+//! Sockets are bound first and start listening later, so a server that is not ready holds its addresses but refuses
+//! connections. Once a socket listens, it is not reopened. A configuration change opens all new sockets or none, and
+//! then closes those that are no longer needed.
+//!
+//! Linux allows a wildcard listener and a listener on a specific address only if both share the port, so port sharing
+//! is enabled while the second one is opened. Connections to that address go to the more specific listener. A listener
+//! that is now covered by `*` stays open, so that none of its pending connections is lost.
 
-use crate::addresses::{Word, covers, is_foreign, is_missing};
+use crate::addresses::{BindEntry, covers, is_missing, is_unsupported_protocol};
 use conf::Settings;
 use rustix::net::{Shutdown, shutdown};
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -19,14 +20,14 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-/// Why no socket could be opened.
+/// An error from opening a listening socket.
 #[derive(Debug)]
 pub struct BindError {
     /// The address or path.
     pub address: String,
-    /// Whether it is the path of a unix socket.
+    /// Whether the address is the path of a Unix socket.
     pub is_unix: bool,
-    /// What the system said.
+    /// The underlying I/O error.
     pub source: io::Error,
 }
 
@@ -43,53 +44,53 @@ impl std::fmt::Display for BindError {
 
 impl std::error::Error for BindError {}
 
-/// Where a socket listens.
+/// The address of a listener.
 #[derive(Debug)]
-enum Place {
+enum Endpoint {
     Tcp(SocketAddr),
-    /// The file is removed when the listener is dropped, if it is still this one.
+    /// A Unix socket. The file is removed when the listener is dropped, unless it has been replaced.
     Unix(PathBuf, Option<FileId>),
 }
 
-/// The device and the number of a file.
+/// The device and inode number of a file.
 type FileId = (u64, u64);
 
 fn file_id(path: &Path) -> Option<FileId> {
     fs::symlink_metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
-/// A socket to listen with.
+/// A listening socket.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
-    place: Place,
+    endpoint: Endpoint,
     is_encrypted: bool,
 }
 
 impl Listener {
-    /// Whether it is a unix socket.
+    /// Returns whether this is a Unix socket.
     pub(crate) fn is_unix(&self) -> bool {
-        matches!(self.place, Place::Unix(..))
+        matches!(self.endpoint, Endpoint::Unix(..))
     }
 
-    /// Whether those who connect are to speak TLS.
+    /// Returns whether clients must use TLS.
     pub fn is_encrypted(&self) -> bool {
         self.is_encrypted
     }
 
-    /// Its address and port, unless it is a unix socket.
+    /// Returns the address and port, or `None` for a Unix socket.
     pub fn address(&self) -> Option<SocketAddr> {
-        match self.place {
-            Place::Tcp(address) => Some(address),
-            Place::Unix(..) => None,
+        match self.endpoint {
+            Endpoint::Tcp(address) => Some(address),
+            Endpoint::Unix(..) => None,
         }
     }
 
-    /// The path of a unix socket.
+    /// Returns the path of a Unix socket.
     pub fn path(&self) -> Option<&Path> {
-        match &self.place {
-            Place::Tcp(_) => None,
-            Place::Unix(path, _) => Some(path),
+        match &self.endpoint {
+            Endpoint::Tcp(_) => None,
+            Endpoint::Unix(path, _) => Some(path),
         }
     }
 
@@ -98,17 +99,17 @@ impl Listener {
     }
 
     fn error(&self, source: io::Error) -> BindError {
-        let address = match &self.place {
-            Place::Tcp(address) => address.to_string(),
-            Place::Unix(path, _) => path.display().to_string(),
+        let address = match &self.endpoint {
+            Endpoint::Tcp(address) => address.to_string(),
+            Endpoint::Unix(path, _) => path.display().to_string(),
         };
         BindError { address, is_unix: self.is_unix(), source }
     }
 
-    /// Lets another socket of ours listen on the same port, or no longer.
+    /// Sets whether another socket of this process can listen on the same port.
     fn share_port(&self, shares: bool) {
         if !self.is_unix() {
-            // If it cannot be, the other one's address is taken.
+            // If this fails, binding the other socket reports that the address is in use.
             let _ = self.socket.set_reuse_port(shares);
         }
     }
@@ -122,32 +123,32 @@ impl AsFd for Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        // The kernel may hold the socket for a driver's sake a little longer; nobody is to connect to it, and its
-        // address is free.
+        // The kernel may keep the socket open a little longer for a driver. Shut it down to refuse connections and free
+        // its address.
         let _ = shutdown(&self.socket, Shutdown::Both);
-        if let Place::Unix(path, file) = &self.place
+        if let Endpoint::Unix(path, file) = &self.endpoint
             && file_id(path) == *file
         {
-            // It may be gone already; then there is nothing to remove.
+            // The file may already have been removed.
             let _ = fs::remove_file(path);
         }
     }
 }
 
-/// What a server listens on.
+/// The listening sockets of a server.
 #[derive(Clone, Debug, Default)]
 pub struct Listeners {
     pub(crate) open: Vec<Arc<Listener>>,
-    /// Those that a change has left out. They hold their addresses until the loop has let them go.
+    /// Listeners removed by a change. They hold their addresses until the event loop drops them.
     leaving: Vec<Weak<Listener>>,
 }
 
 impl Listeners {
-    /// Opens what `bind`, `port`, `tls-port` and `unixsocket` ask for. Nobody can connect before
-    /// [`Listeners::listen`].
+    /// Binds the sockets specified by `bind`, `port`, `tls-port` and `unixsocket`. Clients cannot connect until
+    /// [`Listeners::listen`] is called.
     ///
     /// # Errors
-    /// The first address that cannot be had.
+    /// Returns the first address that cannot be bound.
     pub fn bind(settings: &Settings) -> Result<Listeners, BindError> {
         let mut opened = open_configured(settings, &[])?.listeners;
         opened.extend(open_unix(settings)?);
@@ -155,23 +156,24 @@ impl Listeners {
         Ok(Listeners { open, leaving: Vec::new() })
     }
 
-    /// Whether there is nothing to listen on.
+    /// Returns whether there are no listeners.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Lets connections come; they wait until a loop takes them.
+    /// Starts listening. Connections are queued until an event loop accepts them.
     ///
     /// # Errors
-    /// The address that somebody else has taken since.
+    /// Returns an address that another process has started to use since it was bound.
     pub fn listen(&self, settings: &Settings) -> Result<(), BindError> {
         self.open.iter().try_for_each(|listener| listener.listen(backlog(settings)))
     }
 
-    /// What the settings ask for now: those of these that go on, and new ones that listen already.
+    /// Returns the listeners for the current settings: the existing ones that are still needed, and new ones that are
+    /// already listening.
     ///
     /// # Errors
-    /// The first address that cannot be had; nothing has changed then.
+    /// Returns the first address that cannot be bound, and leaves the listeners unchanged.
     pub(crate) fn changed(&self, settings: &Settings) -> Result<Listeners, BindError> {
         let leaving = self.leaving.iter().filter_map(Weak::upgrade);
         let held: Vec<Arc<Listener>> = self.open.iter().cloned().chain(leaving).collect();
@@ -185,43 +187,43 @@ impl Listeners {
         for listener in &held {
             listener.share_port(false);
         }
-        let Opened { wanted, listeners } = opened?;
+        let BindOutcome { wanted, listeners } = opened?;
         for listener in &listeners {
             listener.share_port(false);
         }
-        let goes_on = |listener: &Arc<Listener>| match listener.address() {
+        let is_retained = |listener: &Arc<Listener>| match listener.address() {
             Some(address) => wanted.iter().any(|&(wide, is_encrypted)| {
                 is_encrypted == listener.is_encrypted && covers(wide, address)
             }),
             None => true,
         };
-        let (mut open, leaving): (Vec<_>, Vec<_>) = held.into_iter().partition(goes_on);
+        let (mut open, leaving): (Vec<_>, Vec<_>) = held.into_iter().partition(is_retained);
         open.extend(listeners.into_iter().map(Arc::new));
         Ok(Listeners { open, leaving: leaving.iter().map(Arc::downgrade).collect() })
     }
 }
 
-/// Listens on every address that the words of a `bind` name, for a program that has no settings. With
-/// port 0 the first one chooses for all. Who connects is to speak TLS if `is_encrypted`.
+/// Listens on every address in `bind`, for a caller that has no settings table. With port 0, all sockets use the port
+/// assigned to the first. Clients must use TLS if `is_encrypted` is set.
 ///
 /// # Errors
-/// The first address that cannot be had.
+/// Returns the first address that cannot be bound.
 pub fn listen(
     bind: &[String],
     port: u16,
     is_encrypted: bool,
     backlog: i32,
 ) -> Result<Vec<Listener>, BindError> {
-    let words: Vec<Vec<u8>> = bind.iter().map(|word| word.clone().into_bytes()).collect();
-    let Opened { listeners, .. } = open(&words, (port, is_encrypted), &[])?;
+    let entries: Vec<Vec<u8>> = bind.iter().map(|entry| entry.clone().into_bytes()).collect();
+    let BindOutcome { listeners, .. } = open(&entries, (port, is_encrypted), &[])?;
     listeners.iter().try_for_each(|listener| listener.listen(backlog))?;
     Ok(listeners)
 }
 
-/// Listens on the unix socket that the settings name, if they do, for a program that opens the rest by [`listen`].
+/// Listens on the configured Unix socket, if any, for a caller that opens its TCP sockets with [`listen`].
 ///
 /// # Errors
-/// It cannot be had.
+/// Returns an error if the socket cannot be bound.
 pub fn listen_unix(settings: &Settings) -> Result<Option<Listener>, BindError> {
     let listener = open_unix(settings)?;
     listener.iter().try_for_each(|listener| listener.listen(backlog(settings)))?;
@@ -232,17 +234,17 @@ fn backlog(settings: &Settings) -> i32 {
     i32::try_from(settings.tcp_backlog.get()).unwrap_or(i32::MAX)
 }
 
-/// What has come of the words of a `bind`.
+/// The result of binding the entries of `bind`.
 #[derive(Debug, Default)]
-struct Opened {
-    /// All addresses that they name, and whether TLS is spoken there.
+struct BindOutcome {
+    /// All resolved addresses, each with whether it uses TLS.
     wanted: Vec<(SocketAddr, bool)>,
-    /// New ones for those that were not held.
+    /// New listeners for the addresses that were not bound yet.
     listeners: Vec<Listener>,
 }
 
-fn open_configured(settings: &Settings, held: &[Arc<Listener>]) -> Result<Opened, BindError> {
-    let mut all = Opened::default();
+fn open_configured(settings: &Settings, held: &[Arc<Listener>]) -> Result<BindOutcome, BindError> {
+    let mut all = BindOutcome::default();
     for (port, is_encrypted) in [(&settings.port, false), (&settings.tls_port, true)] {
         if let Ok(port @ 1..) = u16::try_from(port.get()) {
             let opened = open(&settings.bind.get(), (port, is_encrypted), held)?;
@@ -262,37 +264,37 @@ fn open_unix(settings: &Settings) -> Result<Option<Listener>, BindError> {
     match bind_unix(Path::new(&path), mode) {
         Ok(socket) => {
             let file = file_id(Path::new(&path));
-            let place = Place::Unix(path.into(), file);
-            Ok(Some(Listener { socket, place, is_encrypted: false }))
+            let endpoint = Endpoint::Unix(path.into(), file);
+            Ok(Some(Listener { socket, endpoint, is_encrypted: false }))
         }
         Err(source) => Err(BindError { address: path, is_unix: true, source }),
     }
 }
 
-/// Binds sockets to all addresses that `words` name and that are not among `held`.
+/// Binds sockets to all addresses in `entries` that are not in `held`.
 ///
-/// As in stock, a protocol that this machine does not speak is passed over, and so is an address that
-/// it does not have if the word says that it may be missing. A name is served if one of its addresses is.
+/// As in Redis, an unsupported protocol is skipped, and so is an unavailable address whose entry is optional. A host
+/// name succeeds if at least one of its addresses can be bound.
 fn open(
-    words: &[Vec<u8>],
+    entries: &[Vec<u8>],
     (port, is_encrypted): (u16, bool),
     held: &[Arc<Listener>],
-) -> Result<Opened, BindError> {
+) -> Result<BindOutcome, BindError> {
     let mut named = Vec::new();
-    for word in words {
-        let word = Word::new(word);
-        match word.addresses(port) {
-            Ok(addresses) => named.push((word, addresses)),
+    for entry in entries {
+        let entry = BindEntry::new(entry);
+        match entry.addresses(port) {
+            Ok(addresses) => named.push((entry, addresses)),
             Err(source) => {
-                let address = word.name.clone();
-                word.pass_over(BindError { address, is_unix: false, source })?;
+                let address = entry.name.clone();
+                entry.skip_if_optional(BindError { address, is_unix: false, source })?;
             }
         }
     }
     let wanted = named.iter().flat_map(|(_, addresses)| addresses.clone());
     let wanted = wanted.map(|address| (address, is_encrypted)).collect();
-    let mut opened = Opened { wanted, listeners: Vec::new() };
-    for (word, addresses) in named {
+    let mut opened = BindOutcome { wanted, listeners: Vec::new() };
+    for (entry, addresses) in named {
         let (mut is_served, mut missing) = (false, None);
         for address in addresses {
             match opened.open(address, is_encrypted, held) {
@@ -302,16 +304,16 @@ fn open(
             }
         }
         if let Some(error) = missing.filter(|_| !is_served) {
-            word.pass_over(error)?;
+            entry.skip_if_optional(error)?;
         }
     }
     Ok(opened)
 }
 
-impl Word {
-    /// Goes on without it, if that may be.
-    fn pass_over(&self, error: BindError) -> Result<(), BindError> {
-        if !self.is_optional && !is_foreign(&error.source) {
+impl BindEntry {
+    /// Logs and ignores `error` if the entry may be skipped, and returns it otherwise.
+    fn skip_if_optional(&self, error: BindError) -> Result<(), BindError> {
+        if !self.is_optional && !is_unsupported_protocol(&error.source) {
             return Err(error);
         }
         tracing::warn!("Warning: {error}");
@@ -319,7 +321,7 @@ impl Word {
     }
 }
 
-impl Opened {
+impl BindOutcome {
     fn open(
         &mut self,
         address: SocketAddr,
@@ -343,14 +345,14 @@ impl Opened {
         {
             address.set_port(first.port());
         }
-        // Another program's socket shares nothing, so that this does not take its port.
+        // The sockets of other processes do not enable port sharing, so this cannot take over their port.
         let shares = held
             .iter()
             .filter_map(|listener| listener.address())
             .any(|other| covers(other, address) || covers(address, other));
         let bound = bind_tcp(address, shares).and_then(|socket| {
             let address = socket.local_addr()?.as_socket().unwrap_or(address);
-            Ok(Listener { socket, place: Place::Tcp(address), is_encrypted })
+            Ok(Listener { socket, endpoint: Endpoint::Tcp(address), is_encrypted })
         });
         let address = address.to_string();
         let bound = bound.map_err(|source| BindError { address, is_unix: false, source })?;
@@ -373,8 +375,8 @@ fn bind_tcp(address: SocketAddr, shares: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Binds to `path`, where a server that was killed may have left its socket. One that somebody listens on
-/// stays, and is an error.
+/// Binds to `path`, removing a stale socket left by a killed server. A socket that is still in use is left in place and
+/// causes an error.
 fn bind_unix(path: &Path, mode: u32) -> io::Result<Socket> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     if is_socket && !is_served(path)? {
@@ -383,14 +385,14 @@ fn bind_unix(path: &Path, mode: u32) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&SockAddr::unix(path)?)?;
     if mode != 0 {
-        // Before listening: nobody can connect meanwhile.
+        // Set the permissions before listening, so that no client can connect in between.
         fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// Whether anybody listens on the unix socket at `path`. Does not wait.
+/// Returns whether a process is listening on the Unix socket at `path`. Does not block.
 fn is_served(path: &Path) -> io::Result<bool> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -403,7 +405,7 @@ mod tests {
     use super::*;
     use std::net::{TcpListener, TcpStream};
 
-    /// Settings that ask for `bind` on a port that is free on every address.
+    /// Returns settings with the given `bind` and a port that is free on every address.
     fn settings(bind: &str) -> Settings {
         let settings = Settings::default();
         settings.port.set(i64::from(ports::free(1).expect("a port")));
@@ -412,8 +414,9 @@ mod tests {
     }
 
     fn set(settings: &Settings, bind: &str) {
-        let words: Vec<Vec<u8>> = bind.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        settings.bind.set(words.into());
+        let entries: Vec<Vec<u8>> =
+            bind.split(' ').map(|entry| entry.as_bytes().to_vec()).collect();
+        settings.bind.set(entries.into());
     }
 
     fn addresses(listeners: &Listeners) -> Vec<String> {
@@ -427,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_held_before_anybody_can_connect() {
+    fn address_is_bound_before_clients_can_connect() {
         let settings = settings("127.0.0.1");
         let bound = Listeners::bind(&settings).expect("free");
         assert!(!connects(&settings, "127.0.0.1"));
@@ -438,11 +441,11 @@ mod tests {
     }
 
     #[test]
-    fn words_that_name_an_address_twice_or_cover_it_are_one() {
+    fn duplicate_and_covered_addresses_are_merged() {
         for (bind, expected) in [
             ("127.0.0.1 127.0.0.1", &["127.0.0.1"][..]),
             ("127.0.0.1 * 127.0.0.2", &["0.0.0.0"]),
-            // Of TEST-NET-1, which no machine has.
+            // An address in TEST-NET-1, which no host has.
             ("127.0.0.1 -192.0.2.1", &["127.0.0.1"]),
             ("-nobody.invalid 127.0.0.2", &["127.0.0.2"]),
         ] {
@@ -474,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_may_follow_before_the_loop_has_heard_of_the_last_one() {
+    fn change_can_follow_one_that_is_not_applied_yet() {
         let settings = settings("127.0.0.1");
         let first = Listeners::bind(&settings).expect("free");
         first.listen(&settings).expect("held");
@@ -497,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_cannot_be_leaves_everything() {
+    fn failed_change_leaves_the_listeners_unchanged() {
         let settings = settings("127.0.0.1");
         let first = Listeners::bind(&settings).expect("free");
         first.listen(&settings).expect("held");
@@ -514,24 +517,24 @@ mod tests {
     }
 
     #[test]
-    fn a_unix_socket_is_taken_from_nobody() {
+    fn unix_socket_in_use_is_not_replaced() {
         let dir = std::env::temp_dir().join(format!("redoubt-listener-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("a folder");
+        fs::create_dir_all(&dir).expect("a directory");
         let path = dir.join("socket");
         let settings = Settings::default();
         settings.port.set(0);
         settings.unixsocket.set(path.as_os_str().as_encoded_bytes().into());
         let bind = || Listeners::bind(&settings);
         let served = || std::os::unix::net::UnixStream::connect(&path).is_ok();
-        // Left behind: nobody listens there.
+        // A stale socket without a listener.
         drop(std::os::unix::net::UnixListener::bind(&path).expect("free"));
-        let first = bind().expect("a socket that was left behind");
+        let first = bind().expect("a stale socket is replaced");
         first.listen(&settings).expect("bound");
         assert!(served());
-        let taken = bind().expect_err("somebody listens there");
+        let taken = bind().expect_err("the socket is in use");
         assert_eq!(taken.source.kind(), io::ErrorKind::AddrInUse);
         assert!(served());
-        // Somebody else's by now: it outlives the first one.
+        // The path now belongs to another listener, so dropping the first must not remove it.
         fs::remove_file(&path).expect("there");
         let second = bind().expect("free");
         second.listen(&settings).expect("bound");

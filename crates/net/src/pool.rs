@@ -1,15 +1,16 @@
-//! Spare buffers: idle connections own none, and those in use stay warm in the cache.
+//! A pool of spare buffers, so that idle connections own none and buffers in use stay in the CPU cache.
 
 use crate::connection::READ_BYTES;
 
-/// Buffers kept by one loop.
+/// The maximum number of spare buffers per event loop.
 const SPARE_MAX: usize = 256;
-/// Buffers that have grown beyond this are given back to the allocator.
+/// Buffers larger than this are freed instead of pooled.
 const KEPT_BYTES_MAX: usize = 64 << 10;
-/// The same while memory is limited and what is kept may cost keys: buffers that have not grown.
+/// The size limit while memory is limited and pooled buffers can cause evictions. It admits only buffers that have not
+/// grown.
 const TIGHT_BYTES_MAX: usize = READ_BYTES;
 
-/// Spare buffers of one loop.
+/// The spare buffers of one event loop.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     spare: Vec<Vec<u8>>,
@@ -17,14 +18,14 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// A buffer with room for `len` bytes or more.
+    /// Returns a buffer with a capacity of at least `len` bytes.
     pub(crate) fn take(&mut self, len: usize) -> Vec<u8> {
         let mut buffer = self.spare.pop().unwrap_or_default();
         buffer.reserve(len);
         buffer
     }
 
-    /// Takes `buffer`, leaving nothing, and keeps its memory if that is worth it.
+    /// Takes `buffer`, leaving an empty vector, and pools it if it is within the limits.
     pub(crate) fn give(&mut self, buffer: &mut Vec<u8>) {
         let mut buffer = std::mem::take(buffer);
         let fits = buffer.capacity() > 0 && buffer.capacity() <= self.bytes_max();
@@ -34,7 +35,7 @@ impl Pool {
         }
     }
 
-    /// Says whether memory is limited.
+    /// Sets whether memory is limited.
     pub(crate) fn set_tight(&mut self, is_tight: bool) {
         if is_tight != self.is_tight {
             self.is_tight = is_tight;
@@ -43,7 +44,7 @@ impl Pool {
         }
     }
 
-    /// How large a buffer may be that is kept.
+    /// Returns the maximum size of a pooled buffer.
     fn bytes_max(&self) -> usize {
         if self.is_tight { TIGHT_BYTES_MAX } else { KEPT_BYTES_MAX }
     }
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn none_that_has_grown_is_kept_while_memory_is_limited() {
+    fn grown_buffers_are_not_pooled_while_memory_is_limited() {
         let mut pool = Pool::default();
         let give = |pool: &mut Pool, bytes| {
             (0..SPARE_MAX).for_each(|_| pool.give(&mut Vec::with_capacity(bytes)));

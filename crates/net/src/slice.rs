@@ -1,8 +1,8 @@
-//! The slice that the scheduler gives a thread: those that clients wait for ask for short ones, savers for long ones.
+//! Scheduler time slices. Threads that clients wait for request short slices, and snapshot threads request long ones.
 //!
-//! Linux 6.12 and later run whoever's slice ends first, and let nobody interrupt a slice but a thread of a shorter one
-//! (EEVDF). A loop has little to do at a time; with the usual slice of some milliseconds it waits, once it
-//! wakes, until a saver on its core has used up its own. Shares of the processor stay as they are.
+//! Linux 6.12 and later (EEVDF) run the thread whose slice ends first, and let only a thread with a shorter slice
+//! preempt it. An event loop does little work at a time. With the default slice of a few milliseconds, it would wait
+//! after each wake-up until a snapshot thread on its core has used up its slice. CPU shares are unaffected.
 
 use engine::placement::Slices;
 use std::io;
@@ -10,16 +10,16 @@ use std::sync::OnceLock;
 
 /// The shortest slice that the kernel grants, in nanoseconds.
 const SHORT_NS: u64 = 100_000;
-/// The longest.
+/// The longest slice that the kernel grants, in nanoseconds.
 const LONG_NS: u64 = 100_000_000;
 
-/// Whether a filter of system calls lets a thread ask. It can become no laxer while the process lives.
-static MAY_ASK: OnceLock<bool> = OnceLock::new();
+/// Whether the seccomp filter allows `sched_setattr`. A filter cannot be relaxed during the life of a process.
+static IS_ALLOWED: OnceLock<bool> = OnceLock::new();
 
-/// Asks for such slices for the calling thread, and usual ones for threads that it starts (at a nice value of
-/// zero at least). Older kernels take no notice, and some containers forbid the call: all stays as it was then.
+/// Requests the given slices for the calling thread. Threads that it starts get default slices and a nice value of at
+/// least 0. Has no effect on older kernels, or in containers that forbid the call.
 pub fn take_slices(slices: Slices) {
-    if !MAY_ASK.get_or_init(|| crate::filter::allows(libc::SYS_sched_setattr)) {
+    if !IS_ALLOWED.get_or_init(|| crate::filter::allows(libc::SYS_sched_setattr)) {
         return;
     }
     let nanoseconds = match slices {
@@ -27,7 +27,7 @@ pub fn take_slices(slices: Slices) {
         Slices::Long => LONG_NS,
     };
     if let Err(error) = set_slice(nanoseconds) {
-        tracing::debug!("the scheduler's slices stay as they are: {error}");
+        tracing::debug!("Cannot set the scheduler time slice: {error}");
     }
 }
 
@@ -46,9 +46,10 @@ fn attributes() -> io::Result<libc::sched_attr> {
         sched_deadline: 0,
         sched_period: 0,
     };
-    let (size, place) = (attributes.size, &raw mut attributes);
-    // SAFETY: the kernel writes `size` bytes at most, as many as the structure has.
-    let got = unsafe { libc::syscall(libc::SYS_sched_getattr, THIS_THREAD, place, size, NO_FLAGS) };
+    let (size, pointer) = (attributes.size, &raw mut attributes);
+    // SAFETY: the kernel writes at most `size` bytes, which is the size of the structure.
+    let got =
+        unsafe { libc::syscall(libc::SYS_sched_getattr, THIS_THREAD, pointer, size, NO_FLAGS) };
     if got == 0 { Ok(attributes) } else { Err(io::Error::last_os_error()) }
 }
 
@@ -57,9 +58,9 @@ fn set_slice(nanoseconds: u64) -> io::Result<()> {
     let mut attributes = attributes()?;
     attributes.sched_runtime = nanoseconds;
     attributes.sched_flags = u64::try_from(libc::SCHED_FLAG_RESET_ON_FORK).unwrap_or(0);
-    let place = &raw const attributes;
-    // SAFETY: the kernel reads as many bytes as the structure's `size` says, which it has.
-    let set = unsafe { libc::syscall(libc::SYS_sched_setattr, THIS_THREAD, place, NO_FLAGS) };
+    let pointer = &raw const attributes;
+    // SAFETY: the kernel reads the number of bytes given in the `size` field, which is the size of the structure.
+    let set = unsafe { libc::syscall(libc::SYS_sched_setattr, THIS_THREAD, pointer, NO_FLAGS) };
     if set == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
@@ -68,8 +69,8 @@ mod tests {
     use super::*;
     use std::thread;
 
-    /// Whether the kernel is one that knows slices of a thread's own.
-    fn knows_slices() -> bool {
+    /// Returns whether the kernel supports per-thread time slices.
+    fn supports_slices() -> bool {
         let release = rustix::system::uname().release().to_string_lossy().into_owned();
         let mut numbers = release.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
         let version: (u32, u32) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
@@ -77,21 +78,23 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_gets_the_slices_it_asks_for_and_keeps_its_share() {
-        for asked in [SHORT_NS, LONG_NS] {
-            let before = attributes().expect("every kernel tells them");
-            if let Err(error) = set_slice(asked) {
+    fn thread_gets_the_requested_slice_and_keeps_its_share() {
+        for requested in [SHORT_NS, LONG_NS] {
+            let before = attributes().expect("every kernel supports sched_getattr");
+            if let Err(error) = set_slice(requested) {
                 assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "{error}");
                 return;
             }
-            let after = attributes().expect("told before");
+            let after = attributes().expect("the call succeeded earlier");
             assert_eq!(
                 (after.sched_policy, after.sched_nice),
                 (before.sched_policy, before.sched_nice)
             );
-            if knows_slices() {
-                assert_eq!(after.sched_runtime, asked);
-                let started = thread::spawn(|| attributes().expect("told before").sched_runtime);
+            if supports_slices() {
+                assert_eq!(after.sched_runtime, requested);
+                let started = thread::spawn(|| {
+                    attributes().expect("the call succeeded earlier").sched_runtime
+                });
                 let of_started = started.join().expect("ended");
                 assert!(of_started != SHORT_NS && of_started != LONG_NS, "{of_started}");
             }

@@ -1,88 +1,89 @@
-//! `redoubt-operator run`: watches the manifests, and takes one step after the other for each group.
+//! `redoubt-operator run`: watches the custom resources and reconciles each group, one step at a time.
 //!
-//! What to do is [`crate::plan`]'s to say; here it is looked and done. Each round begins from what there is, so that this
-//! process may end behind any of its calls. Several of them may run: one acts.
+//! [`crate::plan`] chooses the step; this module observes the group and executes the step. Each reconciliation round
+//! starts from the observed state, so the process can safely exit after any call. Several operators can run, but only
+//! the leader makes changes.
 
-mod act;
 mod agents;
-mod applied;
-mod beside;
+mod annotations;
+mod apply_cache;
 mod claims;
-mod dropped;
+mod conflicts;
+mod desired;
+mod events;
+mod execute;
 mod failure;
-mod former;
-mod hands;
-mod intent;
-mod kept;
 mod leader;
 mod list;
 mod log;
-mod look;
-mod numbers;
+mod metrics;
+mod observe;
 mod options;
 mod ownership;
 mod pods;
-mod rivals;
+mod prune;
+mod related;
 mod round;
 mod secrets;
 mod servers;
-mod sightings;
 mod status;
-mod told;
-mod wishes;
+mod stored_state;
+mod takeover;
+mod timers;
+mod writer;
 
 use crate::group::Environment;
 use crate::kinds::{KINDS, Kind};
-use crate::plan::{Patience, Step};
-use applied::Applied;
+use crate::plan::{Step, Timeouts};
+use apply_cache::ApplyCache;
+use conflicts::ConflictingOperators;
 use failure::Failure;
 use futures_util::StreamExt;
-use hands::Hands;
 use k8s_openapi::api::core::v1::Pod;
-use kept::Kept;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::controller::{Action, Config};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, ResourceExt};
 use leader::Leader;
-use numbers::Numbers;
+use metrics::Metrics;
 pub use options::main;
-use rivals::Rivals;
-use sightings::Sightings;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use stored_state::StoredState;
+use timers::StateTimers;
 use tokio::sync::Mutex;
+use writer::KubeWriter;
 
-/// How soon a group is looked at again if nothing is left to be done: its agents do not call.
-const REST: Duration = Duration::from_secs(10);
-/// And if something has to change first.
+/// The resync interval of a group that needs no changes. The operator polls because agents do not notify it.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// The polling interval of a group that is waiting for a condition.
 const WAIT: Duration = Duration::from_secs(1);
-/// The first pause after a failure; each further one is twice as long.
+/// The initial backoff after a failure. It doubles with each further failure.
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// How often the operator checks whether the CRD of a kind has been installed.
-const LOOK: Duration = Duration::from_secs(30);
-/// Groups of a kind that are looked at side by side.
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// The maximum number of groups of one kind that are reconciled concurrently.
 const GROUPS_AT_ONCE: u16 = 8;
 
-/// What all rounds share.
+/// The state shared by all reconciliation rounds.
 struct Operator {
-    hands: Hands,
+    writer: KubeWriter,
     leader: Arc<Leader>,
     recorder: Recorder,
-    patience: Patience,
-    sightings: Sightings,
-    rivals: Rivals,
-    numbers: Arc<Numbers>,
-    applied: Applied,
+    timeouts: Timeouts,
+    timers: StateTimers,
+    conflicts: ConflictingOperators,
+    counters: Arc<Metrics>,
+    applied: ApplyCache,
     /// The environment of a new group.
     environment: Environment,
-    /// Failures in a row, by the object.
+    /// The number of consecutive failures, by object UID.
     failures: Mutex<HashMap<String, u32>>,
-    /// The one namespace that is served.
+    /// The namespace to watch, or `None` for all namespaces.
     namespace: Option<String>,
 }
 
@@ -92,14 +93,14 @@ impl Operator {
         let reporter =
             Reporter { controller: "redoubt-operator".to_owned(), instance: Some(me.to_owned()) };
         Operator {
-            hands: Hands::new(client.clone(), Arc::clone(&leader)),
+            writer: KubeWriter::new(client.clone(), Arc::clone(&leader)),
             leader,
             recorder: Recorder::new(client, reporter),
-            patience: Patience::default(),
-            sightings: Sightings::default(),
-            rivals: Rivals::default(),
-            numbers: Arc::default(),
-            applied: Applied::default(),
+            timeouts: Timeouts::default(),
+            timers: StateTimers::default(),
+            conflicts: ConflictingOperators::default(),
+            counters: Arc::default(),
+            applied: ApplyCache::default(),
             environment: Environment::default(),
             failures: Mutex::default(),
             namespace,
@@ -107,16 +108,16 @@ impl Operator {
     }
 
     fn api(&self, resource: &ApiResource) -> Api<DynamicObject> {
-        let client = self.hands.client.clone();
+        let client = self.writer.client.clone();
         match &self.namespace {
             Some(namespace) => Api::namespaced_with(client, namespace, resource),
             None => Api::all_with(client, resource),
         }
     }
 
-    /// A round, with what follows from its end: when the next one is due.
+    /// Runs one reconciliation round and returns the delay until the next one.
     async fn reconcile(&self, kind: &Kind, object: &DynamicObject) -> Duration {
-        // The others watch, to go on at once when it is their turn.
+        // Standby operators keep watching so that they can take over immediately.
         if self.leader.check().is_err() {
             return WAIT;
         }
@@ -127,41 +128,41 @@ impl Operator {
                     tracing::warn!("{} {}: {error}", kind.name, object.name_any());
                     WAIT
                 },
-                |()| REST,
+                |()| RESYNC_INTERVAL,
             );
         }
         if kind.belongs_to.is_some() {
             if let Err(error) = self.acknowledge(kind, object).await {
                 tracing::warn!("{} {}: {error}", kind.name, object.name_any());
             }
-            return REST;
+            return RESYNC_INTERVAL;
         }
         let started = base::clock::monotonic();
         let taken = Box::pin(self.round(kind, object)).await;
         let seconds = Duration::from_millis(base::clock::monotonic().0 - started.0).as_secs_f64();
         let labels = format!("kind=\"{}\"", kind.name);
         let end = match &taken {
-            Ok(Step::Rest) => "rest",
+            Ok(Step::Idle) => "rest",
             Ok(Step::Wait(_)) => "wait",
             Ok(_) => "step",
             Err(_) => "failure",
         };
-        self.numbers.add("redoubt_operator_round_seconds_total", labels.clone(), seconds);
-        self.numbers.add("redoubt_operator_rounds_total", format!("{labels},end=\"{end}\""), 1.0);
+        self.counters.add("redoubt_operator_round_seconds_total", labels.clone(), seconds);
+        self.counters.add("redoubt_operator_rounds_total", format!("{labels},end=\"{end}\""), 1.0);
         let uid = object.uid().unwrap_or_default();
         let failure = match taken {
             Ok(step) => {
                 self.failures.lock().await.remove(&uid);
                 return match step {
-                    Step::Rest => REST,
+                    Step::Idle => RESYNC_INTERVAL,
                     Step::Wait(_) => WAIT,
                     _ => Duration::ZERO,
                 };
             }
             Err(failure) if failure.is_conflict() => return Duration::from_millis(100),
-            // A budget allows it as soon as the others serve.
+            // The disruption budget allows the eviction once the other pods are ready.
             Err(failure) if failure.is_over_budget() => return WAIT,
-            Err(Failure::NotLeading) => return WAIT,
+            Err(Failure::NotLeader) => return WAIT,
             Err(failure) => failure,
         };
         let count = {
@@ -178,20 +179,20 @@ impl Operator {
         PAUSE.saturating_mul(1 << count.min(8).saturating_sub(1)).min(PAUSE_MAX)
     }
 
-    /// Serves a kind for as long as the process runs, from when its definition is there.
+    /// Waits until the CRD of `kind` is installed, then reconciles its objects for the life of the process.
     async fn serve(self: Arc<Operator>, kind: &'static Kind) {
         while let Err(error) =
             self.api(&kind.resource()).list(&ListParams::default().limit(1)).await
         {
             let is_missing = matches!(&error, kube::Error::Api(status) if status.is_not_found());
             if !is_missing {
-                tracing::warn!("{} cannot be listed: {error}", kind.plural);
+                tracing::warn!("cannot list {}: {error}", kind.plural);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CRD_POLL_INTERVAL).await;
         }
         let pods: Api<Pod> = match &self.namespace {
-            Some(namespace) => Api::namespaced(self.hands.client.clone(), namespace),
-            None => Api::all(self.hands.client.clone()),
+            Some(namespace) => Api::namespaced(self.writer.client.clone(), namespace),
+            None => Api::all(self.writer.client.clone()),
         };
         let config = watcher::Config::default;
         let watched = Controller::new_with(self.api(&kind.resource()), config(), kind.resource())
@@ -200,7 +201,7 @@ impl Operator {
         let round = move |object: Arc<DynamicObject>, operator: Arc<Operator>| async move {
             Ok::<_, Infallible>(Action::requeue(operator.reconcile(kind, &object).await))
         };
-        // A round has dealt with its failures.
+        // `reconcile` has already handled its failures.
         let never = |_, _: &Infallible, _| Action::await_change();
         let rounds = watched.run(round, never, self);
         rounds
@@ -212,7 +213,7 @@ impl Operator {
             .await;
     }
 
-    /// One round for each object that there is.
+    /// Runs one reconciliation round for each existing object.
     async fn once(&self) {
         for kind in &KINDS {
             let Ok(found) = self.api(&kind.resource()).list(&ListParams::default()).await else {

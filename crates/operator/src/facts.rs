@@ -1,170 +1,172 @@
-//! What a pod and the operator tell each other.
+//! The data that the operator and the agents exchange.
 //!
-//! The operator writes [`Facts`] into the group's config map, which is mounted into each pod; the pod answers with a
-//! [`Report`] at `/status` of its port [`AGENT_PORT`].
+//! The operator writes [`Facts`] to the group's config map, which every pod mounts. Each pod serves a [`Report`] at
+//! `/status` on [`AGENT_PORT`].
 //!
-//! Pods outlive versions of the operator: what one of the two does not say yet is as if nothing had been said.
+//! Pods outlive operator versions, so a field that the other side does not send yet takes its default value.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Where the config map is mounted: [`FACTS_FILE`] and [`SETTINGS_FILE`] lie there.
-pub const GROUP_FOLDER: &str = "/etc/redoubt/group";
+/// The mount path of the config map, which contains [`FACTS_FILE`] and [`SETTINGS_FILE`].
+pub const GROUP_DIR: &str = "/etc/redoubt/group";
 /// The [`Facts`], as JSON.
 pub const FACTS_FILE: &str = "group.json";
 /// The user's settings, in the syntax of `redis.conf`.
 pub const SETTINGS_FILE: &str = "redis.conf";
-/// Where the secret with the password is mounted, in the file `password`.
-pub const PASSWORD_FOLDER: &str = "/etc/redoubt/password";
-/// The file there with the password of pods that were made before the manifest named another one, while there may be any.
+/// The mount path of the password secret, which contains the file `password`.
+pub const PASSWORD_DIR: &str = "/etc/redoubt/password";
+/// The file in that directory with the previous password, present while pods created before the password change may
+/// exist.
 pub const FORMER_PASSWORD: &str = "former";
-/// Where the secret with the users is mounted, in the file `users.acl`.
-pub const USERS_FOLDER: &str = "/etc/redoubt/users";
-/// Where the secret with the password of [`INTERNAL_USER`] is mounted, in the file `password`.
-pub const INTERNAL_FOLDER: &str = "/etc/redoubt/internal";
+/// The mount path of the ACL secret, which contains the file `users.acl`.
+pub const USERS_DIR: &str = "/etc/redoubt/users";
+/// The mount path of the secret with the password of [`INTERNAL_USER`], which contains the file `password`.
+pub const INTERNAL_DIR: &str = "/etc/redoubt/internal";
 /// The user as which replicas, sentinels, agents, backups and the operator authenticate.
 pub const INTERNAL_USER: &str = "redoubt-internal";
 /// The environment variable with the memory limit of the server's container, in bytes.
 pub const MEMORY_LIMIT_VARIABLE: &str = "REDOUBT_MEMORY_LIMIT";
 /// The start of the comment in [`SETTINGS_FILE`] that states the memory limit for which `maxmemory` was chosen.
 pub const MEMORY_LIMIT_COMMENT: &str = "# memory limit: ";
-/// Where the certificates are mounted, as `tls.crt`, `tls.key` and `ca.crt`.
-pub const TLS_FOLDER: &str = "/etc/redoubt/tls";
-/// Where the data lie.
-pub const DATA_FOLDER: &str = "/data";
-/// Where a pod answers for itself.
+/// The mount path of the certificates: `tls.crt`, `tls.key` and `ca.crt`.
+pub const TLS_DIR: &str = "/etc/redoubt/tls";
+/// The data directory.
+pub const DATA_DIR: &str = "/data";
+/// The HTTP port of the agent.
 pub const AGENT_PORT: u16 = 8181;
-/// Where a pod's own sentinel listens.
+/// The port of a pod's sentinel.
 pub const SENTINEL_PORT: u16 = 26379;
 
 /// Another pod of the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Peer {
-    /// Its pod's name.
+    /// The name of the pod.
     pub name: String,
-    /// Its name in DNS, which stays when its address changes.
+    /// The DNS name of the pod, which is stable when its address changes.
     pub host: String,
 }
 
-/// Another group that this one follows, such as that of another site.
+/// Another group that this group replicates from, for example at another site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Upstream {
-    /// Servers or sentinels of it, as `HOST:PORT`. The first one that answers says who its primary is.
+    /// Servers or sentinels of the upstream group, as `HOST:PORT`. The first one that responds is queried for the
+    /// primary.
     pub addresses: Vec<String>,
-    /// The name by which its sentinels know it, if they know several.
+    /// The name of the upstream group in its sentinels, if they monitor several groups.
     pub name: Option<String>,
-    /// A secret of this namespace, and the key there with its password.
+    /// The name of a secret in this namespace, and the key that holds the upstream group's password.
     pub password: Option<(String, String)>,
     /// Replicate from the first address itself, even if that server is a replica.
     pub is_direct: bool,
 }
 
-/// What a pod has to know of its group.
+/// The group configuration that each agent needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Facts {
-    /// The name that sentinel clients ask for.
+    /// The master name that Sentinel clients query.
     pub name: String,
-    /// Tells the group from any other, a later one of the same name included.
+    /// The unique ID of the group, which differs for a recreated group with the same name.
     pub uid: String,
-    /// A Redis Cluster, which has no sentinels.
+    /// The group is a Redis Cluster, which has no sentinels.
     pub is_sharded: bool,
-    /// The servers, this pod's own among them.
+    /// All servers, including the one in this pod.
     pub servers: Vec<Peer>,
     /// Sentinels without data.
     pub witnesses: Vec<Peer>,
     /// The port of the servers.
     pub port: u16,
-    /// Sentinels that must agree that a primary is down.
+    /// The number of sentinels that must agree that a primary is down.
     pub quorum: u16,
     /// Settings of the sentinels: `("down-after-milliseconds", "5000")`.
     pub sentinel_settings: Vec<(String, String)>,
-    /// Who begins as the primary of a new group. `None` as soon as the group has had one: from then on nobody makes
-    /// itself primary.
+    /// The pod that starts as the primary of a new group. `None` once the group has had a primary; after that, no pod
+    /// promotes itself.
     pub first_primary: Option<String>,
-    /// The labels that a primary's pod bears, for the services to find it.
+    /// The labels of a primary's pod, which Services select.
     pub primary_labels: BTreeMap<String, String>,
-    /// And those of a replica.
+    /// The labels of a replica's pod.
     pub replica_labels: BTreeMap<String, String>,
-    /// Pods whose servers stand still for now.
+    /// The pods whose servers must currently be stopped.
     pub fenced: Vec<String>,
-    /// The lease that says who was made primary last, and in which epoch.
+    /// The name of the Lease that records the most recently elected primary and its epoch.
     pub lease: String,
-    /// All servers follow this group, and none takes writes.
+    /// The upstream group that all servers replicate from. If set, no server accepts writes.
     pub follows: Option<Upstream>,
-    /// All links are encrypted, and plain ones served beside them or not.
+    /// The TLS configuration. If set, all links are encrypted; plaintext connections may also be accepted.
     pub tls: Option<TlsFacts>,
     /// Every pod has [`INTERNAL_USER`]. Until then, during an upgrade, nodes authenticate to each other as `default`.
     pub has_internal_user: bool,
-    /// The path of an ACL file on a writable volume. It replaces the file in [`USERS_FOLDER`].
+    /// The path of an ACL file on a writable volume. It replaces the file in [`USERS_DIR`].
     pub acl_file: Option<String>,
 }
 
-/// How a group is encrypted.
+/// The TLS configuration of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TlsFacts {
-    /// Plain connections are served as well, at this port.
+    /// An additional port that accepts plaintext connections.
     pub plain_port: Option<u16>,
 }
 
-/// What the pod that keeps backups says of them.
+/// The status report of the backup pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupReport {
-    /// The newest one that is whole.
+    /// The name of the newest complete backup.
     pub backup: String,
-    /// Every change is kept until then, in Unix seconds.
+    /// The recovery point, in Unix seconds: all changes up to this time are backed up.
     pub kept_until: u64,
 }
 
-/// What a server is to its group.
+/// The role of a server in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It does not answer yet, or not any more.
+    /// The server does not respond, or has not started yet.
     #[default]
     Unknown,
-    /// It takes writes.
+    /// The server accepts writes.
     Primary,
-    /// It follows one that does.
+    /// The server replicates from a primary.
     Replica,
     /// A sentinel without data.
     Witness,
 }
 
-/// What a pod says of itself.
+/// The status report of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[allow(clippy::struct_excessive_bools, reason = "each says something of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Report {
-    /// What its server is.
+    /// The role of the pod's server.
     pub role: Role,
-    /// It has not started its server: nobody tells it who the primary is, and it may not be that by itself.
+    /// The agent has not started its server, because it has found no primary and may not start as the primary itself.
     pub is_waiting: bool,
-    /// It had no data when it started.
+    /// The server had no data when it started.
     pub is_empty: bool,
-    /// The epoch of the election that made the primary it knows.
+    /// The epoch in which the known primary was elected.
     pub epoch: u64,
-    /// The host of the primary it knows.
+    /// The host of the known primary.
     pub primary: String,
-    /// How much of the stream it has.
+    /// The replication offset.
     pub offset: u64,
-    /// It has had the primary's data since it was started, and may have lost its link since.
+    /// The server has been in sync at some point since it started. Its replication link may be down now.
     pub has_data: bool,
-    /// It has the primary's data and follows it; a primary is always so.
+    /// The server has the primary's data and its replication link is up. Always true for a primary.
     pub is_in_sync: bool,
-    /// Seconds since it heard from the primary.
+    /// Seconds since the last contact with the primary.
     pub lag: u64,
     /// Settings that were changed and need a restart.
     pub needs_restart: Vec<String>,
-    /// Settings that the server refuses, with its reasons.
+    /// The settings that the server rejected, with the reasons.
     pub refused: Vec<String>,
     /// The version of the server.
     pub version: String,
-    /// Whether clients are to be asked for a password, once all pods want the same.
+    /// Whether the desired configuration requires a client password. It takes effect once all pods agree.
     pub wants_password: Option<bool>,
     /// The pod's DNS name does not resolve to its address yet, so other nodes and Sentinel clients cannot reach it.
     pub has_stale_name: bool,

@@ -1,6 +1,6 @@
-//! What a user wants, whichever kind of manifest said so.
+//! The desired configuration of a group, independent of the kind of manifest.
 //!
-//! Every kind is read into a [`Group`]; what follows from it (pods, services, the next step) is made from that alone.
+//! Every kind is parsed into a [`Group`]. Pods, Services and the next step are derived only from that value.
 
 mod names;
 pub(crate) mod sizes;
@@ -16,23 +16,23 @@ use std::collections::BTreeMap;
 /// The name of the container that runs the agent and the server.
 pub const SERVER_CONTAINER: &str = "redis";
 
-/// The object that asks for the group. What is made for it belongs to it.
+/// The custom resource that defines a group and owns all objects created for it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Owner {
-    /// Such as `databases.spotahome.com/v1`.
+    /// The API version, such as `databases.spotahome.com/v1`.
     pub api_version: String,
-    /// Such as `RedisFailover`.
+    /// The kind, such as `RedisFailover`.
     pub kind: String,
-    /// Where it and everything of it lives.
+    /// The namespace of the resource and of all its objects.
     pub namespace: String,
-    /// Its name.
+    /// The name of the resource.
     pub name: String,
-    /// Tells it from an earlier object of the same name.
+    /// The UID, which distinguishes the resource from an earlier one with the same name.
     pub uid: String,
 }
 
 impl Owner {
-    /// What makes an object go with it.
+    /// Returns an owner reference, which makes Kubernetes delete an object together with this resource.
     pub fn reference(&self) -> OwnerReference {
         OwnerReference {
             api_version: self.api_version.clone(),
@@ -45,7 +45,7 @@ impl Owner {
     }
 }
 
-/// How the names and labels of a group's objects are formed: as the users of that kind of manifest know them.
+/// The naming scheme for a group's objects and labels. It matches the original operator of the kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Naming {
     /// `RedoubtCluster`.
@@ -58,24 +58,24 @@ pub enum Naming {
     Enterprise,
 }
 
-/// How the data lie on the servers.
+/// The topology of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// A primary and its replicas, which are their own sentinels. So many sentinels without data come besides, that
-    /// two servers have a majority, too.
+    /// A primary and its replicas, each with an embedded sentinel. Witnesses are added so that a group of two servers
+    /// also has a majority after a failure.
     Replicated {
-        /// Servers with data.
+        /// The number of servers with data.
         servers: u16,
-        /// Sentinels without data.
+        /// The number of sentinels without data.
         witnesses: u16,
     },
     /// A Redis Cluster.
     Sharded {
-        /// Primaries.
+        /// The number of primaries.
         shards: u16,
-        /// Replicas of each.
+        /// The number of replicas of each primary.
         replicas: u16,
-        /// Any node serves any key, so that clients need not know of the cluster.
+        /// Every node accepts commands for any key, so clients do not need to be cluster-aware.
         forwards: bool,
     },
 }
@@ -85,35 +85,35 @@ pub enum Shape {
 pub struct SecretKey {
     /// The secret's name.
     pub secret: String,
-    /// Its key.
+    /// The key in the secret.
     pub key: String,
-    /// The operator makes the secret if it is not there.
+    /// The operator generates the secret if it does not exist.
     pub is_made: bool,
 }
 
-/// Where certificates come from.
+/// The source of the TLS certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// The secret that holds them.
+    /// The secret that contains the certificates.
     pub secret: String,
-    /// The keys of the certificate, of its private key and of the authority's certificate.
+    /// The secret's keys for the certificate, the private key and the CA certificate.
     pub keys: [String; 3],
-    /// The operator makes the secret, with an authority of the group's own, if it is not there.
+    /// The operator generates the secret, with a dedicated CA for the group, if it does not exist.
     pub is_made: bool,
 }
 
-/// Where backups lie.
+/// The location of backups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Store {
-    /// As `redoubt backup` takes it, such as `s3://backups/shop`; or a folder of the claim.
+    /// A URL for `redoubt backup`, such as `s3://backups/shop`, or a directory on the PVC.
     pub place: String,
-    /// The claim with that folder.
+    /// The PVC that contains the directory.
     pub claim: Option<String>,
-    /// The secret whose keys are variables that open the place.
+    /// The secret whose keys become environment variables with the store's credentials.
     pub access: Option<String>,
-    /// The certificate of the authority that the place's is from.
+    /// The CA certificate of the object store.
     pub authority: Option<SecretKey>,
-    /// The passphrase that encrypts what lies there.
+    /// The passphrase that encrypts the backups.
     pub passphrase: Option<SecretKey>,
     /// The service account of the pod that accesses the store, for workload identity.
     pub service_account: Option<String>,
@@ -130,11 +130,11 @@ pub enum Users {
     Secret(SecretKey),
     /// A file on a volume that the pods mount anyway, by its absolute path.
     File(String),
-    /// A file on a claim that all pods share.
+    /// A file on a PVC that all pods share.
     Claim {
-        /// The name of the claim.
+        /// The name of the PVC.
         claim: String,
-        /// The path of the file within it.
+        /// The path of the file on the PVC.
         file: String,
     },
 }
@@ -142,16 +142,16 @@ pub enum Users {
 /// The network policy of a group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Policy {
-    /// The clients that may connect; everyone if empty.
+    /// The clients that may connect. If empty, all clients may connect.
     pub clients: Vec<NetworkPolicyPeer>,
     /// The policy also covers outgoing connections.
     pub has_egress: bool,
 }
 
-/// What a group's objects depend on besides its manifest.
+/// The inputs to a group's objects other than its manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
-    /// The image unless the manifest names one of Redoubt's: the operator's own.
+    /// The operator's own image, which pods use unless the manifest specifies a Redoubt image.
     pub image: String,
     /// The pull secrets for that image.
     pub pull_secrets: Vec<String>,
@@ -173,23 +173,23 @@ impl Default for Environment {
     }
 }
 
-/// The backups that are made of a group.
+/// The backup configuration of a group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Backups {
-    /// Where.
+    /// The location of the backups.
     pub store: Store,
-    /// How often a whole one, such as `24h`.
+    /// The interval between full snapshots, such as `24h`.
     pub every: Option<String>,
-    /// How long they are kept.
+    /// The retention period.
     pub keep: Option<String>,
 }
 
-/// The backup that a new group begins with.
+/// The backup that a new group starts from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restore {
-    /// Where it lies.
+    /// The location of the backup.
     pub store: Store,
-    /// As it was then; otherwise as late as there is.
+    /// The point in time to restore, or `None` for the latest.
     pub to: Option<String>,
 }
 
@@ -197,98 +197,98 @@ pub struct Restore {
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Group {
-    /// Who asks for it.
+    /// The custom resource that defines the group.
     pub owner: Owner,
-    /// How its objects are called.
+    /// The naming scheme of the group's objects.
     pub naming: Naming,
-    /// How its data lie.
+    /// The topology.
     pub shape: Shape,
-    /// The name that sentinel clients ask for.
+    /// The master name that Sentinel clients query.
     pub sentinel_name: String,
-    /// The port of its servers.
+    /// The port of the servers.
     pub port: u16,
     /// Lines of `redis.conf`, as `("maxmemory", "6gb")`, in the user's order; replicas of a cluster may have their own.
     pub settings: Vec<(String, String)>,
-    /// The same for the replicas of a cluster, after those above.
+    /// Additional settings for the replicas of a cluster, applied after `settings`.
     pub replica_settings: Vec<(String, String)>,
-    /// Settings of the sentinels, without their `sentinel` and the group's name: `("down-after-milliseconds", "5000")`.
+    /// Sentinel settings, without the `sentinel` prefix and the master name: `("down-after-milliseconds", "5000")`.
     pub sentinel_settings: Vec<(String, String)>,
-    /// The image of the pods, if the user names one of ours.
+    /// The image of the pods, if the manifest specifies a Redoubt image.
     pub image: Option<String>,
-    /// What the operator adds to the manifest.
+    /// The configuration that the operator adds to the manifest.
     pub environment: Environment,
-    /// When to pull it.
+    /// The image pull policy.
     pub image_pull_policy: Option<String>,
-    /// What a server's container may use.
+    /// The resource requests and limits of the server container.
     pub resources: ResourceRequirements,
-    /// What the user wants of the pods beside that: affinity, tolerations, more containers. A container called `redis`
-    /// says what is wanted of the server's own.
+    /// The user's other pod settings, such as affinity, tolerations and sidecars. A container named `redis` configures
+    /// the server container.
     pub pod: PodSpec,
-    /// The same for pods of a second sort, where the manifest knows one: sentinels without data, followers of a cluster.
+    /// The pod settings for witnesses or cluster followers, if the manifest configures them separately.
     pub other_pod: Option<PodSpec>,
-    /// Labels and annotations of the pods beside ours.
+    /// Additional labels of the pods.
     pub pod_labels: BTreeMap<String, String>,
-    /// See above.
+    /// Additional annotations of the pods.
     pub pod_annotations: BTreeMap<String, String>,
-    /// The claim of each server; none keeps the data in the pod.
+    /// The PVC template of each server. Without one, data is stored in the pod.
     pub claim: Option<PersistentVolumeClaim>,
-    /// Claims go with the object that asked for them. Never unless the user says so.
+    /// The PVCs are deleted together with the custom resource. This requires an explicit opt-in.
     pub deletes_claims: bool,
-    /// The exporter beside each server, as the user wrote it.
+    /// The exporter sidecar of each server, as specified in the manifest.
     pub exporter: Option<Container>,
     /// The password of the default user.
     pub password: Option<SecretKey>,
     /// Users, in the syntax of an ACL file.
     pub users: Option<Users>,
-    /// Encryption of all links.
+    /// The TLS configuration for all links.
     pub tls: Option<Tls>,
-    /// Another group that this one follows.
+    /// The upstream group that this group replicates from.
     pub follows: Option<Upstream>,
-    /// See there.
+    /// The backup to restore into a new group.
     pub restore: Option<Restore>,
-    /// See there.
+    /// The backup configuration.
     pub backups: Option<Backups>,
-    /// The network policy, if the manifest asks for one.
+    /// The network policy, if the manifest enables one.
     pub policy: Option<Policy>,
-    /// The service that sentinel clients ask.
+    /// The name of the Service for Sentinel clients.
     pub sentinel_service: String,
-    /// How the service for clients outside is reached: `LoadBalancer`, `NodePort`.
+    /// The type of the Service for external clients, such as `LoadBalancer` or `NodePort`.
     pub service_type: Option<String>,
-    /// Its annotations, such as those of `MetalLB`.
+    /// The annotations of that Service, such as those for `MetalLB`.
     pub service_annotations: BTreeMap<String, String>,
-    /// What the user wrote and we do not serve, by its path; it is told in a condition.
+    /// The paths of unsupported fields in the manifest. They are reported in a condition.
     pub unserved: Vec<String>,
-    /// The images of other servers that the manifest names, and that Redoubt's replaces.
+    /// The non-Redoubt images in the manifest, which Redoubt's image replaces.
     pub replaced_images: Vec<String>,
     /// Some pods are from a release without the internal user.
     pub has_pods_without_internal_user: bool,
-    /// No pods; the claims stay.
+    /// The group runs no pods. Its PVCs are retained.
     pub is_stopped: bool,
-    /// Pods that are there still, or come back, though the manifest does not want them any more: the group knows them
-    /// until they are dismissed.
+    /// The recorded members. A pod that the manifest no longer specifies remains in the group, and is recreated if
+    /// necessary, until the planner removes it from this list.
     pub crew: Vec<Member>,
-    /// Pods whose servers stand still for now.
+    /// The pods whose servers must currently be stopped.
     pub fenced: Vec<String>,
-    /// A backup has to be restored before clients may find the group.
+    /// A backup must be restored before Services route clients to the group.
     pub awaits_backup: bool,
 }
 
-/// A pod of a group. It keeps its name and its claim for life.
+/// A pod of a group. Its name and its PVC never change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Member {
-    /// The name of its pod, which is its host name, too.
+    /// The name of the pod, which is also its host name.
     pub name: String,
-    /// The name of its claim; none for a witness.
+    /// The name of the PVC; `None` for a witness.
     pub claim: Option<String>,
-    /// Its shard, from 0.
+    /// The zero-based index of the shard.
     pub shard: u16,
-    /// Its place in the shard. 0 is the primary at first.
+    /// The index within the shard. Member 0 is the initial primary.
     pub place: u16,
     /// A sentinel without data.
     pub is_witness: bool,
 }
 
-/// Three servers of `RedoubtCluster`, without a name.
+/// An unnamed `RedoubtCluster` with three servers.
 impl Default for Group {
     fn default() -> Group {
         Group {
@@ -333,8 +333,8 @@ impl Default for Group {
 }
 
 impl Shape {
-    /// So many servers that stand in for each other. Two get a sentinel without data, to have a majority when one of them
-    /// is gone; more sentinels come if the user wants more than there are servers.
+    /// Returns the topology of a replicated group. Two servers get a witness so that a majority remains when one of
+    /// them fails. More witnesses are added if `sentinels` exceeds the number of servers.
     pub fn replicated(servers: u16, sentinels: u16) -> Shape {
         let witnesses = if servers < 2 { 0 } else { sentinels.max(3).saturating_sub(servers) };
         Shape::Replicated { servers, witnesses }
@@ -342,7 +342,7 @@ impl Shape {
 }
 
 impl Group {
-    /// All pods that there should be, the first primaries of the shards first.
+    /// Returns all desired pods, starting with the initial primaries of the shards.
     pub fn members(&self) -> Vec<Member> {
         let of = &self.owner.name;
         match self.shape {
@@ -368,7 +368,7 @@ impl Group {
                     Naming::OpsTree if place == 0 => {
                         self.server(&format!("{of}-leader"), shard, shard, place)
                     }
-                    // Followers are counted through, the first one of each leader first.
+                    // Followers are numbered consecutively, starting with the first follower of each leader.
                     Naming::OpsTree => {
                         let number = (place - 1) * shards + shard;
                         self.server(&format!("{of}-follower"), number, shard, place)
@@ -380,20 +380,20 @@ impl Group {
         }
     }
 
-    /// The password by which servers go that were made as `former` wanted it, if there is another one now, or none.
+    /// Returns the password of the servers created from `former`, if the password has since been changed or removed.
     pub fn former_password<'f>(&self, former: Option<&'f Group>) -> Option<&'f SecretKey> {
         let place = |at: &SecretKey| (at.secret.clone(), at.key.clone());
         let former = former?.password.as_ref()?;
         (self.password.as_ref().map(place) != Some(place(former))).then_some(former)
     }
 
-    /// The user's pod specification for a member.
+    /// Returns the user's pod specification for a member.
     pub fn pod_spec(&self, member: &Member) -> &PodSpec {
         let is_other = member.is_witness || (self.is_sharded() && member.place > 0);
         self.other_pod.as_ref().filter(|_| is_other).unwrap_or(&self.pod)
     }
 
-    /// The memory limit in bytes of the servers at `place` of a shard.
+    /// Returns the memory limit, in bytes, of the servers at index `place` of a shard.
     pub fn memory_limit(&self, place: u16) -> Option<u64> {
         let mut containers =
             self.pod_spec(&Member { place, ..Member::default() }).containers.iter();
@@ -402,8 +402,8 @@ impl Group {
         sizes::of_quantity(&resources.limits.as_ref()?.get("memory")?.0)
     }
 
-    /// Those that there should be, and those that there are still.
-    pub fn everybody(&self) -> Vec<Member> {
+    /// Returns the desired members and those that have not been removed yet.
+    pub fn all_members(&self) -> Vec<Member> {
         let mut all = self.members();
         for member in &self.crew {
             if all.iter().all(|known| known.name != member.name) {

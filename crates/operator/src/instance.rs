@@ -1,89 +1,89 @@
-//! `redoubt-operator instance`: the agent in each pod, whose child is the server.
+//! `redoubt-operator instance`: the agent in each pod, which runs the server as a child process.
 //!
-//! It writes the server's configuration from what the operator has mounted, starts it, and answers for it. Who is
-//! the primary is the sentinels' affair: the agent only tells the cluster, by labels and a lease. So a group fails
-//! over with no operator and with no API server.
+//! The agent generates the server's configuration from the mounted files, starts the server and reports its status. The
+//! sentinels choose the primary; the agent only publishes the result to Kubernetes through labels and a lease. A group
+//! can therefore fail over without the operator and without the API server.
 //!
-//! A thread for each duty, all of which know each other by the [`board::Board`] alone:
+//! Each task has its own thread. The threads communicate only through [`shared::SharedState`]:
 //!
 //! ```text
-//! supervise   the server's process, and what it starts as (`boot` decides for one without data)
-//! watch       what the server and its sentinel say
-//! fence       a primary that is cut off lets writes wait
-//! live        files that change under a running server: settings, users, passwords
-//! label       the pods' labels and the lease
-//! forwarding  clients that the Service still routes to a former primary
-//! dns         whether the pod's name resolves to its address yet
-//! upstream    another group that this one follows, or has followed
-//! cluster     nodes of a cluster that have all got new addresses
-//! pages       what probes and the operator ask
+//! supervise   runs the server and chooses its initial role (`boot` decides for a pod without data)
+//! watch       polls the server and its sentinel
+//! fence       pauses writes on an isolated primary
+//! reload      applies changed settings, users and passwords to the running server
+//! label       updates the pod labels and the lease
+//! forwarding  serves clients that the Service still routes to a former primary
+//! dns         checks whether the pod's name resolves to its address yet
+//! upstream    starts and stops replication from another group
+//! cluster     reconnects cluster nodes after all their addresses have changed
+//! listener    serves the probes and the operator's requests
 //! ```
 
-mod board;
 mod boot;
 mod cluster;
+mod config_file;
+mod connector;
 mod dns;
 mod fence;
 mod files;
 mod forwarding;
 mod label;
 mod lease;
-mod left;
-mod live;
+mod listener;
+mod observation;
 mod options;
-mod others;
-mod pages;
 mod passwords;
 mod paths;
+mod peers;
+mod previous_run;
 mod probes;
-mod reach;
+mod reload;
 mod restore;
-mod seen;
 mod sentinels;
 mod settings;
+mod shared;
 mod supervise;
 mod upstream;
 mod users;
 mod watch;
-mod written;
 
-use board::Board;
 use lease::Kubernetes;
 use options::Options;
 use paths::Paths;
 pub use restore::main as restore;
+use shared::SharedState;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::thread;
 
-/// What all threads know from the beginning.
+/// The context shared by all threads.
 struct Agent {
     options: Options,
     paths: Paths,
-    board: Board,
+    shared: SharedState,
     /// `None` outside of Kubernetes.
     kubernetes: Option<Kubernetes>,
 }
 
-/// Runs the agent; gives the exit code, which is that of the server.
-pub fn main(words: &[OsString]) -> ExitCode {
-    let options = match options::parse(words) {
+/// Runs the agent and returns the exit code of the server.
+pub fn main(args: &[OsString]) -> ExitCode {
+    let options = match options::parse(args) {
         Ok(Some(options)) => options,
         Ok(None) => {
-            let said = io::stdout().write_all(options::HELP.as_bytes());
-            return if said.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+            let result = io::stdout().write_all(options::HELP.as_bytes());
+            return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
         }
         Err(text) => {
-            tell(&format!("{text}; see redoubt-operator instance --help"));
+            log(&format!("{text}; see redoubt-operator instance --help"));
             return ExitCode::from(2);
         }
     };
     match run(options) {
         Ok(code) => code,
         Err(text) => {
-            tell(&text);
+            log(&text);
             ExitCode::FAILURE
         }
     }
@@ -93,8 +93,8 @@ fn run(options: Options) -> Result<ExitCode, String> {
     let stop = supervise::Stop::watch()?;
     let paths = Paths::new(&options.root).of_pod(&options.pod);
     let kubernetes = Kubernetes::find(&paths, &options)?;
-    let listener = pages::listen(&options)?;
-    let agent = Arc::new(Agent { options, paths, board: Board::default(), kubernetes });
+    let listener = listener::listen(&options)?;
+    let agent = Arc::new(Agent { options, paths, shared: SharedState::default(), kubernetes });
     let duty = |name: &str, duty: fn(&Agent)| {
         let agent = Arc::clone(&agent);
         let body = move || duty(&agent);
@@ -103,7 +103,7 @@ fn run(options: Options) -> Result<ExitCode, String> {
     };
     duty("watch", watch::run)?;
     duty("fence", fence::run)?;
-    duty("live", live::run)?;
+    duty("live", reload::run)?;
     duty("label", label::run)?;
     duty("forwarding", forwarding::run)?;
     duty("dns", dns::run)?;
@@ -112,14 +112,15 @@ fn run(options: Options) -> Result<ExitCode, String> {
     let answering = Arc::clone(&agent);
     web::serve(listener, None, move |request| {
         // Other agents, including those of earlier releases, read a response until the connection closes.
-        probes::answer(&request.path, &answering.board.report()).with_header("Connection", "close")
+        probes::respond(&request.path, &answering.shared.report())
+            .with_header("Connection", "close")
     })
     .map_err(|error| error.to_string())?;
     Ok(supervise::run(&agent, &stop))
 }
 
-/// Says something in the pod's log, between the lines of the server.
-fn tell(text: &str) {
-    // Nobody can be told that standard error is closed.
+/// Writes a line to the pod's log, which the agent shares with the server.
+fn log(text: &str) {
+    // A failure to write to standard error cannot be reported.
     let _ = writeln!(io::stderr(), "redoubt-operator: {text}");
 }

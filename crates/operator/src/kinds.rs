@@ -1,7 +1,7 @@
-//! The kinds of manifests, each read into a [`Group`].
+//! The supported kinds of manifests, each of which is parsed into a [`Group`].
 //!
-//! Manifests are taken as their authors wrote them for the operators that they come from. What is not served is collected in
-//! [`Group::unserved`]; but what protects data or access is served, or the object is refused.
+//! Manifests written for other operators are accepted unchanged. Unsupported fields are collected in
+//! [`Group::unserved`]. A field that protects data or access is either enforced or causes the object to be rejected.
 
 pub mod api;
 mod backups;
@@ -25,35 +25,35 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// Why an object cannot be served as it stands.
+/// The reason why a manifest is rejected.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{path}: {reason}")]
-pub struct Refused {
-    /// The field that is at fault.
+pub struct ManifestError {
+    /// The path of the invalid field.
     pub path: String,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub reason: String,
 }
 
 /// A kind of manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// Its API group.
+    /// The API group.
     pub group: &'static str,
-    /// Its versions, the stored one first.
+    /// The API versions, starting with the storage version.
     pub versions: &'static [&'static str],
-    /// Its name, such as `RedisFailover`.
+    /// The name of the kind, such as `RedisFailover`.
     pub name: &'static str,
-    /// Its name in addresses.
+    /// The plural name, as used in API paths.
     pub plural: &'static str,
-    /// It asks for no group, but says something of the groups of another kind in its namespace.
+    /// If set, this kind defines no group of its own, but configures groups of the named kind in its namespace.
     pub belongs_to: Option<&'static str>,
 }
 
 const OPS_TREE: &str = "redis.redis.opstreelabs.in";
 const ENTERPRISE: &str = "app.redislabs.com";
 
-/// All kinds that are served.
+/// All supported kinds.
 pub const KINDS: [Kind; 8] = [
     kind("redoubt.io", &["v1"], "RedoubtCluster", "redoubtclusters", None),
     kind("databases.spotahome.com", &["v1"], "RedisFailover", "redisfailovers", None),
@@ -82,59 +82,63 @@ const fn kind(
 }
 
 impl Kind {
-    /// How the API server is asked for objects of this kind.
+    /// Returns the API resource for this kind.
     pub fn resource(&self) -> ApiResource {
         let named = GroupVersionKind::gvk(self.group, self.versions[0], self.name);
         ApiResource::from_gvk_with_plural(&named, self.plural)
     }
 }
 
-/// What stands beside an object in its namespace and says something of it.
+/// The other objects in a namespace that contribute to a group's configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Beside {
+pub struct RelatedObjects {
     /// Objects of the kinds that belong to this one: see [`Kind::belongs_to`].
     pub objects: Vec<DynamicObject>,
-    /// The data of the config maps that [`config_maps`] names.
+    /// The data of the config maps that [`config_maps`] returns.
     pub config_maps: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// The objects beside a group's own that are there for it alone.
+/// Returns the related objects that apply only to this group.
 pub fn of_group<'a>(
     group: &'a Group,
-    beside: &'a Beside,
+    related: &'a RelatedObjects,
 ) -> impl Iterator<Item = &'a DynamicObject> {
-    beside.objects.iter().filter(|object| monitored(object) == Some(&group.owner.name))
+    related.objects.iter().filter(|object| monitored(object) == Some(&group.owner.name))
 }
 
-/// The name of the `RedisReplication` that a `RedisSentinel` monitors; empty if it names none. `None` for other kinds.
+/// Returns the name of the `RedisReplication` that a `RedisSentinel` monitors, which is empty if unset. Returns `None`
+/// for other kinds.
 pub fn monitored(object: &DynamicObject) -> Option<&str> {
     object.types.as_ref().filter(|types| types.kind == "RedisSentinel")?;
     let name = object.data.pointer("/spec/redisSentinelConfig/redisReplicationName");
     Some(name.and_then(|name| name.as_str()).unwrap_or_default())
 }
 
-/// The config maps from which an object and its sentinels among `others` take settings, by name.
+/// Returns the names of the config maps from which an object and its sentinels among `others` read settings.
 pub fn config_maps(object: &DynamicObject, others: &[DynamicObject]) -> Vec<String> {
     let name = object.metadata.name.as_deref();
     let sentinels = others.iter().filter(|other| monitored(other) == name);
     sentinels.chain([object]).flat_map(opstree::config_maps).collect()
 }
 
-/// What the user wants who wrote `object`.
+/// Parses `object` into a group.
 ///
 /// # Errors
-/// The object cannot be served as it stands; the message is for its author.
-pub fn read(object: &DynamicObject, beside: &Beside) -> Result<Group, Refused> {
+/// Returns an error, addressed to the manifest's author, if the manifest is invalid or cannot be supported.
+pub fn read(object: &DynamicObject, related: &RelatedObjects) -> Result<Group, ManifestError> {
     let owner = owner(object)?;
     let mut fields = Fields::of(object, "spec");
     let mut group = match owner.kind.as_str() {
         "RedoubtCluster" => cluster::read(&mut fields, owner),
         "RedisFailover" => failover::read(&mut fields, owner),
         "Redis" | "RedisReplication" | "RedisCluster" => {
-            opstree::read(&mut fields, owner, object.annotations(), beside)
+            opstree::read(&mut fields, owner, object.annotations(), related)
         }
-        "RedisEnterpriseDatabase" => enterprise::read(&mut fields, owner, beside),
-        other => Err(Refused { path: "kind".into(), reason: format!("{other} is no group") }),
+        "RedisEnterpriseDatabase" => enterprise::read(&mut fields, owner, related),
+        other => Err(ManifestError {
+            path: "kind".into(),
+            reason: format!("{other} does not define a group"),
+        }),
     }?;
     protection::check_data_directory(&fields, &group)?;
     fields.finish(&mut group)?;
@@ -143,27 +147,28 @@ pub fn read(object: &DynamicObject, beside: &Beside) -> Result<Group, Refused> {
     for file in files.into_iter().flatten() {
         if *group.users.get_or_insert_with(|| file.clone()) != file {
             let reason = "the manifest names two sources of ACL users; remove one".into();
-            return Err(Refused { path: "setting aclfile".into(), reason });
+            return Err(ManifestError { path: "setting aclfile".into(), reason });
         }
     }
     if matches!(group.naming, Naming::Failover | Naming::OpsTree) {
-        // These manifests have no other place for labels of pods.
+        // These kinds have no field for pod labels.
         group.pod_labels = object.metadata.labels.clone().unwrap_or_default();
     }
     Ok(group)
 }
 
-/// Names become names of hosts, with up to 15 letters more.
+/// The maximum name length. Host names are derived from the name by adding up to 15 characters.
 const NAME_MAX: usize = 48;
 
-fn owner(object: &DynamicObject) -> Result<Owner, Refused> {
-    let refused = |path: &str, reason: &str| Refused { path: path.into(), reason: reason.into() };
+fn owner(object: &DynamicObject) -> Result<Owner, ManifestError> {
+    let refused =
+        |path: &str, reason: &str| ManifestError { path: path.into(), reason: reason.into() };
     let types = object.types.clone().ok_or_else(|| refused("kind", "is missing"))?;
     let metadata = &object.metadata;
     let name = metadata.name.clone().unwrap_or_default();
     if name.len() > NAME_MAX || name.contains('.') {
         let reason =
-            "has to be a name of 48 letters at most, without dots, since hosts are called by it";
+            "must have at most 48 characters and no dots, because it is used in host names";
         return Err(refused("metadata.name", reason));
     }
     Ok(Owner {
@@ -175,8 +180,9 @@ fn owner(object: &DynamicObject) -> Result<Owner, Refused> {
     })
 }
 
-/// The image at `path` if it is one of Redoubt's. Any other is replaced by the operator's, and the user is notified.
-fn image(fields: &mut Fields, path: &str) -> Result<Option<String>, Refused> {
+/// Returns the image at `path` if it is a Redoubt image. Any other is replaced by the operator's, and the user is
+/// notified.
+fn image(fields: &mut Fields, path: &str) -> Result<Option<String>, ManifestError> {
     let Some(image) = fields.text(path)? else { return Ok(None) };
     if image.to_ascii_lowercase().contains("redoubt") {
         return Ok(Some(image));

@@ -1,9 +1,9 @@
-//! Redoubt in Kubernetes: the operator that keeps groups as their manifests want them, and the agent in each pod.
+//! Redoubt on Kubernetes: the operator, which reconciles groups with their manifests, and the agent in each pod.
 //!
-//! A manifest of any kind becomes a [`group::Group`]. Failover is the group's own business: it works with no operator
-//! and with no API server.
+//! A manifest of any kind is parsed into a [`group::Group`]. A group handles failover itself, so failover works without
+//! the operator and without the API server.
 
-pub mod asks;
+pub mod annotations;
 pub mod controller;
 pub mod facts;
 pub mod group;

@@ -8,42 +8,44 @@ use std::path::Path;
 use std::process::ExitCode;
 
 const HELP: &str = "\
-Redoubt in Kubernetes.
+The Kubernetes operator for Redoubt.
 
 Usage: redoubt-operator COMMAND
 
-  run          keeps groups as their manifests want them
-  instance     runs the server of a pod, as its first process
-  restore      puts a backup into the volume of a new group, before its first server starts
-  crds         prints the kinds of manifests that are served: | kubectl apply --server-side -f -
-  render       prints the objects that manifests become, and what of them is not served: [FILE...]
-  kubectl      shows and steers groups, as the plugin `kubectl redoubt`
+  run          Run the operator
+  instance     Run the agent and the server of a pod, as its first process
+  restore      Restore a backup to the volume of a new group, before its first server starts
+  crds         Print the CRDs, for `kubectl apply --server-side -f -`
+  render       Print the objects generated from the manifests in [FILE...], and list unsupported fields
+  kubectl      Inspect and manage groups, like the `kubectl redoubt` plugin
 
-`redoubt-operator COMMAND --help` says more.
+Run `redoubt-operator COMMAND --help` for details.
 ";
 
 fn main() -> ExitCode {
-    let mut words = env::args_os();
-    let program = words.next().unwrap_or_default();
-    let mut words: Vec<OsString> = words.collect();
-    // The image links these names to this program.
+    let mut args = env::args_os();
+    let program = args.next().unwrap_or_default();
+    let mut args: Vec<OsString> = args.collect();
+    // The image contains links with these names to this binary.
     match Path::new(&program).file_stem().and_then(|name| name.to_str()) {
-        Some("kubectl-redoubt") => return kubectl::run(&words),
-        Some("tar") => return tar::run(&words),
+        Some("kubectl-redoubt") => return kubectl::run(&args),
+        Some("tar") => return tar::run(&args),
         _ => {}
     }
-    let command = if words.is_empty() { "--help".into() } else { words.remove(0) };
+    let command = if args.is_empty() { "--help".into() } else { args.remove(0) };
     match command.to_str().unwrap_or_default() {
-        "crds" => say(&kinds::definitions::stream()),
-        "run" => controller::main(&words),
-        "restore" => instance::restore(&words),
-        "instance" => instance::main(&words),
-        "render" => render::run(&words),
-        "kubectl" => kubectl::run(&words),
-        "-h" | "--help" | "help" => say(HELP),
-        "-V" | "--version" => say(concat!("redoubt-operator ", env!("CARGO_PKG_VERSION"), "\n")),
+        "crds" => print_text(&kinds::definitions::stream()),
+        "run" => controller::main(&args),
+        "restore" => instance::restore(&args),
+        "instance" => instance::main(&args),
+        "render" => render::run(&args),
+        "kubectl" => kubectl::run(&args),
+        "-h" | "--help" | "help" => print_text(HELP),
+        "-V" | "--version" => {
+            print_text(concat!("redoubt-operator ", env!("CARGO_PKG_VERSION"), "\n"))
+        }
         unknown => {
-            // Nobody can be told that standard error is closed.
+            // A failure to write to standard error cannot be reported.
             let _ =
                 writeln!(io::stderr(), "redoubt-operator: unknown command '{unknown}'\n\n{HELP}");
             ExitCode::from(2)
@@ -51,8 +53,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// A reader that has seen enough, such as `head`, is no failure.
-fn say(text: &str) -> ExitCode {
+/// Prints `text`. A reader that closes the pipe early, such as `head`, is not an error.
+fn print_text(text: &str) -> ExitCode {
     match io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => ExitCode::FAILURE,
         _ => ExitCode::SUCCESS,

@@ -1,7 +1,7 @@
-//! The objects that a [`Group`] consists of, made from it alone.
+//! The Kubernetes objects of a [`Group`], derived only from that value.
 //!
-//! Everything bears the labels of [`Group::selector`] and belongs to the object that asks for the group, so that Kubernetes
-//! takes it away with that; claims belong to it only if the user wants them gone.
+//! Every object has the labels of [`Group::selector`] and is owned by the group's custom resource, so Kubernetes
+//! deletes them together. PVCs have that owner only if the manifest requests their deletion.
 
 mod access;
 mod backup;
@@ -13,16 +13,16 @@ mod secrets;
 mod services;
 
 use crate::group::{Group, Member};
-pub use backup::{keeper_labels, restore_into, restorer, restorer_name};
+pub use backup::{backup_labels, restore_into, restorer, restorer_name};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::DynamicObject;
-pub use pod::{TEMPLATE, has_internal_user, pod, tell_former_password};
-pub use secrets::{NotMade, secrets};
+pub use pod::{TEMPLATE, has_internal_user, mount_former_password, pod};
+pub use secrets::{SecretError, secrets};
 use serde_json::{Value, json};
 pub use services::names as service_names;
 
-/// What all pods of a group share, in the order in which it has to be there. `first_primary` is the pod that begins as the
+/// Returns the objects that all pods of a group share, in creation order. `first_primary` is the pod that starts as the
 /// primary of a new group; see [`Facts::first_primary`](crate::facts::Facts::first_primary).
 pub fn shared(group: &Group, first_primary: Option<&str>) -> Vec<DynamicObject> {
     let mut all = access::objects(group);
@@ -30,11 +30,11 @@ pub fn shared(group: &Group, first_primary: Option<&str>) -> Vec<DynamicObject> 
     all.extend(services::objects(group));
     all.push(budget::object_of(group));
     all.extend(policy::objects(group));
-    all.extend(backup::keeper(group));
+    all.extend(backup::backup_deployment(group));
     all
 }
 
-/// The claim of a member, if it has one.
+/// Returns the PVC of a member, if it has one.
 pub fn claim(group: &Group, member: &Member) -> Option<PersistentVolumeClaim> {
     let wanted = group.claim.as_ref()?;
     let mut metadata = metadata(group, member.claim.as_ref()?);
@@ -50,20 +50,20 @@ pub fn claim(group: &Group, member: &Member) -> Option<PersistentVolumeClaim> {
     Some(PersistentVolumeClaim { metadata, spec: Some(spec), status: None })
 }
 
-/// The name, labels and owner of an object of the group.
+/// Returns the name, labels and owner of an object of the group.
 fn metadata(group: &Group, name: &str) -> ObjectMeta {
     let owner = &group.owner;
     ObjectMeta {
         name: Some(name.to_owned()),
         namespace: Some(owner.namespace.clone()),
         labels: Some(group.shared_labels()),
-        // An object that is only rendered is nobody's.
+        // An object that is only rendered has no owner.
         owner_references: (!owner.uid.is_empty()).then(|| vec![owner.reference()]),
         ..ObjectMeta::default()
     }
 }
 
-/// An object of the group with the fields of `body`.
+/// Returns an object of the group with the fields of `body`.
 fn object(group: &Group, api_version: &str, kind: &str, name: &str, body: Value) -> DynamicObject {
     let head = json!({ "apiVersion": api_version, "kind": kind });
     let types = serde_json::from_value(head).ok();

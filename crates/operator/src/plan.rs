@@ -1,168 +1,171 @@
-//! What to do next for a group: from what is wanted and what is seen to one step, purely.
+//! The planner: a pure function from the desired and observed state of a group to the next step.
 //!
-//! The steps are few and each can be repeated: whoever takes them may die behind any of them, and whoever looks next
-//! plans from what there is then. The rules are tried in order, and the first one that has something to do does it.
+//! There are few steps, and each is idempotent. The operator may crash after any of them, because the next round plans
+//! from the state that it observes. Rules are tried in order, and the first one that returns a step wins.
 //!
-//! Always: no step deletes a claim. A pod that serves is taken away only while all others do; a primary hands its role over
-//! first. Nobody is made primary here but in a new group: that is the business of sentinels and of the cluster.
+//! Invariants: no step deletes a PVC. A ready pod is removed only while all others are ready, and a primary performs a
+//! switchover first. The planner designates a primary only for a new group; elections are left to the sentinels and the
+//! cluster.
 
 mod cluster;
-mod former;
-mod leave;
+mod context;
+mod display;
+mod disruption;
+mod inputs;
 mod pods;
 mod restore;
-mod roll;
-mod scene;
-mod seen;
+mod rollout;
 mod state;
-mod words;
+mod takeover;
 
 #[cfg(test)]
 mod tests;
 
 use crate::group::Member;
-pub use cluster::Order;
-pub use restore::awaits_backup;
-use scene::Scene;
-pub use seen::{
-    Claim, Former, Memory, Patience, Pod, Restorer, Restoring, Seen, Stage, Templates, View, Wanted,
+pub use cluster::ClusterOperation;
+use context::PlanContext;
+pub use inputs::{
+    Claim, DesiredState, ObservedState, PlannerState, Pod, PreviousServers, RestorePhase,
+    RestorePod, Stage, Templates, Timeouts, View,
 };
+pub use restore::awaits_backup;
 pub use state::{Condition, conditions};
 use std::cmp::Reverse;
 
-/// One step.
+/// One reconciliation step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Write this down. What follows may rest on it.
-    Remember(Memory),
-    /// Make the claim of this member.
-    MakeClaim(Member),
-    /// Let a claim ask for more.
-    GrowClaim {
-        /// Its name.
+    /// Persist this state. Later steps may depend on it.
+    SaveState(PlannerState),
+    /// Create the PVC of this member.
+    CreateClaim(Member),
+    /// Expand a PVC.
+    ExpandClaim {
+        /// The name of the PVC.
         claim: String,
-        /// How much it is to be.
+        /// The new size.
         bytes: u64,
     },
-    /// Let a claim outlive everything else.
-    FreeClaim(String),
-    /// Let a stateful set of another operator leave its claims behind.
-    SpareClaims(String),
-    /// Write on a claim that its server leads, for a later group that finds only claims.
+    /// Remove the owner references that would cause this PVC to be deleted.
+    DisownClaim(String),
+    /// Configure a stateful set of another operator to retain its PVCs.
+    RetainClaims(String),
+    /// Record on a PVC that its server is the primary, for a recreated group that finds only the PVCs.
     MarkClaim {
-        /// Its name.
+        /// The name of the PVC.
         claim: String,
-        /// Higher than those of the others.
+        /// A sequence number that is higher than those of the other PVCs.
         turn: u64,
     },
-    /// Make the pod of this member.
-    MakePod {
-        /// Whose.
+    /// Create the pod of this member.
+    CreatePod {
+        /// The member.
         member: Member,
-        /// As the last manifest that worked describes it, not as the present one does.
+        /// Use the last known good manifest instead of the current one.
         is_former: bool,
     },
-    /// Take away a pod that serves: disruption budgets count.
+    /// Evict a ready pod, subject to disruption budgets.
     Evict {
-        /// Its name.
+        /// The name of the pod.
         pod: String,
-        /// Tells it from its successor.
+        /// The UID, which distinguishes the pod from its replacement.
         uid: String,
-        /// For the one who reads the events.
+        /// The reason, for the event.
         why: String,
     },
-    /// Delete a pod that does not serve, or whose group is stopped.
+    /// Delete a pod that is not ready, or whose group is stopped.
     Remove {
-        /// Its name.
+        /// The name of the pod.
         pod: String,
-        /// Tells it from its successor.
+        /// The UID, which distinguishes the pod from its replacement.
         uid: String,
-        /// For the one who reads the events.
+        /// The reason, for the event.
         why: String,
-        /// Its node is gone, and cannot confirm it.
+        /// The pod's node is lost and cannot confirm the deletion.
         is_forced: bool,
     },
-    /// Let one server hand its role over to another, without losing a write.
-    HandOver {
+    /// Perform a switchover without losing writes.
+    Switchover {
         /// The primary's pod.
         from: String,
-        /// The replica's.
+        /// The replica's pod.
         to: String,
-        /// For the one who reads the events.
+        /// The reason, for the event.
         why: String,
     },
-    /// Tell nodes of a Redis Cluster something.
-    Cluster(Order),
-    /// Make the pod that restores a backup into the new cluster.
+    /// Send a command to nodes of a Redis Cluster.
+    Cluster(ClusterOperation),
+    /// Create the pod that restores a backup into the new cluster.
     Restore,
-    /// Tell the user what has become of the wish for another primary, and take that off.
-    Answer(String),
-    /// Nothing can be done before this has changed.
+    /// Report the result of a promotion request, and remove its annotation.
+    ReportPromotion(String),
+    /// Wait until the described condition changes.
     Wait(String),
-    /// All is as it should be.
-    Rest,
+    /// The group is in its desired state.
+    Idle,
 }
 
-type Rule = fn(&Scene<'_>) -> Option<Step>;
+type Rule = fn(&PlanContext<'_>) -> Option<Step>;
 
 const RULES: [Rule; 24] = [
     pods::pause,
-    former::free_claims,
-    former::wait,
-    pods::remember_the_beginning,
+    takeover::free_claims,
+    takeover::wait,
+    pods::record_first_primary,
     pods::mark_claims,
     restore::end,
     pods::stop,
     pods::remove_ended,
-    pods::give_up_lost,
-    roll::refuse,
-    pods::enlist,
+    pods::remove_lost,
+    rollout::refuse,
+    pods::record_members,
     pods::make_claims,
     pods::make_pods,
-    roll::replace_hopeless,
+    rollout::replace_stuck,
     pods::grow_claims,
     cluster::arrange,
     restore::begin,
-    leave::fence,
-    leave::shrink,
-    leave::drain,
-    leave::promote,
-    roll::roll,
-    roll::approve,
+    disruption::fence,
+    disruption::shrink,
+    disruption::drain,
+    disruption::promote,
+    rollout::roll,
+    rollout::approve,
     restore::wait,
 ];
 
-/// The next step for a group.
-pub fn next(wanted: &Wanted, seen: &Seen, patience: &Patience) -> Step {
-    let scene = Scene { wanted, seen, patience };
-    let step = RULES.iter().find_map(|rule| rule(&scene));
-    step.unwrap_or_else(|| match scene.lacking(None) {
-        Some(lacking) => Step::Wait(lacking),
-        None => Step::Rest,
+/// Returns the next step for a group.
+pub fn next(wanted: &DesiredState, seen: &ObservedState, timeouts: &Timeouts) -> Step {
+    let cx = PlanContext { wanted, seen, timeouts };
+    let step = RULES.iter().find_map(|rule| rule(&cx));
+    step.unwrap_or_else(|| match cx.unhealthy_reason(None) {
+        Some(unhealthy_reason) => Step::Wait(unhealthy_reason),
+        None => Step::Idle,
     })
 }
 
-/// The fenced pods whose servers are to be stopped now: one that leads hands its role over first, if anybody can take it.
-pub fn stopped(wanted: &Wanted, seen: &Seen) -> Vec<String> {
-    let scene = Scene { wanted, seen, patience: &Patience::default() };
-    let may_stop = |name: &&String| !scene.is_primary(name) || scene.heir(name).is_none();
+/// Returns the fenced pods whose servers must be stopped now. A primary first performs a switchover, if it has an
+/// eligible replica.
+pub fn stopped(wanted: &DesiredState, seen: &ObservedState) -> Vec<String> {
+    let cx = PlanContext { wanted, seen, timeouts: &Timeouts::default() };
+    let may_stop = |name: &&String| !cx.is_primary(name) || cx.failover_target(name).is_none();
     seen.fenced.iter().filter(may_stop).cloned().collect()
 }
 
-/// Who makes itself primary when nobody else is there: in a new group its first server; in one that finds the claims of an
-/// earlier group, whose server led last; in one that has followed another group, who has most of that. `None` once the
-/// group has had a primary, unless its data went with its pods.
-pub fn first_primary(wanted: &Wanted, seen: &Seen) -> Option<String> {
-    let scene = Scene { wanted, seen, patience: &Patience::default() };
-    let has_data = seen.memory.has_begun && !scene.is_emptied();
-    let is_led = scene.primary().is_some() || wanted.follows.is_some();
+/// Returns the pod that may start as the primary if there is none. In a new group, this is the first server. If the
+/// PVCs of an earlier group exist, it is the last primary. After replication from an upstream group, it is the server
+/// with the highest offset. Returns `None` once the group has had a primary, unless its data was lost with its pods.
+pub fn first_primary(wanted: &DesiredState, seen: &ObservedState) -> Option<String> {
+    let cx = PlanContext { wanted, seen, timeouts: &Timeouts::default() };
+    let has_data = seen.memory.has_begun && !cx.is_emptied();
+    let is_led = cx.primary().is_some() || wanted.follows.is_some();
     if has_data || is_led || wanted.shards.is_some() {
         return None;
     }
     let led = |member: &Member| seen.claims.get(member.claim.as_ref()?)?.turn;
-    let servers = scene.members().filter(|member| !member.is_witness);
+    let servers = cx.members().filter(|member| !member.is_witness);
     let offset = |member: &Member| Some(seen.pods.get(&member.name)?.report.as_ref()?.offset);
-    // The first of those that are equal.
+    // Ties go to the first server.
     let first = servers.min_by_key(|member| Reverse((led(member), offset(member).unwrap_or(0))));
     first.map(|member| member.name.clone())
 }

@@ -1,8 +1,8 @@
-//! `redoubt-operator render`: what manifests become, without a cluster. For those who want to see it before, and for tests.
+//! `redoubt-operator render`: prints the objects generated from manifests without a cluster, for previews and tests.
 //!
-//! Objects that say something of each other are given together, with the config maps that they name.
+//! Related objects must be passed together, along with the config maps that they reference.
 
-use crate::kinds::{self, Beside, KINDS};
+use crate::kinds::{self, KINDS, RelatedObjects};
 use crate::objects;
 use kube::ResourceExt;
 use kube::core::DynamicObject;
@@ -12,29 +12,29 @@ use std::io::{self, Read, Write};
 use std::process::ExitCode;
 use thiserror::Error;
 
-/// What came of some manifests.
+/// The result of rendering manifests.
 #[derive(Debug, Default)]
-pub struct Rendered {
-    /// The objects that the operator would make, as documents that `kubectl` takes.
+pub struct RenderOutput {
+    /// The objects that the operator would create, as documents for `kubectl`.
     pub objects: String,
-    /// What is not served, a line each.
+    /// Warnings about unsupported fields, one per line.
     pub notes: Vec<String>,
-    /// What cannot be served as it stands, a line each.
+    /// Errors for rejected manifests, one per line.
     pub refused: Vec<String>,
 }
 
-/// Why there is nothing to render.
+/// The reason why the input cannot be rendered.
 #[derive(Debug, Error)]
-pub enum Unreadable {
-    /// A file, or the standard input.
+pub enum InputError {
+    /// A file or standard input cannot be read.
     #[error("{0}: {1}")]
     File(String, io::Error),
-    /// Its text.
-    #[error("this is no YAML: {0}")]
+    /// The input is not valid YAML.
+    #[error("invalid YAML: {0}")]
     Yaml(String),
 }
 
-/// Renders the files, or the standard input if there are none.
+/// Renders the files, or standard input if there are none.
 pub fn run(files: &[OsString]) -> ExitCode {
     let mut errors = io::stderr();
     let rendered = match read(files).and_then(|text| render(&text)) {
@@ -48,40 +48,41 @@ pub fn run(files: &[OsString]) -> ExitCode {
         let _ = writeln!(errors, "{line}");
     }
     let written = io::stdout().write_all(rendered.objects.as_bytes());
-    let is_whole = written.is_ok() && rendered.refused.is_empty();
-    if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let is_success = written.is_ok() && rendered.refused.is_empty();
+    if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn read(files: &[OsString]) -> Result<String, Unreadable> {
+fn read(files: &[OsString]) -> Result<String, InputError> {
     if files.is_empty() {
         let mut text = String::new();
         let read = io::stdin().read_to_string(&mut text);
         return read
             .map(|_| text)
-            .map_err(|error| Unreadable::File("standard input".into(), error));
+            .map_err(|error| InputError::File("standard input".into(), error));
     }
     let texts = files.iter().map(|file| {
         fs::read_to_string(file)
-            .map_err(|error| Unreadable::File(file.display().to_string(), error))
+            .map_err(|error| InputError::File(file.display().to_string(), error))
     });
-    Ok(texts.collect::<Result<Vec<String>, Unreadable>>()?.join("\n---\n"))
+    Ok(texts.collect::<Result<Vec<String>, InputError>>()?.join("\n---\n"))
 }
 
-/// What the documents of `text` become.
+/// Renders the documents in `text`.
 ///
 /// # Errors
-/// A document is not YAML, or no object of Kubernetes.
-pub fn render(text: &str) -> Result<Rendered, Unreadable> {
+/// Returns an error if a document is not valid YAML or is not a Kubernetes object.
+pub fn render(text: &str) -> Result<RenderOutput, InputError> {
     let documents: Vec<Option<DynamicObject>> =
-        serde_saphyr::from_multiple(text).map_err(|error| Unreadable::Yaml(error.to_string()))?;
+        serde_saphyr::from_multiple(text).map_err(|error| InputError::Yaml(error.to_string()))?;
     let documents: Vec<DynamicObject> = documents.into_iter().flatten().collect();
-    let mut rendered = Rendered::default();
+    let mut rendered = RenderOutput::default();
     for object in documents.iter().filter(|object| asks_for_a_group(object)) {
         let name = format!("{} {}", kind(object), object.metadata.name.as_deref().unwrap_or("?"));
-        match kinds::read(object, &beside(object, &documents)) {
+        match kinds::read(object, &related(object, &documents)) {
             Err(error) => rendered.refused.push(format!("{name} is refused: {error}")),
             Ok(group) => {
-                let notes = group.unserved.iter().map(|path| format!("{name}: not served: {path}"));
+                let notes =
+                    group.unserved.iter().map(|path| format!("{name}: unsupported field: {path}"));
                 rendered.notes.extend(notes);
                 let replaced = group.replaced_images.iter();
                 rendered.notes.extend(
@@ -110,7 +111,7 @@ pub fn render(text: &str) -> Result<Rendered, Unreadable> {
     Ok(rendered)
 }
 
-impl Rendered {
+impl RenderOutput {
     /// Reports an object of a supported API group from which nothing is created.
     fn explain(&mut self, object: &DynamicObject, documents: &[DynamicObject]) {
         let name = format!("{} {}", kind(object), object.name_any());
@@ -153,7 +154,7 @@ fn asks_for_a_group(object: &DynamicObject) -> bool {
     KINDS.iter().any(|known| known.name == kind(object) && known.belongs_to.is_none())
 }
 
-fn beside(object: &DynamicObject, documents: &[DynamicObject]) -> Beside {
+fn related(object: &DynamicObject, documents: &[DynamicObject]) -> RelatedObjects {
     let near =
         documents.iter().filter(|other| other.metadata.namespace == object.metadata.namespace);
     let map = |name: &String| {
@@ -165,7 +166,7 @@ fn beside(object: &DynamicObject, documents: &[DynamicObject]) -> Beside {
     };
     let objects: Vec<DynamicObject> = near.clone().cloned().collect();
     let config_maps = kinds::config_maps(object, &objects).iter().filter_map(map).collect();
-    Beside { objects, config_maps }
+    RelatedObjects { objects, config_maps }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Manifests for tests: those of `tests/manifests`, and short ones.
+//! Manifests for tests: those in `tests/manifests`, and short inline ones.
 
 use crate::group::Group;
-use crate::kinds::{self, Beside, Refused};
+use crate::kinds::{self, ManifestError, RelatedObjects};
 use kube::core::DynamicObject;
 
 pub(crate) const FAILOVER: &str = include_str!("../tests/manifests/failover.yaml");
@@ -10,7 +10,7 @@ pub(crate) const ENTERPRISE: &str = include_str!("../tests/manifests/enterprise-
 pub(crate) const DATABASE: &str = include_str!("../tests/manifests/enterprise-database.yaml");
 pub(crate) const OWN: &str = include_str!("../tests/manifests/own.yaml");
 
-/// An object as the API server has it.
+/// Parses an object and assigns it a UID, as the API server would.
 pub(crate) fn object(yaml: &str) -> DynamicObject {
     let value: serde_json::Value = serde_saphyr::from_str(yaml).unwrap();
     let mut object: DynamicObject = serde_json::from_value(value).unwrap();
@@ -18,21 +18,21 @@ pub(crate) fn object(yaml: &str) -> DynamicObject {
     object
 }
 
-pub(crate) fn read(yaml: &str) -> Result<Group, Refused> {
-    read_beside(yaml, &[])
+pub(crate) fn read(yaml: &str) -> Result<Group, ManifestError> {
+    read_with_related(yaml, &[])
 }
 
-pub(crate) fn read_beside(yaml: &str, others: &[&str]) -> Result<Group, Refused> {
+pub(crate) fn read_with_related(yaml: &str, others: &[&str]) -> Result<Group, ManifestError> {
     let objects = others.iter().map(|other| object(other)).collect();
-    kinds::read(&object(yaml), &Beside { objects, ..Beside::default() })
+    kinds::read(&object(yaml), &RelatedObjects { objects, ..RelatedObjects::default() })
 }
 
-/// A `RedoubtCluster` called `shop` with that specification, as JSON.
-pub(crate) fn own(spec: &str) -> Result<Group, Refused> {
+/// Parses a `RedoubtCluster` named `shop` with the given spec in JSON.
+pub(crate) fn own(spec: &str) -> Result<Group, ManifestError> {
     of_kind("redoubt.io/v1", "RedoubtCluster", spec)
 }
 
-pub(crate) fn of_kind(api_version: &str, kind: &str, spec: &str) -> Result<Group, Refused> {
+pub(crate) fn of_kind(api_version: &str, kind: &str, spec: &str) -> Result<Group, ManifestError> {
     read(&format!(
         "{{apiVersion: {api_version}, kind: {kind}, metadata: {{name: shop, namespace: a}}, spec: {spec}}}"
     ))

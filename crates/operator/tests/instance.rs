@@ -1,4 +1,4 @@
-//! Agents with real servers: what a group of pods goes through without an operator and without an API server.
+//! Tests agents with real servers, without an operator or an API server.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -11,7 +11,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// Ends a writer, also when the test fails.
+/// Stops a writer when dropped, even if the test fails.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {
@@ -20,7 +20,8 @@ impl Drop for End<'_> {
     }
 }
 
-/// Writes numbered keys, wherever they are taken, until `is_over`; gives how many were acknowledged.
+/// Writes numbered keys to any server that accepts them until `is_over` is set. Returns the number of acknowledged
+/// writes.
 fn write(group: &Group, is_over: &AtomicBool) -> u32 {
     let (mut number, mut at) = (0, 0);
     while !is_over.load(Ordering::Relaxed) {
@@ -29,8 +30,8 @@ fn write(group: &Group, is_over: &AtomicBool) -> u32 {
             continue;
         };
         while !is_over.load(Ordering::Relaxed) {
-            let answer = client.call(&["SET", &format!("key:{number}"), "x"]);
-            if !answer.is_ok_and(|answer| answer.is_status("OK")) {
+            let reply = client.call(&["SET", &format!("key:{number}"), "x"]);
+            if !reply.is_ok_and(|reply| reply.is_status("OK")) {
                 at = (at + 1) % 3;
                 break;
             }
@@ -47,7 +48,7 @@ fn nothing_acknowledged_is_lost_with_a_primary_or_with_its_disk() {
     let (written, leader) = thread::scope(|scope| {
         let writer = scope.spawn(|| write(&group, &is_over));
         let end = End(&is_over);
-        let mut leader = group.wait_whole();
+        let mut leader = group.wait_healthy();
         for loses_its_disk in [false, true] {
             let server = group.process(leader);
             if loses_its_disk {
@@ -55,7 +56,7 @@ fn nothing_acknowledged_is_lost_with_a_primary_or_with_its_disk() {
             }
             kill_process(server, Signal::KILL).unwrap();
             let before = leader;
-            leader = wait("another primary that all follow", || {
+            leader = wait("a new primary with replicas", || {
                 group.leader().filter(|leader| *leader != before)
             });
         }
@@ -76,40 +77,42 @@ fn a_password_changes_and_no_client_is_refused() {
     let takes = |password| (0..3).filter(|&at| group.connect(at, password).is_ok()).count();
     assert_eq!((takes("old"), takes("new")), (3, 0));
     group.mount(0, "password/password", "new");
-    wait("the first server takes the new one", || group.connect(0, "new").ok());
+    wait("the first server accepts the new password", || group.connect(0, "new").ok());
     assert_eq!(takes("old"), 3);
-    // Until all take it nobody uses it: replicas of the others would be refused.
-    let shown = |at| group.ask(at, &["CONFIG", "GET", "masterauth"]).as_array().unwrap()[1].clone();
-    assert_eq!(shown(0).as_bytes(), Some(&b"old"[..]));
+    // No node uses the new password until all accept it, because the other nodes would reject their replicas.
+    let presented = |at| {
+        group.send_command(at, &["CONFIG", "GET", "masterauth"]).as_array().unwrap()[1].clone()
+    };
+    assert_eq!(presented(0).as_bytes(), Some(&b"old"[..]));
     for at in [1, 2] {
         group.mount(at, "password/password", "new");
     }
-    wait("all take the new one", || {
+    wait("all accept the new password", || {
         assert!(takes("old") == 3 || takes("new") == 3);
         (takes("new") == 3).then_some(())
     });
-    wait("the old one is taken away", || (takes("old") == 0).then_some(()));
-    // Who logs in at others does so by the new one: a failover shows it.
-    let leader = group.wait_whole();
+    wait("the old password is removed", || (takes("old") == 0).then_some(()));
+    // A failover shows that nodes authenticate to each other with the new password.
+    let leader = group.wait_healthy();
     kill_process(group.process(leader), Signal::KILL).unwrap();
     wait("another primary", || group.leader().filter(|other| *other != leader));
 }
 
 #[test]
-fn a_group_loses_its_password_and_gets_one_again_in_one_moment() {
+fn password_is_disabled_and_enabled_on_all_nodes_at_once() {
     let group = Group::start("");
-    // Who asks for none refuses whoever gives one.
-    let ask = || (0..3).filter(|&at| group.connect(at, "old").is_ok()).count();
+    // A server without a password rejects `AUTH`.
+    let send_command = || (0..3).filter(|&at| group.connect(at, "old").is_ok()).count();
     for (wanted, before, after) in [("", 3, 0), ("old", 0, 3)] {
         for at in [0, 1] {
             group.mount(at, "password/password", wanted);
             let wants = || group.report(at).wants_password == Some(!wanted.is_empty());
             wait("a pod that wants the change", || wants().then_some(()));
         }
-        assert_eq!(ask(), before, "one does not want it yet");
+        assert_eq!(send_command(), before, "one pod has not received the change");
         group.mount(2, "password/password", wanted);
-        wait("all with the change", || (ask() == after).then_some(()));
-        let leader = group.wait_whole();
+        wait("all with the change", || (send_command() == after).then_some(()));
+        let leader = group.wait_healthy();
         kill_process(group.process(leader), Signal::KILL).unwrap();
         wait("another primary", || group.leader().filter(|other| *other != leader));
     }
@@ -118,47 +121,47 @@ fn a_group_loses_its_password_and_gets_one_again_in_one_moment() {
 #[test]
 fn writes_wait_while_most_sentinels_are_gone() {
     let group = Group::start("");
-    let leader = group.wait_whole();
+    let leader = group.wait_healthy();
     let others: Vec<_> = (0..3).filter(|at| *at != leader).map(|at| group.process(at)).collect();
     let mut client = group.connect(leader, "old").unwrap();
     for other in &others {
         kill_process(*other, Signal::STOP).unwrap();
     }
-    wait("a write that waits", || {
-        let answer = client.call(&["SET", "a", "1"]);
-        answer.is_err().then_some(())
+    wait("a paused write", || {
+        let reply = client.call(&["SET", "a", "1"]);
+        reply.is_err().then_some(())
     });
-    assert!(group.ask(leader, &["GET", "a"]).as_bytes().is_some(), "reads go on");
+    assert!(group.send_command(leader, &["GET", "a"]).as_bytes().is_some(), "reads continue");
     assert_eq!(group.page(leader, "/ready").unwrap().0, 200);
     for other in &others {
         kill_process(*other, Signal::CONT).unwrap();
     }
-    let whole = group.wait_whole();
-    assert!(group.ask(whole, &["SET", "a", "2"]).is_status("OK"));
+    let whole = group.wait_healthy();
+    assert!(group.send_command(whole, &["SET", "a", "2"]).is_status("OK"));
 }
 
 #[test]
-fn settings_change_while_the_server_runs_and_last() {
+fn settings_apply_at_run_time_and_survive_a_restart() {
     let mut group = Group::start("appendonly yes\nmaxmemory 100mb\n");
-    let leader = group.wait_whole();
-    assert!(group.ask(leader, &["SET", "a", "1"]).is_status("OK"));
+    let leader = group.wait_healthy();
+    assert!(group.send_command(leader, &["SET", "a", "1"]).is_status("OK"));
     let value = |group: &Group, name| {
-        let answer = group.ask(leader, &["CONFIG", "GET", name]);
-        answer.as_array().unwrap()[1].as_text().unwrap().into_owned()
+        let reply = group.send_command(leader, &["CONFIG", "GET", name]);
+        reply.as_array().unwrap()[1].as_text().unwrap().into_owned()
     };
     let settings = "appendonly yes\nhz 20\nappendfilename x\nmaxmemory-policy foo\n";
     group.mount(leader, "group/redis.conf", settings);
-    let report = wait("what needs a restart", || {
+    let report = wait("settings that need a restart", || {
         Some(group.report(leader)).filter(|report| !report.needs_restart.is_empty())
     });
     assert_eq!(report.needs_restart, ["appendfilename"]);
-    // The words of stock redis 7.0.15.
+    // The error message of Redis 7.0.15.
     let refused = "maxmemory-policy: argument(s) must be one of the following: volatile-lru";
     assert!(report.refused[0].starts_with(refused), "{:?}", report.refused);
     assert_eq!((value(&group, "hz"), value(&group, "maxmemory")), ("20".into(), "0".into()));
     group.stop();
     group.start_again();
     assert_eq!(value(&group, "hz"), "20");
-    let holder = group.wait_whole();
-    assert_eq!(group.ask(holder, &["GET", "a"]).as_bytes(), Some(&b"1"[..]));
+    let holder = group.wait_healthy();
+    assert_eq!(group.send_command(holder, &["GET", "a"]).as_bytes(), Some(&b"1"[..]));
 }

@@ -1,8 +1,8 @@
-//! Nanoseconds per append of a SET of a 64-byte value, by one thread and by two.
+//! Measures the time to append a SET with a 64-byte value, with one and with two threads.
 //!
 //! `cargo run --release -p oplog --example append`
 
-#![allow(clippy::print_stdout, reason = "a bench prints its figures")]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use base::Offset;
 use oplog::{Batch, Framing, Log};
@@ -37,7 +37,7 @@ fn measure(name: &str, threads: u32, backlog: Option<u64>) {
 }
 
 fn main() {
-    measure("one thread, nothing kept      ", 1, None);
+    measure("one thread, no backlog        ", 1, None);
     measure("one thread, 16 MiB backlog    ", 1, Some(16 << 20));
     measure("two threads, 16 MiB backlog   ", 2, Some(16 << 20));
 }

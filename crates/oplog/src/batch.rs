@@ -1,37 +1,36 @@
-//! The builder of one reservation in the log: the effects of a command, an EXEC or a script.
+//! Builds one contiguous log entry from the effects of a command, an EXEC or a script.
 //!
-//! The bytes are RESP arrays of bulk strings. A SELECT stands between two commands of different
-//! databases; the one in front of the first command is left to [`crate::Log::append`], which alone
-//! knows the database the stream stands in. Room for MULTI is kept at the front, so that framing a
-//! batch moves nothing:
+//! The bytes are RESP arrays of bulk strings. A SELECT is inserted between commands for different databases. The SELECT
+//! before the first command is added by [`crate::Log::append`], because only the log tracks the stream's current
+//! database. Space for MULTI is reserved at the front, so that framing a batch moves no bytes:
 //!
 //! ```text
 //! *1 $5 MULTI | *3 $3 SET ... | *2 $6 SELECT $1 1 | *3 $3 SET ... | *1 $4 EXEC
 //! ^ framed    ^ not framed
 //! ```
 //!
-//! As in stock, the first SELECT precedes MULTI and later ones stand inside.
-//! Source: behaviour of Redis 7.0, seen with `redis-cli --replica`.
+//! As in Redis, the first SELECT precedes MULTI and later ones are inside the transaction. Source: behavior of Redis
+//! 7.0, observed with `redis-cli --replica`.
 
-use crate::detours::Detours;
+use crate::overrides::AofOverrides;
 use resp::number::write_header;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
-/// The capacity a batch keeps for its next use; what a bigger one took is given back.
+/// The capacity that a batch retains for reuse. Any excess is freed.
 const BATCH_BYTES_KEPT: usize = 64 * 1024;
 
 /// Whether several effects are framed by MULTI and EXEC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// Every command stands alone.
+    /// The commands are not wrapped in a transaction.
     Plain,
-    /// MULTI in front and EXEC behind, if there are two commands or more.
+    /// The commands are wrapped in MULTI and EXEC if there are at least two.
     Transaction,
 }
 
-/// Where a batch stands before a command that not everybody learns of.
+/// The position in a batch before commands whose propagation is restricted.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     end: usize,
@@ -39,7 +38,7 @@ pub struct Mark {
     db: u32,
 }
 
-/// A reusable builder of one reservation of the log.
+/// A reusable builder of one contiguous log entry.
 #[derive(Debug)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -57,7 +56,7 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> Batch {
         let mut batch = Batch {
             bytes: Vec::new(),
@@ -71,7 +70,7 @@ impl Batch {
         batch
     }
 
-    /// Empties the batch for a new reservation.
+    /// Clears the batch for reuse.
     pub fn begin(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(BATCH_BYTES_KEPT);
@@ -91,7 +90,7 @@ impl Batch {
         }
     }
 
-    /// Adds a command that means the same in every database (PING, REPLCONF GETACK): no SELECT.
+    /// Adds a command that is independent of the database (PING, REPLCONF GETACK), without a SELECT.
     pub fn keyless(&mut self, args: &[&[u8]]) {
         self.start_command(None, args.len());
         for arg in args {
@@ -99,21 +98,21 @@ impl Batch {
         }
     }
 
-    /// Begins a command of `argument_count` arguments, name included, each to be given with
-    /// [`Batch::argument`]. For callers that have no slice of slices at hand.
+    /// Starts a command with `argument_count` arguments, including its name. Add each with [`Batch::argument`].
+    /// Intended for callers that have no slice of slices.
     pub fn start_command(&mut self, db: Option<u32>, argument_count: usize) {
         self.enter(db);
         write_header(&mut self.bytes, b'*', argument_count);
         self.arguments_missing = argument_count;
     }
 
-    /// Adds a command that [`resp::command_into`] has written and that acts on database `db`.
+    /// Adds a command for database `db` that is already encoded by [`resp::command_into`].
     pub fn encoded(&mut self, db: u32, command: &[u8]) {
         self.enter(Some(db));
         self.bytes.extend_from_slice(command);
     }
 
-    /// A command for `db` follows.
+    /// Prepares for the next command, which acts on `db`.
     fn enter(&mut self, db: Option<u32>) {
         debug_assert_eq!(self.arguments_missing, 0, "the previous command is complete");
         if let Some(db) = db {
@@ -122,7 +121,7 @@ impl Batch {
         self.commands += 1;
     }
 
-    /// What follows is for `db`.
+    /// Selects `db` for the following commands.
     #[inline]
     fn choose(&mut self, db: u32) {
         match self.last_db {
@@ -133,15 +132,20 @@ impl Batch {
         self.last_db = Some(db);
     }
 
-    /// Marks where commands begin that not everybody learns of, for `db` as a rule.
+    /// Marks the start of commands whose propagation is restricted. They usually act on `db`.
     pub fn mark(&mut self, db: u32) -> Mark {
         self.choose(db);
         Mark { end: self.bytes.len(), commands: self.commands, db }
     }
 
-    /// Lets only the append-only file, only the replicas, or nobody learn of the commands since `mark`. What the file has
-    /// in another way comes to `detours`, which go to [`crate::Log::append_parted`] with the batch.
-    pub fn tell_only(&mut self, mark: Mark, (file, replicas): (bool, bool), detours: &mut Detours) {
+    /// Restricts the commands since `mark` to the AOF, to the replicas, or to neither. Differences between the AOF and
+    /// the stream are added to `overrides`, which must be passed to [`crate::Log::append_parted`] with the batch.
+    pub fn propagate_only_to(
+        &mut self,
+        mark: Mark,
+        (file, replicas): (bool, bool),
+        overrides: &mut AofOverrides,
+    ) {
         if file && replicas {
             return;
         }
@@ -151,31 +155,31 @@ impl Batch {
             return;
         }
         if self.last_db != Some(mark.db) {
-            // File and stream go on in the same database.
+            // The AOF and the stream must continue in the same database.
             encode_select(mark.db, &mut commands);
             self.last_db = Some(mark.db);
         }
         let at = mark.end as u64;
         if replicas {
             self.bytes.extend_from_slice(&commands);
-            detours.leave_out(at, commands.len() as u64);
+            overrides.leave_out(at, commands.len() as u64);
         } else {
-            detours.insert(at, self.bytes.last().copied().unwrap_or_default(), &commands);
+            overrides.insert(at, self.bytes.last().copied().unwrap_or_default(), &commands);
         }
-        // A transaction even if they are all: so they lie within bytes of the stream, which have an end to wait for.
+        // Force a transaction, so that these commands are enclosed in stream bytes, whose end offset can be awaited.
         self.commands = self.commands.max(2);
     }
 
-    /// Adds the next argument of the command begun by [`Batch::start_command`].
+    /// Adds the next argument of the command started by [`Batch::start_command`].
     pub fn argument(&mut self, arg: &[u8]) {
-        debug_assert!(self.arguments_missing > 0, "a command was begun that lacks an argument");
+        debug_assert!(self.arguments_missing > 0, "the current command expects another argument");
         self.arguments_missing = self.arguments_missing.saturating_sub(1);
         write_header(&mut self.bytes, b'$', arg.len());
         self.bytes.extend_from_slice(arg);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    /// Ends the batch. Must be called once, after the last command.
+    /// Finishes the batch. Must be called once, after the last command.
     pub fn finish(&mut self, framing: Framing) {
         debug_assert_eq!(self.arguments_missing, 0, "the last command is complete");
         if framing == Framing::Transaction && self.commands > 1 {
@@ -184,27 +188,27 @@ impl Batch {
         }
     }
 
-    /// True if no command was added.
+    /// Returns whether no command has been added.
     pub fn is_empty(&self) -> bool {
         self.commands == 0
     }
 
-    /// The commands added, without the SELECTs and the framing.
+    /// Returns the number of commands, excluding SELECT, MULTI and EXEC.
     pub fn commands(&self) -> usize {
         self.commands
     }
 
-    /// The bytes of the stream, without the SELECT that may stand in front.
+    /// Returns the encoded batch, without any leading SELECT.
     pub fn bytes(&self) -> &[u8] {
         self.bytes.get(self.start..).unwrap_or_default()
     }
 
-    /// The database of the first command that has one.
+    /// Returns the database of the first command that has one.
     pub(crate) fn first_db(&self) -> Option<u32> {
         self.first_db
     }
 
-    /// The database the stream stands in behind this batch, if any command named one.
+    /// Returns the database selected after this batch, if any command has one.
     pub(crate) fn last_db(&self) -> Option<u32> {
         self.last_db
     }
@@ -220,7 +224,7 @@ pub fn encode_select(db: u32, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// The bytes of a command whose arguments have these lengths.
+/// Returns the encoded size of a command whose arguments have the given lengths.
 pub fn encoded_bytes(args: impl ExactSizeIterator<Item = usize>) -> u64 {
     let header = |count: usize| match count {
         0..10 => 4,
@@ -254,7 +258,7 @@ mod tests {
     const SET_BYTES: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
 
     #[test]
-    fn encodes_as_the_stream_wants_it() {
+    fn encodes_in_replication_stream_format() {
         let select = "*2\r\n$6\r\nSELECT\r\n$2\r\n11\r\n";
         let (multi, exec) = ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n");
         let rows: &[(&[Command<'_>], Framing, String)] = &[

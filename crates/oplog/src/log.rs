@@ -1,19 +1,20 @@
-//! The log itself: appending under one short lock, and what is kept for whom.
+//! The replication log: appends under one short lock, and the retention of appended bytes.
 //!
-//! Three things keep bytes: the backlog, if it is active, wants the last `capacity` of them; every
-//! reader wants what it has not read, up to [`READER_LAG_BYTES_MAX`]; a *pinned* reader is never given
-//! up: while it lacks more than [`PINNED_BYTES_MAX`] the log is *full*, and who would write must wait
-//! before it takes any lock. If there is none of the three, nothing
-//! is copied and only the offset moves. Whole segments are freed when one is sealed, when a reader
-//! goes and when the backlog changes, so somewhat more than asked is held; the window that
-//! [`Log::backlog`] reports exceeds the capacity only by what a slower reader lacks.
+//! Three kinds of consumers retain bytes. The backlog, if active, retains the last `capacity` bytes. Each reader
+//! retains its unread bytes, up to [`READER_LAG_BYTES_MAX`]. A *pinned* reader is never dropped: while it lags by more
+//! than [`PINNED_BYTES_MAX`], the log is *full*, and writers must wait before they take any lock. With no consumers,
+//! nothing is copied and only the offset advances.
 //!
-//! Invariants: `end` is written under the lock only; while something is kept, `segments.end() ==
-//! end`; a position is readable exactly if it is in `segments.start()..=end`.
+//! Memory is freed in whole segments when a segment is sealed, a reader is dropped or the backlog changes, so the log
+//! holds somewhat more than required. The range that [`Log::backlog`] reports exceeds the capacity only if a reader
+//! lags further behind.
+//!
+//! Invariants: `end` is written only under the lock; while bytes are retained, `segments.end() == end`; a position is
+//! readable exactly if it is in `segments.start()..=end`.
 
 use crate::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::batch::{Batch, encode_select};
-use crate::detours::Detours;
+use crate::overrides::AofOverrides;
 use crate::reader::{OutOfBacklog, Reader};
 use crate::segments::Segments;
 use crate::watermark::Watermark;
@@ -22,14 +23,14 @@ use base::lock::{Mutex, MutexGuard, Rank};
 use std::fmt;
 use std::sync::Arc;
 
-/// How far a reader may fall behind before it is given up, unless [`Log::set_reader_lag_bytes_max`]
-/// says otherwise: the hard limit of stock's output buffers for replicas.
+/// The default for how far a reader may lag before it is dropped (see [`Log::set_reader_lag_bytes_max`]). Equals the
+/// hard output buffer limit for replicas in Redis.
 pub const READER_LAG_BYTES_MAX: u64 = 256 << 20;
 
-/// How much a pinned reader may lack before the log is full.
+/// How far a pinned reader may lag before the log is full.
 pub const PINNED_BYTES_MAX: u64 = 256 << 20;
 
-/// Who writes the log.
+/// The source of the bytes in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// A primary: commands append their effects.
@@ -38,29 +39,29 @@ pub enum Mode {
     Proxy,
 }
 
-/// The part of the log that a replica may continue from.
+/// The range of the log from which a replica can resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
-    /// The first held position: the bytes of the stream before it. Stock's
-    /// `repl_backlog_first_byte_offset` counts from one and is therefore greater by one.
+pub struct BacklogRange {
+    /// The first retained offset, which is the number of stream bytes before it. `repl_backlog_first_byte_offset` in
+    /// Redis counts from 1 and is therefore greater by 1.
     pub first: Offset,
     /// The end of the log.
     pub end: Offset,
-    /// The configured size in bytes. `end - first` exceeds it only as far as a reader lacks more.
+    /// The configured size in bytes. `end - first` exceeds it only if a reader lags further behind.
     pub capacity: u64,
 }
 
-/// What is called when the log moved while a reader slept. It must not touch the log.
+/// A callback invoked when the log advances while a reader is asleep. It must not access the log.
 pub type Waker = Arc<dyn Fn() + Send + Sync>;
 
-/// A reader that may sleep, as [`Log::subscribe`] has named it.
+/// Identifies a reader that can sleep. Returned by [`Log::subscribe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sleeper {
-    /// One bit. What subscribes as the 64th or later shares the last.
+    /// The reader's bit. The 64th and all later subscribers share the last bit.
     bit: u64,
 }
 
-/// How far a reader has come.
+/// The position of a reader.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     pub(crate) at: AtomicU64,
@@ -69,22 +70,22 @@ pub(crate) struct Cursor {
 
 pub(crate) struct State {
     pub(crate) segments: Segments,
-    /// For pinned readers: what they have instead of some bytes.
-    pub(crate) detours: Detours,
-    /// The database the stream stands in, `None` if the next command must say.
+    /// The AOF overrides, which apply to pinned readers.
+    pub(crate) overrides: AofOverrides,
+    /// The stream's current database, or `None` if the next command needs a SELECT.
     db: Option<u32>,
     backlog: Option<u64>,
     readers: Vec<Arc<Cursor>>,
     reader_lag_bytes_max: u64,
     pinned_bytes_max: u64,
-    /// A pinned reader lacks more than that. Worked out with each segment that is sealed.
+    /// Whether a pinned reader lags by more than `pinned_bytes_max`. Updated whenever a segment is sealed.
     is_full: bool,
-    /// Somebody outside has writers wait ([`Log::hold_back`]).
+    /// Whether a caller has applied backpressure to writers ([`Log::hold_back`]).
     holds_back: bool,
     select: Vec<u8>,
 }
 
-/// The ordered log of a node. Shared by all threads behind an `Arc`.
+/// The replication log of a node, shared by all threads through an `Arc`.
 pub struct Log {
     watermark: Watermark,
     generation: AtomicU64,
@@ -105,11 +106,11 @@ impl fmt::Debug for Log {
 }
 
 impl Log {
-    /// A log without bytes whose next byte is at `end`, originating, without a backlog.
+    /// Creates an empty log in originate mode, without a backlog, whose next byte is at offset `end`.
     pub fn new(end: Offset) -> Arc<Log> {
         let state = State {
             segments: Segments::new(end.0),
-            detours: Detours::default(),
+            overrides: AofOverrides::default(),
             db: None,
             backlog: None,
             readers: Vec::new(),
@@ -129,40 +130,40 @@ impl Log {
         })
     }
 
-    /// Appends a finished batch, with a SELECT in front if the stream stands in another database,
-    /// and returns the new end: the tag of the command's reply. An empty batch changes nothing.
+    /// Appends a finished batch, preceded by a SELECT if the stream's current database differs. Returns the new end
+    /// offset, which becomes the tag of the command's reply. An empty batch has no effect.
     ///
-    /// In [`Mode::Proxy`] commands must not append; a batch that comes nevertheless is a bug of the
-    /// caller and is dropped, for it would part us from the primary's stream.
+    /// Commands must not append in [`Mode::Proxy`]. Doing so is a bug in the caller, and the batch is dropped because
+    /// it would make the log diverge from the primary's stream.
     pub fn append(&self, batch: &Batch) -> Offset {
-        self.append_noting(batch, |_, _| {})
+        self.append_with(batch, |_, _| {})
     }
 
-    /// As [`Log::append`], for a batch that the append-only file, a pinned reader, has in another way.
-    pub fn append_parted(&self, batch: &Batch, detours: Detours) -> Offset {
-        self.append_noting(batch, |state, start| {
+    /// Like [`Log::append`], for a batch that differs in the AOF, which is a pinned reader.
+    pub fn append_with_overrides(&self, batch: &Batch, overrides: AofOverrides) -> Offset {
+        self.append_with(batch, |state, start| {
             state.trim(start);
             if state.readers.iter().any(|reader| reader.is_pinned) {
-                state.detours.take_over(start, detours);
+                state.overrides.take_over(start, overrides);
             }
         })
     }
 
-    /// Appends a batch; `note` is called with the offset at which it begins, before anybody can read it.
+    /// Appends a batch. Calls `note` with the batch's start offset before any reader can see the batch.
     #[inline]
-    fn append_noting(&self, batch: &Batch, note: impl FnOnce(&mut State, u64)) -> Offset {
+    fn append_with(&self, batch: &Batch, note: impl FnOnce(&mut State, u64)) -> Offset {
         if batch.is_empty() {
             return self.end();
         }
         self.append_bytes(batch.bytes(), (batch.first_db(), batch.last_db()), note)
     }
 
-    /// As [`Log::append`], for a single command that acts on database `db`, as [`resp::command_into`] writes it.
+    /// Like [`Log::append`], for a single command on database `db` that is encoded by [`resp::command_into`].
     pub fn append_command(&self, db: u32, command: &[u8]) -> Offset {
         self.append_bytes(command, (Some(db), Some(db)), |_, _| {})
     }
 
-    /// Appends commands, of which the first that names a database acts on `first_db` and the last on `last_db`.
+    /// Appends encoded commands. `first_db` and `last_db` are the first and last database that they act on.
     #[inline]
     fn append_bytes(
         &self,
@@ -172,10 +173,7 @@ impl Log {
     ) -> Offset {
         let mut state = self.state.lock();
         if self.mode() == Mode::Proxy {
-            debug_assert!(
-                false,
-                "a command was appended while the log passes a primary's bytes on"
-            );
+            debug_assert!(false, "a command was appended while the log is in proxy mode");
             return self.end();
         }
         let mut end = self.watermark.end();
@@ -190,7 +188,7 @@ impl Log {
         Offset(end)
     }
 
-    /// Appends a primary's bytes as they are ([`Mode::Proxy`]) and returns the new end.
+    /// Appends the primary's bytes unchanged ([`Mode::Proxy`]) and returns the new end offset.
     pub fn append_raw(&self, bytes: &[u8]) -> Offset {
         let mut state = self.state.lock();
         debug_assert_eq!(self.mode(), Mode::Proxy, "raw bytes come from a primary");
@@ -201,38 +199,37 @@ impl Log {
         Offset(end)
     }
 
-    /// Who writes the log.
+    /// Returns the current mode.
     pub fn mode(&self) -> Mode {
         if self.proxy.load(Ordering::Relaxed) { Mode::Proxy } else { Mode::Originate }
     }
 
-    /// Changes who writes the log; the next command will be preceded by a SELECT. Called while no
-    /// command runs.
+    /// Changes the mode. The next command is preceded by a SELECT. Must be called while no command is running.
     pub fn set_mode(&self, mode: Mode) {
         let mut state = self.state.lock();
         state.db = None;
         self.proxy.store(mode == Mode::Proxy, Ordering::Relaxed);
     }
 
-    /// The end of the log: the replication offset. One atomic load.
+    /// Returns the end of the log, which is the replication offset. Costs one atomic load.
     #[inline]
     pub fn end(&self) -> Offset {
         Offset(self.watermark.end())
     }
 
-    /// Makes the next batch begin with a SELECT. Called at each cut of a full sync, since who starts
-    /// reading there knows no database.
+    /// Makes the next batch start with a SELECT. Called at the snapshot point of each full sync, because a reader that
+    /// starts there has no current database.
     pub fn force_select(&self) {
         self.state.lock().db = None;
     }
 
-    /// Replaces the history: a full sync gave us other data, whose offset is `end`. The bytes are
-    /// forgotten and existing readers fail with `HistoryReplaced`; the backlog stays active.
+    /// Replaces the replication history after a full sync whose data ends at offset `end`. Discards all bytes, and
+    /// existing readers fail with `HistoryReplaced`. The backlog stays active.
     pub fn reset(&self, end: Offset) {
         let mut state = self.state.lock();
         self.generation.fetch_add(1, Ordering::Release);
         state.segments.clear(end.0);
-        state.detours = Detours::default();
+        state.overrides = AofOverrides::default();
         state.readers.clear();
         state.db = None;
         self.watermark.publish(end.0);
@@ -243,7 +240,7 @@ impl Log {
     /// Activates the backlog, or resizes it if it is active.
     pub fn retain(&self, capacity: u64) {
         let mut state = self.state.lock();
-        state.start_keeping(self.watermark.end());
+        state.start_retaining(self.watermark.end());
         state.backlog = Some(capacity);
         state.trim(self.watermark.end());
     }
@@ -264,73 +261,74 @@ impl Log {
         }
     }
 
-    /// What the backlog holds, `None` while it is not active. What is kept for a slow reader serves whoever comes back
-    /// as well.
-    pub fn backlog(&self) -> Option<Window> {
+    /// Returns the range of the backlog, or `None` if it is inactive. Bytes retained for a slow reader are also
+    /// available to replicas that reconnect.
+    pub fn backlog(&self) -> Option<BacklogRange> {
         let state = self.state.lock();
         let capacity = state.backlog?;
         let end = self.watermark.end();
         let first = state.slowest().map_or(end, |at| at.min(end)).min(end.saturating_sub(capacity));
         let first = first.max(state.segments.start());
-        Some(Window { first: Offset(first), end: Offset(end), capacity })
+        Some(BacklogRange { first: Offset(first), end: Offset(end), capacity })
     }
 
-    /// The first offset from which on [`Log::sum`] is known.
+    /// Returns the first offset for which [`Log::sum`] is available.
     pub fn summed_from(&self) -> Offset {
         Offset(self.state.lock().segments.summed_from())
     }
 
-    /// 64 bits that tell the stream from `from` to `to` from any other, if both nodes that compare them hold it. `from` is
-    /// a multiple of [`SEGMENT_BYTES`](crate::SEGMENT_BYTES). `None` if what was there is not known any more.
+    /// Returns a 64-bit checksum of the stream from `from` to `to`, with which two nodes can compare their streams.
+    /// `from` must be a multiple of [`SEGMENT_BYTES`](crate::SEGMENT_BYTES). Returns `None` if the checksum is no
+    /// longer available.
     pub fn sum(&self, from: Offset, to: Offset) -> Option<u64> {
         self.state.lock().segments.sum(from.0, to.0)
     }
 
-    /// The memory that is taken by held bytes.
+    /// Returns the memory used by retained bytes.
     pub fn memory(&self) -> usize {
         self.state.lock().segments.memory()
     }
 
-    /// What the reader that lacks most does, those left out that are pinned.
+    /// Returns the lag of the slowest reader that is not pinned.
     pub fn lag_bytes(&self) -> u64 {
         let slowest = self.state.lock().slowest();
         slowest.map_or(0, |at| self.watermark.end().saturating_sub(at))
     }
 
-    /// Changes how far readers may fall behind.
+    /// Sets how far readers may lag.
     pub fn set_reader_lag_bytes_max(&self, bytes: u64) {
         self.state.lock().reader_lag_bytes_max = bytes;
     }
 
-    /// Changes how much a pinned reader may lack before the log is full.
+    /// Sets how far a pinned reader may lag before the log is full.
     pub fn set_pinned_bytes_max(&self, bytes: u64) {
         self.state.lock().pinned_bytes_max = bytes;
     }
 
-    /// A cursor at `from`, the first byte it will read.
+    /// Returns a reader that starts at offset `from`.
     ///
     /// # Errors
-    /// If the bytes from there on are not all held.
+    /// Returns an error if `from` is outside the retained range.
     pub fn reader(self: &Arc<Log>, from: Offset) -> Result<Reader, OutOfBacklog> {
         self.add_reader(from, false)
     }
 
-    /// As [`Log::reader`], but one that is never given up: the log is full while it lacks too much.
+    /// Like [`Log::reader`], but the reader is never dropped. Instead, the log is full while the reader lags too far.
     ///
     /// # Errors
-    /// If the bytes from there on are not all held.
+    /// Returns an error if `from` is outside the retained range.
     pub fn pinned_reader(self: &Arc<Log>, from: Offset) -> Result<Reader, OutOfBacklog> {
         self.add_reader(from, true)
     }
 
-    /// Whether a reader lacks so much that nobody should add to it. One load.
+    /// Returns whether a reader lags so far that writers must wait. Costs one atomic load.
     #[inline]
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// Has the log be full for the sake of a reader that should not fall further behind, or not any more. True if it was
-    /// full and is not any more.
+    /// Applies or releases backpressure on behalf of a reader that must not lag further. While it is applied, the log
+    /// is full. Returns true if the log was full and no longer is.
     pub fn hold_back(&self, holds: bool) -> bool {
         let mut state = self.state.lock();
         let was_full = self.is_full();
@@ -346,7 +344,7 @@ impl Log {
         }
     }
 
-    /// A pinned reader has come further. True if the log was full and is not any more.
+    /// Updates the state after a pinned reader has advanced. Returns true if the log was full and no longer is.
     pub(crate) fn note_read(&self) -> bool {
         if !self.is_full() {
             return false;
@@ -360,7 +358,7 @@ impl Log {
     fn add_reader(self: &Arc<Log>, from: Offset, is_pinned: bool) -> Result<Reader, OutOfBacklog> {
         let mut state = self.state.lock();
         let end = self.watermark.end();
-        state.start_keeping(end);
+        state.start_retaining(end);
         let first = state.segments.start();
         if from.0 < first || from.0 > end {
             return Err(OutOfBacklog { from, first: Offset(first), end: Offset(end) });
@@ -370,7 +368,7 @@ impl Log {
         Ok(Reader::new(Arc::clone(self), self.generation(), position))
     }
 
-    /// Adds a waker that [`Log::wake_readers`] calls when the reader sleeps for which this was called.
+    /// Registers a waker, which [`Log::wake_readers`] calls if the subscribing reader is asleep.
     pub fn subscribe(&self, waker: Waker) -> Sleeper {
         let mut wakers = self.wakers.lock();
         let sleeper = Sleeper { bit: bit_of(wakers.len()) };
@@ -378,14 +376,14 @@ impl Log {
         sleeper
     }
 
-    /// Declares `who` asleep until the log moves beyond `seen`. False if it already has: read first, then
-    /// ask again. Its waker is called once the log has moved.
-    pub fn may_sleep(&self, who: Sleeper, seen: Offset) -> bool {
-        self.watermark.may_sleep(who.bit, seen.0)
+    /// Marks `subscriber` as asleep until the log advances beyond `seen`, at which point its waker is called. Returns false if
+    /// the log has already advanced; the caller must then read and try again.
+    pub fn may_sleep(&self, subscriber: Sleeper, seen: Offset) -> bool {
+        self.watermark.may_sleep(subscriber.bit, seen.0)
     }
 
-    /// Wakes sleeping readers; true if there was one. Called once per loop turn by those who append, not
-    /// per append; costs a fence and a load if nobody sleeps.
+    /// Wakes sleeping readers and returns whether there were any. Writers call this once per event loop iteration, not
+    /// per append. Costs a fence and a load if no reader is asleep.
     pub fn wake_readers(&self) -> bool {
         let sleepers = self.watermark.take_sleepers();
         if sleepers != 0 {
@@ -399,7 +397,8 @@ impl Log {
         sleepers != 0
     }
 
-    /// Counts the histories that the log has had: what was read of it belongs to the present one if this is as it was.
+    /// Returns the number of times the replication history has been replaced. If it is unchanged, the bytes read in the
+    /// meantime belong to the current history.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -408,7 +407,7 @@ impl Log {
         self.state.lock()
     }
 
-    /// A reader has left a segment behind.
+    /// Frees segments after a reader has finished one.
     pub(crate) fn free_unneeded(&self) {
         let mut state = self.state.lock();
         state.free(self.watermark.end());
@@ -423,30 +422,30 @@ impl Log {
 }
 
 impl State {
-    /// Where the reader is that lacks most, those left out that are pinned.
+    /// Returns the position of the slowest reader that is not pinned.
     fn slowest(&self) -> Option<u64> {
         let readers = self.readers.iter().filter(|reader| !reader.is_pinned);
         readers.map(|reader| reader.at.load(Ordering::Acquire)).min()
     }
 
-    fn keeps(&self) -> bool {
+    fn is_retaining(&self) -> bool {
         self.backlog.is_some() || !self.readers.is_empty()
     }
 
-    /// Makes the segments continue at `end` if nothing was kept until now.
-    fn start_keeping(&mut self, end: u64) {
-        if !self.keeps() {
+    /// Restarts the segments at `end` if no bytes were being retained.
+    fn start_retaining(&mut self, end: u64) {
+        if !self.is_retaining() {
             self.segments.clear(end);
         }
     }
 
-    /// Adds bytes at `end` and returns the end behind them.
+    /// Appends bytes at `end` and returns the new end offset.
     #[inline]
     fn push(&mut self, end: u64, bytes: &[u8]) -> u64 {
         let new_end = end + bytes.len() as u64;
-        if self.keeps() {
+        if self.is_retaining() {
             let sealed = self.segments.push(bytes);
-            debug_assert_eq!(self.segments.end(), new_end, "what is kept ends where the log ends");
+            debug_assert_eq!(self.segments.end(), new_end, "the segments end where the log ends");
             if sealed {
                 self.trim(new_end);
             }
@@ -454,7 +453,7 @@ impl State {
         new_end
     }
 
-    /// As [`State::push`], for `SELECT db`.
+    /// Like [`State::push`], for `SELECT db`.
     fn push_select(&mut self, end: u64, db: u32) -> u64 {
         let mut select = std::mem::take(&mut self.select);
         select.clear();
@@ -464,25 +463,25 @@ impl State {
         end
     }
 
-    /// As [`State::trim`], after something that wanted more: what is free is given back.
+    /// Like [`State::trim`], but also frees the spare segment. Called when less needs to be retained.
     fn shrink(&mut self, end: u64) {
         self.trim(end);
         self.segments.drop_spare();
     }
 
-    /// Notes whether a pinned reader lacks too much, and frees what nobody needs.
+    /// Updates whether a pinned reader lags too far, and frees segments that are no longer needed.
     fn trim(&mut self, end: u64) {
         let pinned = self.readers.iter().filter(|reader| reader.is_pinned);
         let read_until = pinned.map(|reader| reader.at.load(Ordering::Acquire)).min();
-        self.detours.trim(read_until.unwrap_or(u64::MAX));
-        let lacking = read_until.map_or(0, |at| end.saturating_sub(at)) + self.detours.bytes();
-        self.is_full = lacking > self.pinned_bytes_max;
+        self.overrides.trim(read_until.unwrap_or(u64::MAX));
+        let lag = read_until.map_or(0, |at| end.saturating_sub(at)) + self.overrides.bytes();
+        self.is_full = lag > self.pinned_bytes_max;
         self.free(end);
     }
 
-    /// Frees what neither the backlog nor a reader within its limit needs.
+    /// Frees the segments that neither the backlog nor a reader within its lag limit needs.
     fn free(&mut self, end: u64) {
-        if !self.keeps() {
+        if !self.is_retaining() {
             self.segments.clear(end);
             return;
         }

@@ -1,39 +1,39 @@
-//! A cursor in the log: a replica link, a file writer, an archive.
+//! A cursor in the log, used by a replica link, the AOF writer or an archive.
 //!
-//! A reader copies sealed segments without the log's lock, and the open tail under it in pieces of
-//! at most [`TAIL_COPY_BYTES_MAX`], so that it never holds up writers for long. While it exists the
-//! log keeps what it has not read, up to the log's limit; a reader that falls further behind gets
-//! [`ReadError::Lagged`] and must begin anew (a replica: by a full sync).
+//! A reader copies sealed segments without the log's lock. It copies the open tail under the lock, at most
+//! [`TAIL_COPY_BYTES_MAX`] at a time, so that it never blocks writers for long. The log retains a reader's unread bytes
+//! up to a limit. A reader that lags further gets [`ReadError::Lagged`] and must start over, which for a replica means
+//! a full sync.
 
 use crate::atomic::Ordering;
 use crate::log::{Cursor, Log};
-use crate::segments::{Located, Segment};
+use crate::segments::{Location, Segment};
 use base::Offset;
 use std::sync::Arc;
 
-/// The bytes copied from the tail under one locking of the log.
+/// The maximum number of bytes copied from the tail per acquisition of the log's lock.
 pub const TAIL_COPY_BYTES_MAX: usize = 64 * 1024;
 
-/// The asked position is not held any more, or does not exist yet.
+/// The requested offset is no longer retained, or does not exist yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("offset {from} lies outside of the held log {first}..{end}")]
+#[error("offset {from} is outside the replication backlog {first}..{end}")]
 pub struct OutOfBacklog {
-    /// The position asked for.
+    /// The requested offset.
     pub from: Offset,
-    /// The first held position.
+    /// The first retained offset.
     pub first: Offset,
     /// The end of the log.
     pub end: Offset,
 }
 
-/// Why a reader cannot go on.
+/// The reason why a reader cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The reader was too slow: the bytes at its position were freed.
-    #[error("the reader fell behind the held part of the log")]
+    #[error("the reader lags too far behind; its position is no longer in the replication log")]
     Lagged,
-    /// The log was reset to another history.
-    #[error("the history of the log was replaced")]
+    /// The log was reset to another replication history.
+    #[error("the replication history was replaced")]
     HistoryReplaced,
 }
 
@@ -51,10 +51,10 @@ impl Reader {
         Reader { log, generation, position, segment: None }
     }
 
-    /// Appends at most `max` bytes to `out` and moves on. Zero means that everything was read.
+    /// Appends at most `max` bytes to `out`, advances, and returns their number. Returns 0 at the end of the log.
     ///
     /// # Errors
-    /// When the position is not held any more; every later read fails as well.
+    /// Returns an error if the position is no longer retained. All later reads also fail.
     pub fn read(&mut self, max: usize, out: &mut Vec<u8>) -> Result<usize, ReadError> {
         let mut copied = 0;
         while copied < max {
@@ -67,22 +67,22 @@ impl Reader {
         Ok(copied)
     }
 
-    /// As [`Reader::read`], for the append-only file, which has some bytes in another way ([`crate::Detours`]). True if
-    /// there was such a difference; then somewhat more than `max` may come, but never more than whole batches.
+    /// Like [`Reader::read`], but applies the AOF overrides ([`crate::Detours`]). Returns whether an override was
+    /// applied. In that case the output can exceed `max`, but never extends past the end of a batch.
     ///
     /// # Errors
-    /// As above.
+    /// Same as for `read`.
     pub fn read_for_file(&mut self, max: usize, out: &mut Vec<u8>) -> Result<bool, ReadError> {
-        let (end, mut has_parted) = (self.position().0.saturating_add(max as u64), false);
+        let (end, mut has_diverged) = (self.position().0.saturating_add(max as u64), false);
         while self.position().0 < end {
             let position = self.position().0;
             let log = Arc::clone(&self.log);
             let state = log.state();
-            let next = state.detours.next(position).filter(|(at, _)| *at < end);
-            if let Some((_, detour)) = next.filter(|(at, _)| *at == position) {
-                out.extend_from_slice(&detour.instead);
-                self.position.at.store(detour.end(), Ordering::Release);
-                has_parted = true;
+            let next = state.overrides.next(position).filter(|(at, _)| *at < end);
+            if let Some((_, entry)) = next.filter(|(at, _)| *at == position) {
+                out.extend_from_slice(&entry.replacement);
+                self.position.at.store(entry.end(), Ordering::Release);
+                has_diverged = true;
                 continue;
             }
             let until = next.map_or(end, |(at, _)| at);
@@ -91,7 +91,7 @@ impl Reader {
                 break;
             }
         }
-        Ok(has_parted)
+        Ok(has_diverged)
     }
 
     fn read_piece(&mut self, max: usize, out: &mut Vec<u8>) -> Result<usize, ReadError> {
@@ -110,9 +110,9 @@ impl Reader {
                 return Err(ReadError::HistoryReplaced);
             }
             match state.segments.locate(position) {
-                Located::Absent => return Err(ReadError::Lagged),
-                Located::Tail(bytes) => copy(bytes, max.min(TAIL_COPY_BYTES_MAX), out),
-                Located::Sealed(segment) => {
+                Location::Absent => return Err(ReadError::Lagged),
+                Location::Tail(bytes) => copy(bytes, max.min(TAIL_COPY_BYTES_MAX), out),
+                Location::Sealed(segment) => {
                     drop(state);
                     let copied = copy(segment.from(position), max, out);
                     self.segment = Some(segment);
@@ -124,7 +124,7 @@ impl Reader {
         };
         let position = position + copied as u64;
         self.position.at.store(position, Ordering::Release);
-        // What was read to its end is the log's to free, which writers may not come to for long.
+        // Free the finished segment now, because the next write may not come for a long time.
         if self.segment.as_ref().is_some_and(|segment| segment.from(position).is_empty()) {
             self.segment = None;
             self.log.free_unneeded();
@@ -132,23 +132,23 @@ impl Reader {
         Ok(copied)
     }
 
-    /// After a pinned reader has read: true if the log was full and is not any more, so that those who
-    /// wait to write should be woken.
-    pub fn makes_room(&self) -> bool {
+    /// Called after a pinned reader has read. Returns true if the log was full and no longer is, in which case the
+    /// caller must wake waiting writers.
+    pub fn releases_backpressure(&self) -> bool {
         self.log.note_read()
     }
 
-    /// Whether the log still has the history in which the reader began.
+    /// Returns whether the log still has the replication history in which the reader started.
     pub fn is_current(&self) -> bool {
         self.log.generation() == self.generation
     }
 
-    /// The next offset to be read.
+    /// Returns the next offset to be read.
     pub fn position(&self) -> Offset {
         Offset(self.position.at.load(Ordering::Relaxed))
     }
 
-    /// The bytes between the position and the end of the log.
+    /// Returns the number of bytes between the position and the end of the log.
     pub fn lag(&self) -> u64 {
         self.log.end() - self.position()
     }

@@ -1,18 +1,18 @@
-//! The bytes of the log that are still held: sealed segments that are shared, and one open tail.
+//! The retained bytes of the log: shared sealed segments and one open tail.
 //!
 //! ```text
 //! start                                                    end
 //! | sealed (Arc) | sealed (Arc) | sealed (Arc) | tail, growing
 //! ```
 //!
-//! A segment is sealed when it is full and never changes afterwards, so readers copy from it
-//! without the log's lock. A freed segment is kept for the next tail: in the steady state the log
-//! allocates nothing and its pages are already mapped.
+//! A segment is sealed when it is full and is immutable afterwards, so readers copy from it without the log's lock. A
+//! freed segment is reused as the next tail, so in the steady state the log allocates nothing and its pages are already
+//! mapped.
 //!
-//! Invariant: the segments are contiguous; each ends at a multiple of [`SEGMENT_BYTES`], and so has that size but for the
-//! first and the tail.
+//! Invariant: the segments are contiguous. Each sealed segment ends at a multiple of [`SEGMENT_BYTES`], so all but the
+//! first have exactly that size.
 
-use crate::sums::{Sums, border};
+use crate::checksums::{BlockChecksums, block_start};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use structures::Lines;
@@ -20,11 +20,11 @@ use structures::Lines;
 /// The size of a segment.
 pub const SEGMENT_BYTES: usize = 1 << 20;
 
-/// How far behind the end of the tail memory is fetched. A segment has left the processor's caches when it is used again,
-/// and the log's lock cannot be let go before what was written under it has arrived.
+/// The prefetch distance past the end of the tail. A reused segment is no longer in the CPU caches, and the log's lock
+/// cannot be released until the stores made under it have completed.
 const AHEAD_BYTES: usize = 512;
 
-/// Bytes that will never change, beginning at offset `start`.
+/// Immutable bytes that start at offset `start`.
 #[derive(Debug)]
 pub(crate) struct Segment {
     start: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// The bytes from offset `position` on, or nothing if they are not in this segment.
+    /// Returns the bytes from offset `position` onwards, or an empty slice if the offset is not in this segment.
     pub(crate) fn from(&self, position: u64) -> &[u8] {
         let skip = position.checked_sub(self.start).and_then(|skip| usize::try_from(skip).ok());
         skip.and_then(|skip| self.bytes.get(skip..)).unwrap_or_default()
@@ -43,50 +43,50 @@ impl Segment {
     }
 }
 
-/// Where the bytes of a position are.
+/// The location of the bytes at an offset.
 #[derive(Debug)]
-pub(crate) enum Located<'a> {
+pub(crate) enum Location<'a> {
     /// In a sealed segment, to be read without the lock.
     Sealed(Arc<Segment>),
-    /// In the tail: the bytes from the position on.
+    /// In the tail. Contains the bytes from the offset onwards.
     Tail(&'a [u8]),
-    /// No longer, or not yet, held.
+    /// Already freed, or not yet written.
     Absent,
 }
 
-/// The held bytes.
+/// The retained bytes.
 #[derive(Debug)]
 pub(crate) struct Segments {
     sealed: VecDeque<Arc<Segment>>,
     tail: Segment,
     spare: Option<Vec<u8>>,
-    sums: Sums,
+    checksums: BlockChecksums,
 }
 
 impl Segments {
-    /// No bytes, at offset `at`.
+    /// Creates empty storage at offset `at`.
     pub(crate) fn new(at: u64) -> Segments {
         let tail = Segment { start: at, bytes: Vec::new() };
-        Segments { sealed: VecDeque::new(), tail, spare: None, sums: Sums::new(at) }
+        Segments { sealed: VecDeque::new(), tail, spare: None, checksums: BlockChecksums::new(at) }
     }
 
-    /// The first held offset.
+    /// Returns the first retained offset.
     pub(crate) fn start(&self) -> u64 {
         self.sealed.front().map_or(self.tail.start, |first| first.start)
     }
 
-    /// The offset behind the last held byte.
+    /// Returns the offset after the last retained byte.
     pub(crate) fn end(&self) -> u64 {
         self.tail.end()
     }
 
-    /// The memory that is taken.
+    /// Returns the memory in use, in bytes.
     pub(crate) fn memory(&self) -> usize {
         let spare = self.spare.as_ref().map_or(0, Vec::capacity);
         self.sealed.len() * SEGMENT_BYTES + self.tail.bytes.capacity() + spare
     }
 
-    /// Adds bytes behind the end. True if a segment was sealed, so that trimming may free one.
+    /// Appends bytes. Returns true if a segment was sealed, in which case trimming may free one.
     pub(crate) fn push(&mut self, mut bytes: &[u8]) -> bool {
         let mut sealed = false;
         while !bytes.is_empty() {
@@ -94,11 +94,11 @@ impl Segments {
                 let fresh = self.spare.take();
                 self.tail.bytes = fresh.unwrap_or_else(|| Vec::with_capacity(SEGMENT_BYTES));
             }
-            let room = self.room();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
+            let free_bytes = self.free_bytes();
+            let (now, later) = bytes.split_at(free_bytes.min(bytes.len()));
             self.tail.bytes.extend_from_slice(now);
             bytes = later;
-            if now.len() == room {
+            if now.len() == free_bytes {
                 self.seal();
                 sealed = true;
             }
@@ -107,19 +107,19 @@ impl Segments {
         sealed
     }
 
-    /// What the tail takes before it ends at a border.
-    fn room(&self) -> usize {
+    /// Returns the number of bytes until the tail reaches a segment boundary.
+    fn free_bytes(&self) -> usize {
         SEGMENT_BYTES - usize::try_from(self.tail.end() % SEGMENT_BYTES as u64).unwrap_or_default()
     }
 
     fn seal(&mut self) {
-        self.sums.add(&self.tail.bytes);
+        self.checksums.add(&self.tail.bytes);
         let next = Segment { start: self.tail.end(), bytes: Vec::new() };
         let full = std::mem::replace(&mut self.tail, next);
         self.sealed.push_back(Arc::new(full));
     }
 
-    /// Frees the segments that lie wholly before `floor`.
+    /// Frees the segments that end at or before `floor`.
     pub(crate) fn trim(&mut self, floor: u64) {
         while self.sealed.front().is_some_and(|first| first.end() <= floor) {
             if let Some(freed) = self.sealed.pop_front() {
@@ -128,7 +128,7 @@ impl Segments {
         }
     }
 
-    /// Gives back what is kept for the next tail.
+    /// Frees the spare segment.
     pub(crate) fn drop_spare(&mut self) {
         self.spare = None;
     }
@@ -142,44 +142,45 @@ impl Segments {
         }
     }
 
-    /// Forgets every byte and stands at offset `at`.
+    /// Discards all bytes and restarts at offset `at`.
     pub(crate) fn clear(&mut self, at: u64) {
         *self = Segments::new(at);
     }
 
-    /// The first border from which on the stream is summed.
+    /// Returns the first segment boundary from which checksums are available.
     pub(crate) fn summed_from(&self) -> u64 {
-        self.sums.from()
+        self.checksums.from()
     }
 
-    /// The sum of the stream between a border and `to`; `None` if it is not known. O(bytes behind the last border).
+    /// Returns the checksum of the stream from the boundary `from` to `to`, or `None` if it is unavailable. O(bytes
+    /// after the last boundary).
     pub(crate) fn sum(&self, from: u64, to: u64) -> Option<u64> {
-        let last = border(to);
+        let last = block_start(to);
         let len = usize::try_from(to - last).ok()?;
         let tail = match self.locate(last) {
             _ if len == 0 => Some(&[][..]),
-            Located::Tail(bytes) => bytes.get(..len),
-            Located::Sealed(segment) => {
-                return self.sums.of(from, last, segment.from(last).get(..len)?);
+            Location::Tail(bytes) => bytes.get(..len),
+            Location::Sealed(segment) => {
+                return self.checksums.of(from, last, segment.from(last).get(..len)?);
             }
-            Located::Absent => None,
+            Location::Absent => None,
         };
-        self.sums.of(from, last, tail?)
+        self.checksums.of(from, last, tail?)
     }
 
-    /// Where the bytes at `position` are. O(log segments).
-    pub(crate) fn locate(&self, position: u64) -> Located<'_> {
+    /// Locates the bytes at `position`. O(log segments).
+    pub(crate) fn locate(&self, position: u64) -> Location<'_> {
         if position >= self.tail.start {
             return if position <= self.tail.end() {
-                Located::Tail(self.tail.from(position))
+                Location::Tail(self.tail.from(position))
             } else {
-                Located::Absent
+                Location::Absent
             };
         }
         let behind = self.sealed.partition_point(|segment| segment.end() <= position);
         match self.sealed.get(behind) {
-            Some(segment) if segment.start <= position => Located::Sealed(Arc::clone(segment)),
-            _ => Located::Absent,
+            Some(segment) if segment.start <= position => Location::Sealed(Arc::clone(segment)),
+            _ => Location::Absent,
         }
     }
 }
@@ -200,13 +201,13 @@ mod tests {
             assert_eq!(segments.start(), start, "floor {floor}");
         }
         assert!(segments.spare.is_some());
-        assert!(matches!(segments.locate(7), Located::Absent));
-        assert!(matches!(segments.locate(2 * size), Located::Tail(bytes) if bytes == [2; 17]));
-        assert!(matches!(segments.locate(18 + 2 * size), Located::Absent));
+        assert!(matches!(segments.locate(7), Location::Absent));
+        assert!(matches!(segments.locate(2 * size), Location::Tail(bytes) if bytes == [2; 17]));
+        assert!(matches!(segments.locate(18 + 2 * size), Location::Absent));
     }
 
     #[test]
-    fn the_same_stream_has_the_same_sums_wherever_it_is_held_from() {
+    fn checksums_do_not_depend_on_the_retained_range() {
         let size = SEGMENT_BYTES as u64;
         let stream: Vec<u8> = (0..=252).cycle().take(4 * SEGMENT_BYTES + 100).collect();
         let held = |from: usize, change: Option<usize>, pieces: usize| {
@@ -217,7 +218,7 @@ mod tests {
             for piece in stream[from..].chunks(pieces) {
                 segments.push(piece);
             }
-            // Sums outlive the bytes.
+            // Checksums outlive the bytes.
             segments.trim(3 * size);
             segments
         };
@@ -232,7 +233,7 @@ mod tests {
                 assert_eq!(sum == other, changed as u64 >= to, "{changed} differs, up to {to}");
             }
         }
-        // Before the first border, not at a border, of freed bytes, of bytes to come, backwards.
+        // Before the first boundary, unaligned, freed bytes, future bytes, and a reversed range.
         for (from, to) in [(0, 2 * size), (size + 1, 2 * size), (size, 2 * size + 1)] {
             assert_eq!(late.sum(from, to), None, "{from} to {to}");
         }

@@ -1,13 +1,13 @@
-//! The published end of the log and the flags of sleeping readers: the only lock-free piece.
+//! The published end of the log and the flags of sleeping readers. This is the only lock-free part of the log.
 //!
-//! Two orders matter. A reader that sees an end must see the bytes before it (release, acquire). And
-//! an appender that publishes and then looks for sleepers must not miss a reader that declared
-//! itself asleep and then looked at the end: both sides write, fence, read, so at least one of them
-//! sees the other (`tests/model.rs` checks this with loom, which compiles this file once more).
+//! It needs two ordering guarantees. A reader that sees an end offset must see the bytes before it (release, acquire).
+//! An appender that publishes and then checks for sleepers must not miss a reader that marked itself asleep and then
+//! checked the end. Both sides write, fence and read, so at least one sees the other. `tests/model.rs` compiles this
+//! file with loom to verify this.
 
 use super::atomic::{AtomicU64, Ordering, fence};
 
-/// The end of the log, and who waits for it to move, a bit each.
+/// The end of the log, and one bit for each reader that waits for it to advance.
 #[derive(Debug)]
 pub(crate) struct Watermark {
     end: AtomicU64,
@@ -24,20 +24,20 @@ impl Watermark {
         self.end.store(end, Ordering::Release);
     }
 
-    /// The last published end.
+    /// Returns the last published end.
     pub(crate) fn end(&self) -> u64 {
         self.end.load(Ordering::Acquire)
     }
 
-    /// Declares the reader of bit `who`, which has seen `seen`, asleep. False if the end has moved since:
-    /// the reader must read first.
-    pub(crate) fn may_sleep(&self, who: u64, seen: u64) -> bool {
-        self.sleeping.fetch_or(who, Ordering::Relaxed);
+    /// Marks the reader with bit `reader_bit`, which has read up to `seen`, as asleep. Returns false if the end has advanced
+    /// since, in which case the reader must read first.
+    pub(crate) fn may_sleep(&self, reader_bit: u64, seen: u64) -> bool {
+        self.sleeping.fetch_or(reader_bit, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         self.end() == seen
     }
 
-    /// Who sleeps, told once. Called by appenders after they published.
+    /// Returns and clears the bits of the sleeping readers. Appenders call this after publishing.
     pub(crate) fn take_sleepers(&self) -> u64 {
         fence(Ordering::SeqCst);
         if self.sleeping.load(Ordering::Relaxed) == 0 {

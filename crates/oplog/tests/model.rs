@@ -1,5 +1,5 @@
-//! The lock-free piece of the log, `src/watermark.rs`, compiled with loom's atomics: every
-//! interleaving and every allowed reordering of an appender and a reader is tried.
+//! Compiles `src/watermark.rs`, the lock-free part of the log, with loom's atomics, and explores every interleaving and
+//! permitted reordering of an appender and a reader.
 
 mod atomic {
     pub(crate) use loom::sync::atomic::{AtomicU64, Ordering, fence};
@@ -14,7 +14,7 @@ use loom::thread;
 use watermark::Watermark;
 
 #[test]
-fn who_sees_the_end_sees_the_bytes() {
+fn reader_that_sees_the_end_sees_the_bytes() {
     loom::model(|| {
         let shared = Arc::new((Watermark::new(0), AtomicU64::new(0)));
         let appender = Arc::clone(&shared);
@@ -43,12 +43,12 @@ fn no_sleeper_is_missed() {
         let slept = shared.0.may_sleep(1, 0);
         thread.join().unwrap();
         let woken = shared.1.load(Ordering::Relaxed);
-        assert!(!slept || woken, "the reader sleeps and nobody wakes it");
+        assert!(!slept || woken, "the reader sleeps and is never woken");
     });
 }
 
 #[test]
-fn each_sleeper_is_seen_by_itself() {
+fn sleepers_are_tracked_independently() {
     loom::model(|| {
         let shared = Arc::new((Watermark::new(0), AtomicU64::new(0)));
         let sleepers: Vec<_> = (0..2)
@@ -61,7 +61,7 @@ fn each_sleeper_is_seen_by_itself() {
         let mut woken = shared.0.take_sleepers();
         let slept = sleepers.into_iter().map(|sleeper| sleeper.join().unwrap());
         for (index, slept) in slept.enumerate() {
-            assert!(!slept || woken & 1 == 1, "reader {index} sleeps and nobody wakes it");
+            assert!(!slept || woken & 1 == 1, "reader {index} sleeps and is never woken");
             woken >>= 1;
         }
     });

@@ -1,23 +1,23 @@
-//! The append-only file of a node: every write, in files beside each other, without a fork.
+//! The append-only file (AOF) of a node, which records every write in a set of files, without forking.
 //!
-//! The file is the ordered log, cut into increments, behind a snapshot of the cut: a cursor on the log
-//! and a thread of its own ([`writer`]), so that a slow disk stalls no loop. Replies wait at the
-//! [`engine::barrier`] until their writes are written, or synced, as `appendfsync` wants it; under
-//! `everysec` they also wait while a sync is overdue, so that what a power cut can cost stays within a
-//! second. A rewrite is a walk into a new base (`rewrite.rs`), while the log goes on in a new increment.
+//! The AOF is a snapshot followed by the replication log from the snapshot point, split into incremental files. A
+//! dedicated thread ([`writer`]) reads the log, so that a slow disk stalls no event loop. Replies wait at the
+//! [`engine::barrier`] until their writes are written or synced, depending on `appendfsync`. With `everysec` they also
+//! wait while a sync is overdue, which limits the loss from a power failure to 1 s. A rewrite scans the keyspace into a
+//! new base file (`rewrite.rs`) while the log continues in a new incremental file.
 //!
 //! ```text
-//! off --appendonly yes--> beginning --base durable--> on --appendonly no--> off
-//!                             ^                        | a sync fails, or the log's history is replaced
-//!                             +--------- lost <--------+
+//! off --appendonly yes--> starting --base durable--> on --appendonly no--> off
+//!                             ^                       | a sync fails, or the replication history is replaced
+//!                             +-------- lost <--------+
 //! ```
 //!
-//! While beginning or lost, what is on the disk is what was there before. A lost file refuses writes if
-//! it was lost to an error, and begins anew from memory; until it has its base no reply to a write leaves,
-//! since a start would load what was there before.
+//! In the starting and lost states, the disk still holds the previous data. A lost AOF is recreated from memory, and
+//! writes are refused if an error caused the loss. Replies to writes are held until the new base file exists, because a
+//! restart would load the previous data.
 //!
-//! Invariant: one rewrite at a time. Each has a number, which is under way from [`rewrite()`] until
-//! the writer has ended that number, or the file is turned off; what comes of an older one does not end it.
+//! Invariant: at most one rewrite runs at a time. Each has a number, and is in progress from [`rewrite()`] until the
+//! writer finishes that number or the AOF is turned off. The result of an older rewrite does not end it.
 
 mod commands;
 mod directory;
@@ -28,55 +28,55 @@ mod rewrite;
 mod writer;
 
 pub use directory::directory;
-pub use writer::{Tail, start};
+pub use writer::{AofTail, start};
 
-use crate::snapshot::{self, Cut};
+use crate::snapshot::{self, SnapshotPoint};
 use base::Millis;
 use engine::Node;
 use handle::{Handle, Request};
 use keyspace::Exclusive;
 
-/// Why a rewrite does not begin.
+/// The reason why a rewrite cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RewriteRefusal {
-    /// One is under way.
+    /// A rewrite is already in progress.
     Running,
-    /// Too many walks are, or nobody writes files.
+    /// Too many snapshot scans are running, or the AOF writer is unavailable.
     NotNow,
 }
 
-/// When the disk has not answered for so long, reads do not wait for it any more.
+/// How long a disk operation may block before reads stop waiting for it.
 const STALL: Millis = Millis(2_000);
 
-/// The rules of the file of `node` have changed.
+/// Notifies the AOF writer of `node` that its settings have changed.
 pub fn rules_changed(node: &Node) {
     if let Some(writer) = Handle::of(node) {
         writer.send(Request::Settings);
     }
 }
 
-/// `appendonly` has changed: the file is begun, as soon as that can be, or ended. The caller has the whole
-/// keyspace alone.
+/// Applies a change of `appendonly`: starts the AOF as soon as possible, or closes it. The caller has exclusive access
+/// to the keyspace.
 pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
-    let (is_open, is_to_be_closed) = {
+    let (is_open, needs_closing) = {
         let facts = node.append_only.facts();
-        // One that was lost is not open, but may refuse writes and be about to begin anew.
+        // A lost AOF is not open, but may be refusing writes or be scheduled to restart.
         (facts.is_open, facts.is_open || facts.error.is_some() || facts.scheduled.is_some())
     };
     let wanted = node.settings.appendonly.get() && Handle::of(node).is_some();
     if wanted && !is_open {
-        // One walk to the disk at a time is enough.
+        // Run only one snapshot scan to disk at a time.
         let waits = node.saves.state().running.is_some();
         if waits || begin(node, alone, true).is_err() {
             node.append_only.schedule(Millis(0));
         }
-    } else if !wanted && is_to_be_closed {
+    } else if !wanted && needs_closing {
         let mut facts = node.append_only.facts();
         let was_rewriting = facts.is_rewriting();
         (facts.is_open, facts.rewrite_began, facts.scheduled) = (false, None, None);
         drop(facts);
         if was_rewriting {
-            tracing::info!("Killing AOF child: the rewrite under way is given up");
+            tracing::info!("Killing AOF child: the rewrite in progress is aborted");
         }
         if let Some(writer) = Handle::of(node) {
             writer.send(Request::Close);
@@ -84,34 +84,34 @@ pub fn toggled(node: &Node, alone: &Exclusive<'_>) {
     }
     rules_changed(node);
     if node.replication.anyone_waits() {
-        // For a file that there will not be.
+        // Wake the clients that wait for the AOF, which may no longer exist.
         node.wake_loops();
     }
 }
 
-/// Begins a rewrite. The caller has the whole keyspace alone.
+/// Starts a rewrite. The caller has exclusive access to the keyspace.
 ///
 /// # Errors
-/// [`RewriteRefusal`].
+/// Returns [`RewriteRefusal`] if the rewrite cannot start.
 pub fn rewrite(node: &Node, alone: &Exclusive<'_>) -> Result<(), RewriteRefusal> {
     begin(node, alone, node.settings.appendonly.get())
 }
 
-/// Begins a rewrite, and with it the file if it is off and `opens`.
+/// Starts a rewrite. If `opens` is set and the AOF is off, also starts the AOF.
 fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteRefusal> {
-    let writer = Handle::of(node).filter(|_| !node.failure.is_there());
+    let writer = Handle::of(node).filter(|_| !node.failure.has_failed());
     let writer = writer.ok_or(RewriteRefusal::NotNow)?;
     if node.append_only.facts().is_rewriting() {
         return Err(RewriteRefusal::Running);
     }
-    let cut =
-        Cut::take(node, alone, snapshot::dialect(&node.settings)).ok_or(RewriteRefusal::NotNow)?;
-    let Ok(reader) = node.log.pinned_reader(cut.offset) else {
-        cut.discard(node);
+    let point = SnapshotPoint::take(node, alone, snapshot::dialect(&node.settings))
+        .ok_or(RewriteRefusal::NotNow)?;
+    let Ok(reader) = node.log.pinned_reader(point.offset) else {
+        point.discard(node);
         return Err(RewriteRefusal::NotNow);
     };
     if opens {
-        writer.roll_at(cut.offset);
+        writer.roll_at(point.offset);
     }
     let mut facts = node.append_only.facts();
     facts.is_open |= opens;
@@ -121,15 +121,17 @@ fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteR
     let number = facts.rewrites_begun;
     drop(facts);
     // No command can express module auxiliary data.
-    let is_snapshot = node.settings.aof_use_rdb_preamble.get() || cut.has_module_data();
+    let is_snapshot = node.settings.aof_use_rdb_preamble.get() || point.has_module_data();
     let reader = opens.then_some(reader);
-    writer.send(Request::Rewrite { number, cut: Box::new(cut), reader, is_snapshot });
+    writer.send(Request::Rewrite { number, point: Box::new(point), reader, is_snapshot });
     Ok(())
 }
 
-/// Whether a rewrite is due at `now`: one was asked for, or the file has grown by so much.
+/// Returns whether a rewrite is due at `now`, because one was scheduled or the AOF has grown past the threshold.
 pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
-    if Handle::of(node).is_none() || node.failure.is_there() || node.saves.state().running.is_some()
+    if Handle::of(node).is_none()
+        || node.failure.has_failed()
+        || node.saves.state().running.is_some()
     {
         return false;
     }
@@ -151,47 +153,47 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
     facts.is_open && percent > 0 && facts.size > least && growth >= percent
 }
 
-/// Lets reads go on if the disk does not answer: nobody knows when it will. Ten times a second.
-pub(crate) fn spare_reads(node: &Node, now: Millis) {
+/// Stops reads from waiting for the AOF while the disk is stalled, which can last indefinitely. Called every 100 ms.
+pub(crate) fn unblock_reads(node: &Node, now: Millis) {
     let Some(writer) = Handle::of(node) else { return };
     let stalls = || writer.is_busy_for(STALL, now);
     if !stalls() || !node.barrier.set_orders_reads(false) {
         return;
     }
     if stalls() {
-        tracing::warn!("The disk does not answer; reads go on, writes wait");
+        tracing::warn!("AOF disk I/O is stalled; reads continue, but writes are blocked");
         node.wake_loops();
     } else {
-        // It has answered just now.
+        // The disk operation has just completed.
         node.barrier.set_orders_reads(true);
     }
 }
 
-/// Waits until everything that is in the log now is durable in the file, if there is one.
+/// Waits until the current contents of the log are durable in the AOF, if there is one.
 ///
 /// # Errors
-/// The text of what went wrong.
+/// Returns the error message.
 pub fn flush(node: &Node) -> Result<(), String> {
-    Handle::of(node).map_or(Ok(()), |writer| writer.ask(Request::Flush))
+    Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Flush))
 }
 
-/// Waits until the rewrite under way has ended.
+/// Waits until the current rewrite has ended.
 ///
 /// # Errors
-/// The text of why it failed.
+/// Returns the error message if the rewrite failed.
 fn await_rewrite(node: &Node) -> Result<(), String> {
-    Handle::of(node).map_or(Ok(()), |writer| writer.ask(Request::Await))
+    Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Await))
 }
 
-/// As [`flush`], and nothing is written any more.
+/// Like [`flush`], but also stops the writer.
 ///
 /// # Errors
-/// The text of what went wrong; the file is closed all the same.
+/// Returns the error message. The AOF is closed regardless.
 pub fn stop(node: &Node) -> Result<(), String> {
-    Handle::of(node).map_or(Ok(()), |writer| writer.ask(Request::Stop))
+    Handle::of(node).map_or(Ok(()), |writer| writer.call(Request::Stop))
 }
 
-/// Sets why writes are refused, or that they are not.
+/// Sets or clears the error for which writes are refused.
 fn set_error(node: &Node, error: Option<String>) {
     let refuses = error.is_some();
     let before = std::mem::replace(&mut node.append_only.facts().error, error);

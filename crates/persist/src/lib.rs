@@ -1,11 +1,11 @@
-//! What keeps a node's data on disk, and reads them back: snapshots and append-only files.
+//! Persistence: saves a node's data as snapshots and append-only files, and loads it again.
 //!
-//! Both come from a *cut* ([`snapshot::Cut`]), an instant with the keyspace alone; the append-only file goes on from
-//! there with the log. The node knows of all this what it needs for its gates and INFO, as plain values that this
-//! crate sets: [`engine::saves`], [`engine::append_only`] and [`engine::walk_queues`].
+//! Both start from a *snapshot point* ([`snapshot::Cut`]), which is taken with exclusive access to the keyspace. The
+//! AOF continues from there with the replication log. The node reads the state that it needs for admission checks and
+//! INFO from plain values that this crate sets: [`engine::saves`], [`engine::append_only`] and [`engine::snapshot_queues`].
 
 pub mod append_only;
-pub mod known;
+pub mod inventory;
 pub mod snapshot;
 mod tick;
 

@@ -1,15 +1,15 @@
-//! Saving the data set without a fork: the cut, and the walk's records.
+//! Saves the dataset without forking, using a snapshot point and a snapshot scan.
 //!
-//! [`Cut::take`] freezes an instant with the whole keyspace alone: the log's end, the replication id
-//! and the walk. [`Cut::write`] then runs the walk on the calling thread and writes a snapshot of
-//! that instant to any sink (a file, a replica's socket) while writes go on.
+//! [`SnapshotPoint::take`] briefly has exclusive access to the keyspace, records the end of the log and the replication ID, and
+//! starts the scan. [`SnapshotPoint::write`] then runs the scan on the calling thread and writes a snapshot of that instant to
+//! any sink, such as a file or a replica's socket, while writes continue.
 
-mod collected;
 mod delay;
-mod lent;
+mod fragmented;
 mod load;
 mod records;
 mod save;
+mod shared;
 mod spool;
 
 pub(crate) use delay::Delay;
@@ -21,79 +21,89 @@ use base::{Millis, Offset, RunId};
 use engine::Node;
 use engine::functions::Libraries;
 use engine::memory::used_memory;
-use keyspace::{Exclusive, Keyspace, Record, Step, Walk};
+use keyspace::{Exclusive, Keyspace, Record, SnapshotScan, Step};
 use rdb::{Dialect, Encoder, ModuleData};
-use records::{FLUSH_BYTES, Form, LIMITS, Recording, Records};
-use spool::{Limits, Piece};
+use records::{Encoding, FLUSH_BYTES, LIMITS, RecordSink, Records};
+use spool::{Chunk, Limits};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::{io, thread};
 
-/// Runs `write`, which writes the snapshot of `walk`; `None` if it panics. Nothing but the snapshot is lost then: a walk
-/// changes no data.
-pub fn catch<T>(walk: &Walk, write: impl FnOnce() -> T) -> Option<T> {
+/// Runs `write`, which writes the snapshot of `walk`, and returns `None` if it panics. Only the snapshot is lost in
+/// that case, because a scan does not modify data.
+pub fn catch<T>(walk: &SnapshotScan, write: impl FnOnce() -> T) -> Option<T> {
     let written = catch_unwind(AssertUnwindSafe(write));
     written.inspect_err(|_| walk.abort()).ok()
 }
 
-/// A frozen instant.
+/// A snapshot point: the state of a node at one instant.
 #[derive(Debug)]
-pub struct Cut {
-    walk: Arc<Walk>,
+pub struct SnapshotPoint {
+    walk: Arc<SnapshotScan>,
     records: Arc<Records>,
-    /// The log's end.
+    /// The end offset of the log.
     pub offset: Offset,
-    /// The name of the history.
+    /// The replication ID.
     pub replid: RunId,
-    /// The data are those of the history there.
-    is_of_history: bool,
-    /// Changes that the snapshot contains.
+    /// Whether the data matches the replication history at `offset`.
+    matches_history: bool,
+    /// The number of changes that the snapshot contains.
     pub changes: u64,
-    /// Where a replica's stream goes on, and that of a node that may become one; what a primary writes
-    /// begins with a SELECT.
+    /// The database in which the stream continues on a replica, or on a node that may become one. A primary's stream
+    /// starts with a SELECT.
     stream_db: u32,
     created: Millis,
     is_aof_base: bool,
-    /// It is of a node of a cluster with several databases.
+    /// Whether the node belongs to a cluster with multiple databases.
     has_cluster_databases: bool,
     module_data: Arc<[ModuleData]>,
-    /// Why the keys must not be sent to the replicas of this cut.
+    /// The reason why the keys must not be sent to the replicas of this snapshot.
     refusal: Option<String>,
     functions: Arc<Libraries>,
     counts: Vec<(u32, u64, u64)>,
 }
 
-impl Cut {
-    /// Cuts now, for a snapshot in the form of `dialect`. `None` if too many walks are under way. O(shards).
-    pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<Cut> {
+impl SnapshotPoint {
+    /// Takes a snapshot point for a snapshot in the format `dialect`. Returns `None` if too many scans are running.
+    /// O(shards).
+    pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
         let compression = node.settings.rdbcompression.get();
-        Cut::with_limits(node, alone, Form { compression, dialect }, LIMITS)
+        SnapshotPoint::with_limits(node, alone, Encoding { compression, dialect }, LIMITS)
     }
 
-    /// Cuts for a full sync. `None` also if the node has failed. If the replicas cannot load every key, writing the
-    /// keys fails, so that no replica comes up with a part of the data.
-    pub fn for_replicas(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<Cut> {
-        if node.failure.is_there() {
+    /// Takes a snapshot point for a full sync. Also returns `None` if the node has failed. If the replicas cannot load
+    /// every key, writing the keys fails, so that no replica starts with partial data.
+    pub fn for_replicas(
+        node: &Node,
+        alone: &Exclusive<'_>,
+        dialect: Dialect,
+    ) -> Option<SnapshotPoint> {
+        if node.failure.has_failed() {
             return None;
         }
-        let cut = Cut::take(node, alone, dialect)?;
-        Some(Cut { refusal: unloadable_keys(&node.keyspace, dialect), ..cut })
+        let cut = SnapshotPoint::take(node, alone, dialect)?;
+        Some(SnapshotPoint { refusal: unloadable_keys(&node.keyspace, dialect), ..cut })
     }
 
-    fn with_limits(node: &Node, alone: &Exclusive<'_>, form: Form, limits: Limits) -> Option<Cut> {
-        let queues = Arc::clone(&node.walk_queues);
-        let records = Arc::new(Records::new(form, node.told_clock(), limits, queues));
+    fn with_limits(
+        node: &Node,
+        alone: &Exclusive<'_>,
+        form: Encoding,
+        limits: Limits,
+    ) -> Option<SnapshotPoint> {
+        let queues = Arc::clone(&node.snapshot_queues);
+        let records = Arc::new(Records::new(form, node.snapshot_clock(), limits, queues));
         let replid = node.replication.state().history.replid;
-        let walk = node.keyspace.cut(alone, Box::new(Recording(Arc::clone(&records))))?;
+        let walk = node.keyspace.start_scan(alone, Box::new(RecordSink(Arc::clone(&records))))?;
         node.log.force_select();
-        Some(Cut {
+        Some(SnapshotPoint {
             walk,
             records,
             offset: node.log.end(),
             replid,
-            is_of_history: !node.failure.is_there(),
+            matches_history: !node.failure.has_failed(),
             changes: node.changes.load(Ordering::Acquire),
             stream_db: node.replication.stream_db(),
             created: base::clock::unix(),
@@ -106,12 +116,12 @@ impl Cut {
         })
     }
 
-    /// The walk, to abort it.
-    pub fn walk(&self) -> &Arc<Walk> {
+    /// Returns the snapshot scan, so that the caller can abort it.
+    pub fn walk(&self) -> &Arc<SnapshotScan> {
         &self.walk
     }
 
-    /// Whose form the snapshot has.
+    /// Returns the RDB dialect of the snapshot.
     pub fn dialect(&self) -> Dialect {
         self.records.form.dialect
     }
@@ -121,26 +131,26 @@ impl Cut {
         !self.module_data.is_empty()
     }
 
-    /// The keys that there are.
+    /// Returns the number of keys at the snapshot point.
     pub fn keys(&self) -> u64 {
         self.counts.iter().map(|(_, keys, _)| keys).sum()
     }
 
-    /// The database in which a replica's stream stands there.
+    /// Returns the database selected in a replica's stream at the snapshot point.
     pub fn stream_db(&self) -> u32 {
         self.stream_db
     }
 
-    /// Gives the walk up and takes it out of the shards.
+    /// Aborts the scan and unregisters it from the shards.
     pub fn discard(self, node: &Node) {
         self.walk.abort();
-        node.keyspace.walk(&self.walk, |_| false);
+        node.keyspace.run_scan(&self.walk, |_| false);
     }
 
-    /// Writes the snapshot as the base of an append-only file. Gives the number of keys.
+    /// Writes the snapshot as an AOF base file and returns the number of keys.
     ///
     /// # Errors
-    /// As [`Cut::write`].
+    /// Same as [`SnapshotPoint::write`].
     pub fn write_base<W: io::Write>(
         mut self,
         node: &Node,
@@ -150,10 +160,10 @@ impl Cut {
         self.write(node, writer, |_| true)
     }
 
-    /// Writes what the snapshot says of itself, and the functions if they are wanted, but no key.
+    /// Writes the snapshot's metadata and, if `has_functions` is set, the function libraries, but no keys.
     ///
     /// # Errors
-    /// Those of the sink.
+    /// Returns any error from the sink.
     pub fn write_without_keys<W: io::Write>(
         self,
         node: &Node,
@@ -168,13 +178,14 @@ impl Cut {
         written
     }
 
-    /// Writes the snapshot, calling `progress` with the number of keys written now and then; it ends
-    /// the walk by answering false. Gives the number of keys. Not inside a window of this thread.
+    /// Writes the snapshot and returns the number of keys. Periodically calls `progress` with the number of keys
+    /// written, and aborts the scan if it returns false. Must not be called while this thread is executing a request
+    /// batch.
     ///
     /// # Errors
-    /// Those of the sink, and of the file that takes what the sink is too slow for; `Interrupted` if the
-    /// walk was aborted, `OutOfMemory` if that file could not be made either and [`QUEUE_BYTES_MAX`] was
-    /// reached.
+    /// Returns errors from the sink, and from the spill file that buffers records for a slow sink. Returns
+    /// `Interrupted` if the scan was aborted, and `OutOfMemory` if the spill file is unavailable and
+    /// [`QUEUE_BYTES_MAX`] was reached.
     pub fn write<W: io::Write>(
         self,
         node: &Node,
@@ -188,7 +199,7 @@ impl Cut {
             let body = || spool.spill(&*node.disk, &directory);
             let spawned = thread::Builder::new().name("spill".into()).spawn_scoped(scope, body);
             if spawned.is_err() {
-                spool.do_without_file();
+                spool.disable_spilling();
             }
             self.write_records(node, writer, progress)
         })
@@ -200,10 +211,11 @@ impl Cut {
         writer: &mut rdb::Writer<W>,
         mut progress: impl FnMut(u64) -> bool,
     ) -> io::Result<u64> {
-        let mut sink = Sink { cut: self, writer, packing: self.records.form.packing(), db: None };
+        let mut sink =
+            Sink { cut: self, writer, compressor: self.records.form.compressor(), db: None };
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
         let mut delay = Delay::new(&node.settings.rdb_key_save_delay);
-        let complete = node.keyspace.walk(&self.walk, |step| {
+        let complete = node.keyspace.run_scan(&self.walk, |step| {
             if failure.is_some() {
                 return false;
             }
@@ -237,7 +249,7 @@ impl Cut {
             redis_version: spec::REDIS_VERSION,
             created: self.created,
             used_memory: used_memory(),
-            replication: self.is_of_history.then_some(rdb::Replication {
+            replication: self.matches_history.then_some(rdb::Replication {
                 stream_db: self.stream_db,
                 id: self.replid,
                 offset: self.offset,
@@ -250,7 +262,7 @@ impl Cut {
         Ok(())
     }
 
-    /// Writes what modules keep in front of the keys, or behind them.
+    /// Writes the module auxiliary data that goes before or after the keys.
     fn module_data<W: io::Write>(
         &self,
         writer: &mut rdb::Writer<W>,
@@ -261,73 +273,73 @@ impl Cut {
     }
 }
 
-/// Where a walk's records go.
+/// The destination of a scan's records.
 struct Sink<'a, W> {
-    cut: &'a Cut,
+    cut: &'a SnapshotPoint,
     writer: &'a mut rdb::Writer<W>,
-    packing: Encoder,
-    /// The database that the records belong to which are written now.
+    compressor: Encoder,
+    /// The currently selected database.
     db: Option<u32>,
 }
 
 impl<W: io::Write> Sink<'_, W> {
-    /// Writes what a step of the walk has left to be written.
+    /// Writes the records that are pending after one step of the scan.
     fn step(&mut self, step: Step<'_>) -> io::Result<()> {
         match step {
             Step::Entries => {
                 if self.cut.records.spool.memory_bytes() >= FLUSH_BYTES {
                     self.flush()?;
                 }
-                self.write_lent()?;
+                self.write_shared()?;
             }
             Step::Fragments(record) => self.write(record.db(), &record.take())?,
             Step::LastFragments(record) => self.end_record(record)?,
         }
-        if self.cut.records.spool.is_over() {
+        if self.cut.records.spool.has_overflowed() {
             return Err(io::ErrorKind::OutOfMemory.into());
         }
         Ok(())
     }
 
-    /// Writes the rest of a record. One that lacks members makes the snapshot worthless.
+    /// Writes the rest of a record. A record with missing members invalidates the snapshot.
     fn end_record(&mut self, record: &dyn Record) -> io::Result<()> {
         self.write(record.db(), &record.take())?;
-        let is_void = self.cut.records.spool.is_over() || self.cut.walk.is_aborted();
-        if is_void || record.is_whole() {
+        let is_void = self.cut.records.spool.has_overflowed() || self.cut.walk.is_aborted();
+        if is_void || record.is_complete() {
             return Ok(());
         }
-        let text = format!("{record:?} has not the members that were counted");
+        let text = format!("{record:?} does not contain the expected number of members");
         debug_assert!(false, "{text}");
         Err(io::Error::new(io::ErrorKind::InvalidData, text))
     }
 
-    /// Writes all that waits at the end of the walk.
+    /// Writes all records that are pending at the end of the scan.
     fn finish(mut self) -> io::Result<()> {
-        self.write_lent()?;
+        self.write_shared()?;
         let spool = &self.cut.records.spool;
         spool.take_rest(|piece| self.write_piece(piece))?;
-        if spool.is_over() {
+        if spool.has_overflowed() {
             return Err(io::ErrorKind::OutOfMemory.into());
         }
         Ok(())
     }
 
-    /// Writes the large values that were lent.
-    fn write_lent(&mut self) -> io::Result<()> {
-        while let Some(lent) = self.cut.records.next_lent() {
-            self.select(lent.db)?;
-            let written = lent.write(&mut self.packing, |bytes| self.writer.records(bytes));
-            let (copied_bytes, kept_bytes) = (lent.copied_bytes, lent.kept_bytes);
-            // What counts no longer must be free already, or it would seem to be in use.
-            drop(lent);
+    /// Writes the large values that are shared copy-on-write.
+    fn write_shared(&mut self) -> io::Result<()> {
+        while let Some(shared) = self.cut.records.next_shared() {
+            self.select(shared.db)?;
+            let written = shared.write(&mut self.compressor, |bytes| self.writer.records(bytes));
+            let (copied_bytes, retained_bytes) = (shared.copied_bytes, shared.retained_bytes);
+            // Free the value before subtracting its size, or it would count as used memory.
+            drop(shared);
             self.cut.records.spool.release(copied_bytes);
-            self.cut.records.spool.let_go(kept_bytes);
+            self.cut.records.spool.release_retained(retained_bytes);
             written?;
         }
         Ok(())
     }
 
-    /// Writes the records that wait in memory.
+    /// Writes the records that are buffered in memory.
     fn flush(&mut self) -> io::Result<()> {
         for piece in self.cut.records.spool.take() {
             self.write_piece(&piece)?;
@@ -336,9 +348,9 @@ impl<W: io::Write> Sink<'_, W> {
         Ok(())
     }
 
-    fn write_piece(&mut self, piece: &Piece) -> io::Result<()> {
+    fn write_piece(&mut self, piece: &Chunk) -> io::Result<()> {
         self.select(piece.db)?;
-        piece.draft.write(&mut self.packing, &mut |bytes| self.writer.records(bytes))
+        piece.draft.write(&mut self.compressor, &mut |bytes| self.writer.records(bytes))
     }
 
     fn write(&mut self, db: u32, bytes: &[u8]) -> io::Result<()> {

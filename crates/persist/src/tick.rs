@@ -1,32 +1,34 @@
-//! What begins by itself: saves and rewrites that are due. Ten times a second, on the first loop.
+//! Starts automatic saves and rewrites when they are due. Runs every 100 ms on the first event loop.
 
 use crate::{append_only, snapshot};
 use engine::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// One round.
+/// Runs one round of checks.
 pub fn tick(node: &Arc<Node>) {
-    append_only::spare_reads(node, base::clock::monotonic());
+    append_only::unblock_reads(node, base::clock::monotonic());
     node.saves.follow(&node.settings.snapshot_cron.get(), base::clock::unix());
     if node.loading.load(Ordering::Acquire) || node.pause.is_stopping() {
-        // A stop saves by itself, and waits for whatever is under way.
+        // Shutdown does its own save, and waits for any that is in progress.
         return;
     }
-    // While a program runs for long, both stay due.
+    // While a long script is running, both remain due.
     if append_only::is_due(node, base::clock::monotonic())
-        && let Some(alone) = node.keyspace.gate.try_exclusive()
+        && let Some(alone) = node.keyspace.global_lock.try_exclusive()
         && append_only::rewrite(node, &alone).is_err()
     {
-        tracing::warn!("a rewrite is due but too many snapshots are under way");
+        tracing::warn!(
+            "Cannot start the automatic AOF rewrite: too many snapshots are in progress"
+        );
     }
     let rules = node.settings.save.get();
     let changes = node.changes.load(Ordering::Relaxed);
     if node.saves.is_due(&rules, changes, base::clock::unix().0 / 1000)
-        && let Some(alone) = node.keyspace.gate.try_exclusive()
+        && let Some(alone) = node.keyspace.global_lock.try_exclusive()
         && snapshot::save_in_background(node, &alone).is_err()
     {
-        tracing::warn!("a save is due but too many snapshots are under way");
+        tracing::warn!("Cannot start the automatic save: too many snapshots are in progress");
     }
 }
 
@@ -38,7 +40,7 @@ mod tests {
     use conf::Settings;
 
     #[test]
-    fn no_save_begins_in_the_middle_of_a_stop() {
+    fn no_save_starts_during_shutdown() {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
         let node = Arc::new(node.another(Arc::clone(&node.settings), disk, 1));

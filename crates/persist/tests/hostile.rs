@@ -1,14 +1,13 @@
-//! Payloads and snapshots from an enemy: checked, then built. No input may panic, nor make more be
-//! allocated than it is worth; what is built is dumped and built again. What a thread allocates is counted
-//! by the allocator itself.
+//! Validates and builds malformed payloads and snapshots. No input may cause a panic or allocation out of proportion to
+//! its size. Values that build are dumped and built again. The allocator measures each thread's allocations.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a setup failure should fail the test")]
 
 #[path = "../../rdb/tests/corpus/mod.rs"]
 mod corpus;
 
 use base::random::Random;
-use corpus::{mutate, samples, sealed, times};
+use corpus::{mutate, samples, times, with_footer};
 use engine::image::{self, Limits};
 use engine::keys::kind_of;
 use keyspace::Entry;
@@ -21,15 +20,15 @@ use values::ValueDigest;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// How many damaged inputs are tried.
+/// The number of corrupt inputs.
 const MUTATIONS: u64 = 50_000;
 
-/// What may be allocated for each byte of input, and for any input at all.
+/// The allocation budget per input byte.
 const PER_BYTE: u64 = 16;
-/// See above.
-const AT_ALL: u64 = 1024 * 1024;
+/// The fixed allocation budget per input.
+const FIXED_BUDGET: u64 = 1024 * 1024;
 
-/// Runs `work` and gives the bytes that this thread allocated meanwhile, freed ones included.
+/// Runs `work` and returns the number of bytes that this thread allocated meanwhile, including freed ones.
 fn allocated<T>(work: impl FnOnce() -> T) -> (T, u64) {
     let counter = thread::allocatedp::read().unwrap();
     let before = counter.get();
@@ -42,7 +41,7 @@ fn digest(entry: &Entry) -> String {
 }
 
 #[test]
-fn damaged_payloads_neither_panic_nor_swell() {
+fn corrupt_payloads_neither_panic_nor_overallocate() {
     let samples = samples();
     let (mut random, mut built) = (Random::from_seed(5), 0);
     let limits = Limits::default();
@@ -50,19 +49,19 @@ fn damaged_payloads_neither_panic_nor_swell() {
         let sample = &samples[usize::try_from(round % samples.len() as u64).unwrap()];
         let mut body = [&[sample.kind], &sample.value[..]].concat();
         mutate(&mut body, 0, &mut random);
-        let payload = sealed(body, sample.version);
+        let payload = with_footer(body, sample.version);
         let (entry, bytes) = allocated(|| {
             let value = restore(&payload, true, true).ok()?;
             image::entry(b"k", value, None, &limits).ok().map(|built| built.entry)
         });
-        let limit = PER_BYTE * payload.len() as u64 + AT_ALL;
+        let limit = PER_BYTE * payload.len() as u64 + FIXED_BUDGET;
         assert!(bytes <= limit, "{bytes} bytes allocated for {payload:02x?}");
         let Some(entry) = entry else { continue };
         built += 1;
         let dumped = payload::dump(&mut Encoder::new(true), image::saved(&entry));
-        let again = restore(&dumped, true, true).expect("what we dumped");
-        let again = image::entry(b"k", again, None, &limits).expect("what we dumped");
-        assert_eq!(again.mended, None, "{payload:02x?} became {dumped:02x?}");
+        let again = restore(&dumped, true, true).expect("a dumped value restores");
+        let again = image::entry(b"k", again, None, &limits).expect("a dumped value restores");
+        assert_eq!(again.repaired, None, "{payload:02x?} became {dumped:02x?}");
         let again = again.entry;
         assert_eq!(digest(&again), digest(&entry), "{payload:02x?} became {dumped:02x?}");
     }
@@ -70,8 +69,8 @@ fn damaged_payloads_neither_panic_nor_swell() {
 }
 
 #[test]
-fn damaged_snapshots_neither_panic_nor_swell() {
-    /// A data set has a thousand shards, made before anything is read, and threads have queues.
+fn corrupt_snapshots_neither_panic_nor_overallocate() {
+    /// The fixed cost of a dataset: 1024 shards, allocated before anything is read, and the worker queues.
     const DATA_SET: u64 = 1024 * 1024;
     let records: Vec<u8> = samples()
         .iter()
@@ -80,7 +79,7 @@ fn damaged_snapshots_neither_panic_nor_swell() {
             [&[sample.kind], &corpus::text(sample.name.as_bytes())[..], &sample.value].concat()
         })
         .collect();
-    // Data and a value of a module, which are kept.
+    // Module auxiliary data and a module value, both of which are retained.
     let module = b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x01\x05\x03abc\x00\
         \x07\x06module\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x03abc\x03ffff\x04dddddddd\x01\x07\x00";
     let sound = corpus::file(17, &[records, module.to_vec()].concat());
@@ -91,7 +90,7 @@ fn damaged_snapshots_neither_panic_nor_swell() {
         let mut bytes = sound.clone();
         mutate(&mut bytes, 9, &mut random);
         let (result, allocated) = allocated(|| read_dataset(&bytes[..], options, |_| {}));
-        let limit = PER_BYTE * bytes.len() as u64 + AT_ALL + DATA_SET;
+        let limit = PER_BYTE * bytes.len() as u64 + FIXED_BUDGET + DATA_SET;
         assert!(allocated <= limit, "{allocated} bytes allocated for {bytes:02x?}");
         if let Ok((set, ..)) = result {
             assert!(set.keys <= whole.keys + 4);

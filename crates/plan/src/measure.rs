@@ -1,7 +1,7 @@
-//! How much memory data take, and how much traffic there is: measured, not guessed.
+//! Measures the memory usage of a dataset and the traffic of a server.
 //!
-//! Keys of a snapshot, or of a shape that was described, are built one by one as a server holds them. What the allocator
-//! counts for each is what it takes there; one at a time is in memory.
+//! The keys of a snapshot or of a specified shape are built one at a time in the server's representation, and the
+//! allocator's statistics give the size of each. Only one key is in memory at a time.
 
 use crate::options::{Kind, Shape};
 use crate::sizing::Load;
@@ -14,20 +14,20 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 use wireclient::shard::Shard;
-use wireclient::{Group, Login, Way, info};
+use wireclient::{ConnectionConfig, Group, Login, info};
 
-/// What a key takes in the table that finds it.
+/// The hash table overhead per key.
 const SLOT_BYTES: u64 = 10;
-/// Over which time a live server is watched.
+/// The period over which a live server is sampled.
 const SPAN: Duration = Duration::from_secs(1);
-/// How long it may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for connecting and for each reply.
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A lower measured write rate, in bytes per second, is only the heartbeat of replication.
 const WRITE_RATE_MIN: u64 = 1000;
-/// Bytes of a snapshot that are read at once.
+/// The size of the read buffer for snapshots.
 const READ_BYTES: usize = 256 << 10;
 
-/// Bytes that a key takes with this value; `None` if a server would not take it.
+/// Returns the memory usage of a key with this value, or `None` if a server would reject it.
 fn key_bytes(key: &[u8], value: LoadedValue, limits: &Limits) -> Option<u64> {
     let entry = image::entry(key, value, None, limits).ok()?.entry;
     let held = engine::memory::balance();
@@ -35,7 +35,7 @@ fn key_bytes(key: &[u8], value: LoadedValue, limits: &Limits) -> Option<u64> {
     u64::try_from(held - engine::memory::balance()).ok().map(|bytes| bytes + SLOT_BYTES)
 }
 
-/// The data in a snapshot.
+/// Measures the dataset in a snapshot.
 pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
     let cannot = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
     let file = File::open(path).map_err(|error| cannot(&error))?;
@@ -52,47 +52,47 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
     Ok(load)
 }
 
-/// Keys that are all alike.
+/// Measures a dataset of uniform keys.
 pub(crate) fn shape(shape: &Shape) -> Load {
-    let each = key_bytes(&word(0, shape.key_bytes), value(shape), &Limits::default());
+    let each = key_bytes(&unique_string(0, shape.key_bytes), value(shape), &Limits::default());
     let each = each.unwrap_or(0);
     Load { data: each * shape.keys, keys: shape.keys, backlog_min: 2 * each, ..Load::default() }
 }
 
 fn value(shape: &Shape) -> LoadedValue {
-    let words = (0..shape.elements).map(|number| word(number, shape.value_bytes));
+    let strings = (0..shape.elements).map(|number| unique_string(number, shape.value_bytes));
     match shape.kind {
-        Kind::String => LoadedValue::String(word(0, shape.value_bytes)),
-        Kind::List => LoadedValue::List(vec![LoadedNode::Elements(words.collect())]),
-        Kind::Set => LoadedValue::Set(words.collect()),
+        Kind::String => LoadedValue::String(unique_string(0, shape.value_bytes)),
+        Kind::List => LoadedValue::List(vec![LoadedNode::Elements(strings.collect())]),
+        Kind::Set => LoadedValue::Set(strings.collect()),
         Kind::SortedSet => {
             let scores = std::iter::successors(Some(0.0), |score| Some(score + 1.0));
-            LoadedValue::SortedSet(words.zip(scores).collect())
+            LoadedValue::SortedSet(strings.zip(scores).collect())
         }
         Kind::Hash => {
             let field = |(number, value)| HashField {
-                field: word(number, shape.field_bytes),
+                field: unique_string(number, shape.field_bytes),
                 value,
                 expire_at: None,
             };
-            LoadedValue::Hash((0..).zip(words).map(field).collect())
+            LoadedValue::Hash((0..).zip(strings).map(field).collect())
         }
     }
 }
 
-/// A word of `bytes` letters that no other number gives, if there is room for that.
-fn word(number: u64, bytes: usize) -> Vec<u8> {
+/// Returns a string that is unique to `number`, padded to at least `bytes` bytes.
+fn unique_string(number: u64, bytes: usize) -> Vec<u8> {
     let digits = number.to_string();
-    let mut word = vec![b'x'; bytes.saturating_sub(digits.len())];
-    word.extend_from_slice(digits.as_bytes());
-    word
+    let mut unique_string = vec![b'x'; bytes.saturating_sub(digits.len())];
+    unique_string.extend_from_slice(digits.as_bytes());
+    unique_string
 }
 
 /// Measures a live server or, if it is a cluster node, the primaries of all shards.
 pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
-    let way = Way::new(login)?;
+    let way = ConnectionConfig::new(login)?;
     let shards = Shard::discover(&way, at)?;
-    // A sentinel has no data, and stands for its primary.
+    // A sentinel has no data, so measure its primary.
     let is_sentinel = way.ask(at, &["INFO", "server"]).is_ok_and(|reply| {
         reply.as_text().is_some_and(|text| info::field(&text, "redis_mode") == Some("sentinel"))
     });
@@ -112,10 +112,10 @@ pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
 /// The reply to INFO and the time at which it arrived.
 type Sample = (Millis, String);
 
-fn sample(way: &Way, node: &HostPort) -> Result<Sample, String> {
+fn sample(way: &ConnectionConfig, node: &HostPort) -> Result<Sample, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot measure {node}: {error}");
     let reply =
-        way.connect(node, PATIENCE).and_then(|mut client| client.call(&["INFO", "everything"]));
+        way.connect(node, TIMEOUT).and_then(|mut client| client.call(&["INFO", "everything"]));
     let reply = reply.map_err(|error| failed(&error))?;
     match reply.as_error() {
         Some(error) => Err(failed(&error)),
@@ -131,11 +131,11 @@ fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
     let now = |name: &str| number(&after, name);
     let span_ms = ended.since(began).0.max(1);
     let rate = |name: &str| now(name).saturating_sub(number(&before, name)) * 1000 / span_ms;
-    let apart = ["used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal"];
+    let overhead = ["used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal"];
     let databases = after.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     let keys = databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
     Load {
-        data: now("used_memory").saturating_sub(apart.into_iter().map(now).sum()),
+        data: now("used_memory").saturating_sub(overhead.into_iter().map(now).sum()),
         keys: keys.sum(),
         ops: rate("total_commands_processed"),
         client_rate: (rate("total_net_input_bytes") + rate("total_net_output_bytes"))
@@ -177,12 +177,12 @@ fn total(shards: &[Load]) -> Load {
 mod tests {
     use super::*;
 
-    /// The one that counts.
+    /// The allocator that provides the memory statistics.
     #[global_allocator]
     static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
     #[test]
-    fn each_kind_takes_more_than_its_letters() {
+    fn each_type_uses_more_memory_than_its_payload() {
         for kind in [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash] {
             for elements in [10, 1000] {
                 let shape = Shape {
@@ -214,8 +214,8 @@ mod tests {
     }
 
     #[test]
-    fn words_are_apart() {
-        assert_eq!(word(7, 4), b"xxx7");
-        assert_eq!(word(12345, 4), b"12345");
+    fn generated_strings_are_distinct() {
+        assert_eq!(unique_string(7, 4), b"xxx7");
+        assert_eq!(unique_string(12345, 4), b"12345");
     }
 }

@@ -8,49 +8,49 @@ use std::fmt;
 use std::path::PathBuf;
 use wireclient::Login;
 
-/// What `--help` prints, but for the options of [`Login`].
+/// The text of `--help`, without the options of [`Login`].
 const HELP: &str = "\
-Tells how large the machines of a group have to be, and what the loss of one costs.
+Estimates the host size that a group or cluster needs, and the impact of a node failure.
 
 Usage: redoubt plan [OPTIONS] [ADDRESS | FILE]
 
-  ADDRESS                a live server, HOST:PORT or redis://...: its data and its traffic of this moment;
-                         for a cluster node, those of all shards
-  FILE                   a snapshot: its data
+  ADDRESS                Measure the data and current traffic of a live server, HOST:PORT or redis://...;
+                         for a cluster node, all shards are measured
+  FILE                   Measure the data in a snapshot
 
-What is to be held and served; it goes before what was measured:
-  --data SIZE            memory that the data take, such as 20gb
-  --keys N               or so many keys, all alike:
-  --type TYPE              string, list, set, zset or hash (string)
-  --key-bytes N            of the name (20)
-  --value-bytes N          of a value or element (64)
-  --elements N             in a key that is no string (10)
-  --field-bytes N          of the name of a field (10)
-  --ops N                requests a second
-  --writes PERCENT       of them change something (50)
-  --request-bytes N      of a request with its reply (1000)
-  --clients N            connections (1000)
-  --replicas N           of each primary (1)
+Workload options (these override measurements):
+  --data SIZE            Memory usage of the data, such as 20gb
+  --keys N               Alternatively, a number of uniform keys, described by:
+  --type TYPE              string, list, set, zset or hash [default: string]
+  --key-bytes N            Length of a key name [default: 20]
+  --value-bytes N          Length of a value or element [default: 64]
+  --elements N             Elements per key, except for strings [default: 10]
+  --field-bytes N          Length of a hash field name [default: 10]
+  --ops N                Requests per second
+  --writes PERCENT       Share of requests that are writes [default: 50]
+  --request-bytes N      Size of a request and its reply [default: 1000]
+  --clients N            Number of connections [default: 1000]
+  --replicas N           Replicas per primary [default: 1]
 
-What there is:
-  --node SIZE            memory of the largest machine (128gb)
-  --outage SECONDS       for which a replica may be cut off, and continue (60)
-  --sync-rate SIZE       a second, at which a replica gets all data (200m)
+Infrastructure options:
+  --node SIZE            Memory of the largest available host [default: 128gb]
+  --outage SECONDS       Longest replica outage that must not require a full sync [default: 60]
+  --sync-rate SIZE       Full sync throughput per second [default: 200m]
 
-  --json                 print the figures as JSON
+  --json                 Print the results as JSON
 ";
 
 const HELP_END: &str = "  \
-  -h, --help             print this text
-  -V, --version          print the version
+  -h, --help             Print help
+  -V, --version          Print the version
 ";
 
-/// The whole text.
+/// Returns the complete help text.
 pub(crate) fn help() -> String {
     [HELP, Login::HELP, HELP_END].concat()
 }
 
-/// A type of value.
+/// A value type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     String,
@@ -70,7 +70,7 @@ impl Kind {
     ];
 }
 
-/// Keys that are all alike.
+/// A dataset of uniform keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) kind: Kind,
@@ -89,19 +89,19 @@ impl fmt::Display for Shape {
     }
 }
 
-/// Where data and traffic are measured.
+/// The source of the data and traffic measurements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Nowhere: options tell all.
-    Figures,
+    /// Nothing is measured; the options specify the load.
+    Manual,
     Shape(Shape),
     Server(HostPort),
     Snapshot(PathBuf),
 }
 
-/// What options tell of the load.
+/// The load parameters specified on the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct Overrides {
     data: Option<u64>,
     ops: Option<u64>,
     writes_percent: Option<u64>,
@@ -113,27 +113,27 @@ pub(crate) struct Told {
     sync_rate: Option<u64>,
 }
 
-impl Told {
-    /// What was told, then what was measured, then what is usual.
+impl Overrides {
+    /// Returns the load. Options take precedence over measurements, and measurements over defaults.
     pub(crate) fn over(&self, measured: Load) -> Load {
-        let or = |told: Option<u64>, measured: u64, usual: u64| {
-            told.unwrap_or(if measured > 0 { measured } else { usual })
+        let or = |overrides: Option<u64>, measured: u64, fallback: u64| {
+            overrides.unwrap_or(if measured > 0 { measured } else { fallback })
         };
         let ops = or(self.ops, measured.ops, 0);
         let request_bytes = self.request_bytes.unwrap_or(1000);
         let client_rate = ops * request_bytes;
         let write_rate =
             (ops > 0).then(|| client_rate / 100 * self.writes_percent.unwrap_or(50).min(100));
-        // Rates that were measured are those of the requests that were measured.
+        // The measured byte rates apply only to the measured request rate.
         let is_measured = self.ops.is_none() && measured.ops > 0;
         let has_sizes = self.request_bytes.is_some() || self.writes_percent.is_some();
-        let keeps = is_measured && !has_sizes;
+        let uses_measured = is_measured && !has_sizes;
         Load {
             data: or(self.data, measured.data, 0),
             keys: if self.data.is_some() { 0 } else { measured.keys },
             ops,
-            client_rate: if keeps { measured.client_rate } else { client_rate },
-            write_rate: if keeps { measured.write_rate } else { write_rate },
+            client_rate: if uses_measured { measured.client_rate } else { client_rate },
+            write_rate: if uses_measured { measured.write_rate } else { write_rate },
             backlog_min: measured.backlog_min.max(2 * request_bytes),
             shards: measured.shards,
             data_skew_percent: if self.data.is_some() { 0 } else { measured.data_skew_percent },
@@ -147,30 +147,30 @@ impl Told {
     }
 }
 
-/// What is to be planned, and how to tell it.
+/// The input and output options of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     pub(crate) source: Source,
-    pub(crate) told: Told,
+    pub(crate) overrides: Overrides,
     pub(crate) json: bool,
     pub(crate) login: Login,
 }
 
-/// What is asked for.
+/// The action selected by the command line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum Action {
     Plan(Box<Options>),
     Help,
     Version,
 }
 
-/// Reads `words`, which stand behind `redoubt plan`.
+/// Parses the arguments after `redoubt plan`.
 ///
 /// # Errors
-/// One line about the word that cannot be used.
-pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
+/// Returns a one-line message that names the invalid argument.
+pub(crate) fn parse(args: &[OsString]) -> Result<Action, String> {
     let mut login = Login::default();
-    let (mut told, mut source, mut json) = (Told::default(), Source::Figures, false);
+    let (mut overrides, mut source, mut json) = (Overrides::default(), Source::Manual, false);
     let mut shape = Shape {
         kind: Kind::String,
         keys: 0,
@@ -179,11 +179,11 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
         value_bytes: 64,
         elements: 10,
     };
-    let mut parser = Parser::from_args(words);
+    let mut parser = Parser::from_args(args);
     while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
         match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Asked::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Asked::Version),
+            Arg::Short('h') | Arg::Long("help") => return Ok(Action::Help),
+            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Action::Version),
             Arg::Long("json") => json = true,
             Arg::Value(word) => source = self::source(&mut login, &word)?,
             Arg::Long(name) => {
@@ -195,23 +195,28 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, String> {
                     return Err(format!("invalid option '{name}'"));
                 }
                 let value = parser.value().and_then(ValueExt::string);
-                let value = value.map_err(|_| format!("{name} takes a value"))?;
+                let value = value.map_err(|_| format!("{name} requires a value"))?;
                 if !login.set_value(&name, &value) {
-                    take(&mut told, &mut shape, &name, &value)
-                        .ok_or_else(|| format!("{name}: '{value}' cannot be used"))?;
+                    apply_option(&mut overrides, &mut shape, &name, &value)
+                        .ok_or_else(|| format!("{name}: invalid value '{value}'"))?;
                 }
             }
             Arg::Short(_) => return Err(argument.unexpected().to_string()),
         }
     }
-    if shape.keys > 0 && source == Source::Figures {
+    if shape.keys > 0 && source == Source::Manual {
         source = Source::Shape(shape);
     }
-    Ok(Asked::Plan(Box::new(Options { source, told, json, login })))
+    Ok(Action::Plan(Box::new(Options { source, overrides, json, login })))
 }
 
-/// Takes an option that says how much; `None` if `value` is nothing for it.
-fn take(told: &mut Told, shape: &mut Shape, name: &str, value: &str) -> Option<()> {
+/// Applies a load option. Returns `None` if `value` is invalid.
+fn apply_option(
+    overrides: &mut Overrides,
+    shape: &mut Shape,
+    name: &str,
+    value: &str,
+) -> Option<()> {
     if name == "--type" {
         shape.kind = Kind::ALL.iter().find(|(known, _)| *known == value)?.1;
         return Some(());
@@ -230,29 +235,29 @@ fn take(told: &mut Told, shape: &mut Shape, name: &str, value: &str) -> Option<(
             shape.elements = amount;
             return Some(());
         }
-        "--data" => &mut told.data,
-        "--ops" => &mut told.ops,
-        "--writes" => &mut told.writes_percent,
-        "--request-bytes" => &mut told.request_bytes,
-        "--clients" => &mut told.clients,
-        "--replicas" => &mut told.replicas,
-        "--node" => &mut told.node,
-        "--outage" => &mut told.outage_s,
-        "--sync-rate" => &mut told.sync_rate,
+        "--data" => &mut overrides.data,
+        "--ops" => &mut overrides.ops,
+        "--writes" => &mut overrides.writes_percent,
+        "--request-bytes" => &mut overrides.request_bytes,
+        "--clients" => &mut overrides.clients,
+        "--replicas" => &mut overrides.replicas,
+        "--node" => &mut overrides.node,
+        "--outage" => &mut overrides.outage_s,
+        "--sync-rate" => &mut overrides.sync_rate,
         _ => return None,
     };
     *number = Some(amount);
     Some(())
 }
 
-/// A file, if there is one of that name.
+/// Interprets an argument as a snapshot if the file exists, and as an address otherwise.
 fn source(login: &mut Login, word: &OsStr) -> Result<Source, String> {
     let path = PathBuf::from(word);
     if path.is_file() {
         return Ok(Source::Snapshot(path));
     }
     let address = login.take_address(&word.to_string_lossy());
-    address.map(Source::Server).map_err(|text| format!("{text}, and no file"))
+    address.map(Source::Server).map_err(|text| format!("{text}, and no such file exists"))
 }
 
 #[cfg(test)]
@@ -260,18 +265,18 @@ mod tests {
     use super::*;
 
     fn read(line: &str) -> Result<Options, String> {
-        let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        match parse(&words)? {
-            Asked::Plan(options) => Ok(*options),
+        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        match parse(&args)? {
+            Action::Plan(options) => Ok(*options),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn every_option_that_the_help_names_is_known() {
+    fn every_documented_option_is_accepted() {
         let help = help();
-        let words = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
-        for name in words.filter(|name| !["--help", "--version"].contains(name)) {
+        let args = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
+        for name in args.filter(|name| !["--help", "--version"].contains(name)) {
             let value = match name {
                 "--json" | "--tls" | "--insecure" => "",
                 "--type" => "zset",
@@ -282,13 +287,13 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_example_needs_two_options() {
-        let load = read("--data 20gb --ops 100000").unwrap().told.over(Load::default());
+    fn standard_example_needs_two_options() {
+        let load = read("--data 20gb --ops 100000").unwrap().overrides.over(Load::default());
         assert_eq!(load, crate::sizing::tests::example());
     }
 
     #[test]
-    fn what_is_told_goes_before_what_was_measured() {
+    fn options_override_measurements() {
         let measured = Load {
             data: 5,
             keys: 1,
@@ -298,17 +303,17 @@ mod tests {
             replicas: 2,
             ..Load::default()
         };
-        let load = read("h:1").unwrap().told.over(measured);
+        let load = read("h:1").unwrap().overrides.over(measured);
         assert_eq!((load.data, load.ops, load.write_rate, load.client_rate), (5, 10, Some(3), 9));
         assert_eq!((load.replicas, load.clients), (2, 1000));
-        let load = read("h:1 --data 7 --ops 20 --replicas 0").unwrap().told.over(measured);
+        let load = read("h:1 --data 7 --ops 20 --replicas 0").unwrap().overrides.over(measured);
         assert_eq!((load.data, load.keys, load.replicas), (7, 0, 0));
         assert_eq!((load.client_rate, load.write_rate), (20_000, Some(10_000)));
-        assert_eq!(read("--data 7").unwrap().told.over(Load::default()).write_rate, None);
+        assert_eq!(read("--data 7").unwrap().overrides.over(Load::default()).write_rate, None);
     }
 
     #[test]
-    fn a_word_that_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, word) in [
             ("--dta 7", "--dta"),
             ("--data x", "x"),

@@ -1,17 +1,17 @@
-//! A plan, for people and for programs.
+//! Formats a plan as text and as JSON.
 
-use crate::sizing::{CLUSTER_SHARDS_MIN, Load, Rule, Sizing};
+use crate::sizing::{CLUSTER_SHARDS_MIN, Load, RuleOfThumb, Sizing};
 use std::fmt::Write;
 use wireclient::bytes;
 
-/// Bytes a second, as networks are measured.
+/// Formats bytes per second in decimal megabytes.
 fn rate(bytes: u64) -> String {
     format!("{} MB/s", bytes.div_ceil(1_000_000))
 }
 
-/// For people; `from` is what was measured.
+/// Formats the human-readable report. `from` names the source of the measurements.
 pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
-    let rule = Rule::of(load);
+    let rule = RuleOfThumb::of(load);
     let mut out = format!("{} of data", bytes(load.data));
     // Writing to a string cannot fail.
     if load.keys > 0 {
@@ -22,21 +22,21 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
     }
     let _ = match load.ops {
         0 => writeln!(out, ", traffic unknown\n"),
-        ops => writeln!(out, ", {ops} requests a second\n"),
+        ops => writeln!(out, ", {ops} requests per second\n"),
     };
-    let _ = writeln!(out, "{:<24}{:<14}rule of thumb", "each node", "plan");
+    let _ = writeln!(out, "{:<24}{:<14}rule of thumb", "per node", "plan");
     let rows = [
         ("data", bytes(sizing.data), bytes(load.data)),
-        ("idle between keys", bytes(sizing.idle), String::new()),
+        ("fragmentation", bytes(sizing.fragmentation), String::new()),
         (
-            "changes for replicas",
+            "replication buffers",
             bytes(sizing.stream),
-            format!("{}  a fifth of the data", bytes(rule.buffers)),
+            format!("{}  20% of the data", bytes(rule.buffers)),
         ),
         ("clients, snapshots", bytes(sizing.others), String::new()),
         ("system", bytes(sizing.system), bytes(rule.system)),
         ("memory", bytes(sizing.node), format!("{}  the next power of two", bytes(rule.node))),
-        ("maxmemory", bytes(sizing.maxmemory), format!("{}  75 % of that", bytes(rule.maxmemory))),
+        ("maxmemory", bytes(sizing.maxmemory), format!("{}  75% of that", bytes(rule.maxmemory))),
         ("busy cores", sizing.cores.to_string(), format!("{}  100,000 requests each", rule.cores)),
         ("network of a primary", rate(sizing.network), rate(rule.network)),
     ];
@@ -52,9 +52,9 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
     out
 }
 
-/// How many machines, how they are to be set, and what the loss of one costs.
+/// Returns the lines on host count, recommended settings and the impact of a node failure.
 fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
-    let machines = sizing.shards * (1 + load.replicas);
+    let hosts = sizing.shards * (1 + load.replicas);
     let is_cluster = sizing.is_cluster;
     let shards = match sizing.shards {
         1 if is_cluster => "a cluster of one primary".to_owned(),
@@ -62,34 +62,35 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
         shards => format!("a cluster of {shards} primaries"),
     };
     let third =
-        if machines == 2 && !is_cluster { ", and a small third one for a sentinel" } else { "" };
+        if hosts == 2 && !is_cluster { ", and a small third host for a sentinel" } else { "" };
     let replicas = match load.replicas {
         1 => "1 replica".to_owned(),
         count => format!("{count} replicas"),
     };
-    let mut lines = vec![format!("machines: {machines}, {shards} with {replicas} each{third}")];
+    let mut lines = vec![format!("hosts: {hosts}, {shards} with {replicas} each{third}")];
     lines.push(format!("settings: maxmemory {}mb", sizing.maxmemory >> 20));
     if load.replicas == 0 {
-        lines.push("if a node is lost: so are its data, since nobody has a copy".to_owned());
+        lines.push("if a node fails: its data is lost, because there is no replica".to_owned());
         return lines;
     }
     let [backlog, limit] = [sizing.backlog, sizing.stream].map(|bytes| bytes.div_ceil(1 << 20));
     lines.push(format!("          repl-backlog-size {backlog}mb"));
     lines.push(format!("          client-output-buffer-limit replica {limit}mb {limit}mb 60"));
     let spare = match load.replicas {
-        1 => "until it is back its shard can spare nobody".to_owned(),
-        replicas => format!("its shard can still spare {}", replicas - 1),
+        1 => "its shard has no redundancy until the node returns".to_owned(),
+        replicas => format!("its shard can tolerate {} more", replicas - 1),
     };
     lines.push(if is_cluster && sizing.shards < CLUSTER_SHARDS_MIN {
         format!(
-            "if a node is lost: no automatic failover; that requires {CLUSTER_SHARDS_MIN} primaries"
+            "if a node fails: no automatic failover; that requires {CLUSTER_SHARDS_MIN} primaries"
         )
     } else {
-        format!("if a node is lost: a replica takes a primary's place; {spare}")
+        format!("if a node fails: a replica replaces a failed primary; {spare}")
     });
-    let sync = format!("                   a new one has all data after {} s", sizing.sync_s);
+    let sync =
+        format!("                 a new replica completes its full sync in {} s", sizing.sync_s);
     if let Some(rate) = sizing.write_rate {
-        lines.push(format!("{sync}, in which {} are written", bytes(rate * sizing.sync_s)));
+        lines.push(format!("{sync}, during which {} are written", bytes(rate * sizing.sync_s)));
     } else {
         lines.push(sync);
         lines.push("The write rate is unknown, so the buffers are estimated from the data size; specify --ops.".to_owned());
@@ -97,9 +98,9 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
     lines
 }
 
-/// For programs: bytes, bytes a second, and counts.
+/// Formats the JSON report. Values are bytes, bytes per second or counts.
 pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
-    let rule = Rule::of(load);
+    let rule = RuleOfThumb::of(load);
     format!(
         "{{\"data\":{},\"keys\":{},\"requests\":{},\"shards\":{},\"replicas\":{},\"node\":{{\"data\":{},\"memory\":{},\
          \"maxmemory\":{},\"stream\":{},\"cores\":{},\"network\":{},\"sync_s\":{},\"backlog\":{}}},\
@@ -135,21 +136,21 @@ mod tests {
     use crate::sizing::tests::example;
 
     #[test]
-    fn both_figures_stand_side_by_side() {
+    fn plan_and_rule_of_thumb_are_shown_side_by_side() {
         let load = example();
-        let told = text(&load, &Sizing::of(&load).unwrap(), None);
+        let report = text(&load, &Sizing::of(&load).unwrap(), None);
         for line in [
-            "20 GB of data, 100000 requests a second\n",
+            "20 GB of data, 100000 requests per second\n",
             "memory                  32 GB         32 GB  the next power of two\n",
-            "75 % of that\n",
+            "75% of that\n",
             "network of a primary    150 MB/s      150 MB/s\n",
-            "a new one has all data after 108 s, in which 5 GB are written\n",
+            "a new replica completes its full sync in 108 s, during which 5 GB are written\n",
         ] {
-            assert!(told.contains(line), "{line}{told}");
+            assert!(report.contains(line), "{line}{report}");
         }
-        assert!(told.lines().all(|line| line.len() <= 110), "{told}");
+        assert!(report.lines().all(|line| line.len() <= 110), "{report}");
         let lone = crate::sizing::Load { replicas: 0, ..load };
-        assert!(text(&lone, &Sizing::of(&lone).unwrap(), None).contains("nobody has a copy"));
+        assert!(text(&lone, &Sizing::of(&lone).unwrap(), None).contains("there is no replica"));
     }
 
     #[test]
@@ -172,9 +173,9 @@ mod tests {
     }
 
     #[test]
-    fn programs_read_whole_numbers() {
+    fn json_contains_integers() {
         let load = example();
-        let told = json(&load, &Sizing::of(&load).unwrap());
-        assert!(told.contains("\"memory\":34359738368,\"maxmemory\":25769803776"), "{told}");
+        let report = json(&load, &Sizing::of(&load).unwrap());
+        assert!(report.contains("\"memory\":34359738368,\"maxmemory\":25769803776"), "{report}");
     }
 }

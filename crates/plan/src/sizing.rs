@@ -1,26 +1,26 @@
-//! What a load takes: memory, processors, network and machines.
+//! Computes the memory, CPUs, network bandwidth and hosts that a load requires.
 //!
-//! Where the usual rule of thumb adds a share of the data, this adds up what there is: what clients hold, and the stream
-//! of changes that is kept for replicas. That must last for the longest time that one is cut off, and for the time in
-//! which one gets everything anew, or it begins again for ever.
+//! The common rule of thumb adds a fixed share of the data size. This module instead adds up the client buffers and the
+//! replication buffers. The latter must cover both the longest replica outage and the duration of a full sync, or the
+//! replica resyncs forever.
 //!
 //! Invariants: an unknown write rate is not treated as zero, and no recommended buffer is smaller than its default.
 
-/// What a server needs besides Redoubt.
+/// The memory reserved for the operating system.
 const SYSTEM_BYTES: u64 = 2 << 30;
-/// What a snapshot holds back in memory while keys change.
+/// The memory that a snapshot uses to buffer keys that are being modified.
 const SNAPSHOT_BYTES: u64 = 64 << 20;
-/// What a connection holds while it is busy.
+/// The memory used by a busy connection.
 const CLIENT_BYTES: u64 = 40 << 10;
-/// What lies idle between keys, of the data.
-const IDLE_PERCENT: u64 = 10;
-/// A node is large enough if the data take at most this much of its `maxmemory`.
+/// The expected fragmentation, as a percentage of the data size.
+const FRAGMENTATION_PERCENT: u64 = 10;
+/// A node is large enough if the data uses at most this share of its `maxmemory`.
 const FILLED_PERCENT: u64 = 95;
-/// Processor time of a request that comes alone.
+/// The CPU time of one request without pipelining.
 const REQUEST_US: u64 = 5;
-/// Nodes beyond this are no plan.
+/// The maximum number of shards in a plan.
 const SHARDS_MAX: u64 = 1000;
-/// The smallest machine.
+/// The memory of the smallest host.
 const NODE_BYTES_MIN: u64 = 1 << 30;
 /// The smallest recommended `repl-backlog-size`, which is also the smallest that `doctor` recommends.
 const BACKLOG_BYTES_MIN: u64 = 64 << 20;
@@ -29,16 +29,16 @@ const OUTPUT_LIMIT_BYTES_MIN: u64 = 256 << 20;
 /// A cluster with fewer primaries has no majority after it loses one, so it cannot fail over.
 pub(crate) const CLUSTER_SHARDS_MIN: u64 = 3;
 
-/// What is to be held and served.
+/// The dataset and traffic to plan for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
-    /// Bytes of memory that the data take.
+    /// The memory usage of the data, in bytes.
     pub(crate) data: u64,
-    /// Keys, if they were counted.
+    /// The number of keys, or 0 if it is unknown.
     pub(crate) keys: u64,
-    /// Requests a second.
+    /// Requests per second.
     pub(crate) ops: u64,
-    /// Bytes a second to and from clients.
+    /// Bytes per second to and from clients.
     pub(crate) client_rate: u64,
     /// Bytes of changes per second, or `None` if that is unknown.
     pub(crate) write_rate: Option<u64>,
@@ -51,25 +51,25 @@ pub(crate) struct Load {
     /// By how much the busiest shard exceeds the average shard, in percent.
     pub(crate) traffic_skew_percent: u64,
     pub(crate) clients: u64,
-    /// Of each primary.
+    /// The number of replicas per primary.
     pub(crate) replicas: u64,
-    /// Memory of the largest machine that can be had.
+    /// The memory of the largest available host.
     pub(crate) node_max: u64,
-    /// For how long a replica may be cut off, in seconds, and still continue.
+    /// The longest replica outage that must not require a full sync, in seconds.
     pub(crate) outage_s: u64,
-    /// Bytes a second at which a replica gets all data.
+    /// The throughput of a full sync, in bytes per second.
     pub(crate) sync_rate: u64,
 }
 
-/// What one node takes, and how many there are.
+/// The resources of one node, and the number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sizing {
-    /// Primaries.
+    /// The number of primaries.
     pub(crate) shards: u64,
     pub(crate) is_cluster: bool,
-    /// Of each node, in bytes.
+    /// The data size per node, in bytes.
     pub(crate) data: u64,
-    pub(crate) idle: u64,
+    pub(crate) fragmentation: u64,
     /// The memory for the replication stream, and the output buffer limit of replicas. It includes the backlog.
     pub(crate) stream: u64,
     pub(crate) backlog: u64,
@@ -77,21 +77,21 @@ pub(crate) struct Sizing {
     pub(crate) system: u64,
     pub(crate) node: u64,
     pub(crate) maxmemory: u64,
-    /// Processors that requests keep busy.
+    /// The number of CPU cores needed for the requests.
     pub(crate) cores: u64,
-    /// Bytes a second of a primary.
+    /// The network traffic of a primary, in bytes per second.
     pub(crate) network: u64,
     /// Bytes of changes per second on a primary, or `None` if that is unknown.
     pub(crate) write_rate: Option<u64>,
-    /// How long a replica needs to get all data, in seconds.
+    /// The duration of a full sync, in seconds.
     pub(crate) sync_s: u64,
 }
 
 impl Sizing {
-    /// With as few shards as the largest machine allows, but no fewer than a measured cluster has.
+    /// Returns the sizing with the fewest shards that fit the largest host, but no fewer than a measured cluster has.
     ///
     /// # Errors
-    /// One line, if no number of them is enough.
+    /// Returns a one-line message if `SHARDS_MAX` shards are not enough.
     pub(crate) fn of(load: &Load) -> Result<Sizing, String> {
         let current = load.shards.max(1);
         let counts =
@@ -99,7 +99,7 @@ impl Sizing {
         let mut sizings = counts.map(|shards| Sizing::with(load, shards));
         let fits = |sizing: &Sizing| sizing.node <= load.node_max;
         sizings.find(fits).ok_or_else(|| {
-            format!("{SHARDS_MAX} shards are not enough: choose larger machines with --node")
+            format!("{SHARDS_MAX} shards are not enough: specify larger hosts with --node")
         })
     }
 
@@ -120,8 +120,8 @@ impl Sizing {
             _ => (backlog, backlog.max(OUTPUT_LIMIT_BYTES_MIN)),
         };
         let others = load.clients.div_ceil(shards) * CLIENT_BYTES + SNAPSHOT_BYTES;
-        let apart = stream + others + SYSTEM_BYTES;
-        let limit = |node: u64| node.saturating_sub(apart) / (100 + IDLE_PERCENT) * 100;
+        let overhead = stream + others + SYSTEM_BYTES;
+        let limit = |node: u64| node.saturating_sub(overhead) / (100 + FRAGMENTATION_PERCENT) * 100;
         let needed = data / FILLED_PERCENT * 100;
         let mut sizes = std::iter::successors(Some(NODE_BYTES_MIN), |size| size.checked_mul(2));
         let node = sizes.find(|size| limit(*size) >= needed).unwrap_or(u64::MAX);
@@ -129,7 +129,7 @@ impl Sizing {
             shards,
             is_cluster: load.shards > 0 || shards > 1,
             data,
-            idle: data / 100 * IDLE_PERCENT,
+            fragmentation: data / 100 * FRAGMENTATION_PERCENT,
             stream,
             backlog,
             others,
@@ -144,26 +144,26 @@ impl Sizing {
     }
 }
 
-/// What the usual rule of thumb says of one node that holds everything.
+/// The rule-of-thumb sizing for a single node that holds all data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rule {
-    /// A fifth of the data.
+pub(crate) struct RuleOfThumb {
+    /// 20% of the data size.
     pub(crate) buffers: u64,
     pub(crate) system: u64,
-    /// The next power of two.
+    /// The total memory, rounded up to a power of two.
     pub(crate) node: u64,
-    /// Three quarters of that.
+    /// 75% of the node's memory.
     pub(crate) maxmemory: u64,
-    /// One for each 100,000 requests a second.
+    /// One core per 100,000 requests per second.
     pub(crate) cores: u64,
     pub(crate) network: u64,
 }
 
-impl Rule {
-    pub(crate) fn of(load: &Load) -> Rule {
+impl RuleOfThumb {
+    pub(crate) fn of(load: &Load) -> RuleOfThumb {
         let buffers = load.data / 5;
         let node = (load.data + buffers + SYSTEM_BYTES).next_power_of_two();
-        Rule {
+        RuleOfThumb {
             buffers,
             system: SYSTEM_BYTES,
             node,
@@ -180,7 +180,7 @@ pub(crate) mod tests {
 
     const GB: u64 = 1 << 30;
 
-    /// 20 GB and 100,000 requests a second of 1000 bytes, half of them writes.
+    /// Returns a load of 20 GB and 100,000 requests per second of 1000 bytes each, half of them writes.
     pub(crate) fn example() -> Load {
         Load {
             data: 20 * GB,
@@ -199,9 +199,9 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_usual_example_gives_the_usual_figures() {
-        let rule = Rule::of(&example());
-        let expected = Rule {
+    fn standard_example_matches_the_rule_of_thumb() {
+        let rule = RuleOfThumb::of(&example());
+        let expected = RuleOfThumb {
             buffers: 4 * GB,
             system: 2 * GB,
             node: 32 * GB,
@@ -213,13 +213,13 @@ pub(crate) mod tests {
         let sizing = Sizing::of(&example()).unwrap();
         assert_eq!((sizing.shards, sizing.node, sizing.cores), (1, 32 * GB, 1));
         assert_eq!(sizing.network, rule.network);
-        // 20 GB at 200 MB a second, in which 5 GB are written.
+        // Transferring 20 GB at 200 MB/s takes 108 s, during which 5 GB are written.
         assert_eq!((sizing.sync_s, sizing.stream), (108, 5_400_000_000));
         assert!((21 * GB..23 * GB).contains(&sizing.maxmemory), "{sizing:?}");
     }
 
     #[test]
-    fn what_no_machine_holds_is_shared_out() {
+    fn data_larger_than_a_host_is_sharded() {
         let load = Load { data: 500 * GB, ..example() };
         let sizing = Sizing::of(&load).unwrap();
         assert!(sizing.shards > 4 && sizing.node <= load.node_max, "{sizing:?}");
@@ -254,7 +254,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn nobody_follows_a_lone_server() {
+    fn standalone_server_needs_no_replication_buffers() {
         let sizing = Sizing::of(&Load { replicas: 0, ..example() }).unwrap();
         assert_eq!((sizing.stream, sizing.network), (0, 100_000_000));
     }

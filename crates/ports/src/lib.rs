@@ -36,11 +36,11 @@ struct Pool {
     used: u16,
 }
 
-/// Returns the first of `count` consecutive ports that nothing listens on, at any address. No other process receives them
-/// while this one runs, and this one receives them again only after about 2,000 others.
+/// Returns the first of `count` consecutive ports that are unused on all addresses. No other process receives them
+/// while this one runs, and this process receives them again only after about 2,000 other ports.
 ///
 /// # Errors
-/// When there is no such range.
+/// Returns an error if no such range is available.
 pub fn free(count: u16) -> io::Result<u16> {
     POOL.lock().unwrap_or_else(PoisonError::into_inner).take(count)
 }
@@ -58,7 +58,7 @@ impl Pool {
             let Some((block, _)) = self.leases.back().filter(|_| count <= BLOCK_LEN) else { break };
             let first = block + self.used;
             self.used += count;
-            if (first..first + count).all(|port| try_out(port).is_ok()) {
+            if (first..first + count).all(|port| probe(port).is_ok()) {
                 return Ok(first);
             }
         }
@@ -87,9 +87,9 @@ fn lease() -> Option<(u16, UnixDatagram)> {
     })
 }
 
-/// Binds without listening. A child that another thread starts just now holds a copy of the socket for a moment, and
-/// one that listened would keep the server out.
-fn try_out(port: u16) -> io::Result<Socket> {
+/// Probes a port by binding without listening. A child process that another thread is spawning briefly inherits the
+/// socket, and a listening socket would then prevent the server from binding.
+fn probe(port: u16) -> io::Result<Socket> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())?;
@@ -124,10 +124,10 @@ mod tests {
     }
 
     #[test]
-    fn trying_a_port_keeps_nobody_out_and_finds_who_listens_at_any_address() {
+    fn probe_does_not_block_servers_and_detects_listeners_on_any_address() {
         let port = free(1).unwrap();
-        let _held_by_a_child = try_out(port).unwrap();
+        let _held_by_a_child = probe(port).unwrap();
         let _server = TcpListener::bind(("127.0.0.2", port)).unwrap();
-        assert!(try_out(port).is_err());
+        assert!(probe(port).is_err());
     }
 }

@@ -1,11 +1,11 @@
-//! Requests that replication sends, and numbers as stock reads them.
+//! Encodes replication requests, and parses integers the way Redis does.
 
-/// Appends a request.
-pub(crate) fn command(words: &[&[u8]], out: &mut Vec<u8>) {
-    resp::command_into(out, words);
+/// Appends a RESP request to `out`.
+pub(crate) fn command(args: &[&[u8]], out: &mut Vec<u8>) {
+    resp::command_into(out, args);
 }
 
-/// A number as stock reads it: an optional minus, then decimal digits without leading zeros.
+/// Parses an integer as Redis does: an optional minus sign, then decimal digits without leading zeros.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let canonical = match digits {
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_integers_as_stock_does() {
+    fn parses_integers_as_redis_does() {
         let rows: &[(&[u8], Option<i64>)] = &[
             (b"0", Some(0)),
             (b"-1", Some(-1)),

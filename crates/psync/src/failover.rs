@@ -1,21 +1,22 @@
-//! FAILOVER: a primary hands its role over to a replica that has everything.
+//! FAILOVER: a switchover from the primary to a replica that has caught up.
 //!
 //! ```text
-//!            begin                a replica has all                 it continues from us
-//!    (none) -------> WaitForSync -------------------> InProgress ------------------------> (none), its replica
-//!      ^                 |  |      FORCE, time is up      ^  |
-//!      |                 |  +-----------------------------+  | it refuses, is out of reach; ABORT
-//!      +-----------------+ time is up, nobody there; ABORT   +---------------------------> (none), a primary again
+//!            begin               a replica caught up                  PSYNC accepted
+//!    (none) -------> WaitForSync -------------------> InProgress ------------------------> (none), now a replica
+//!      ^                 |  |      timeout with FORCE     ^  |
+//!      |                 |  +-----------------------------+  | rejected, unreachable; ABORT
+//!      +-----------------+ timeout, no replica; ABORT        +---------------------------> (none), a primary again
 //! ```
 //!
-//! Writes stand still from [`Failover::begin`] until [`Action::Resume`]. In `InProgress` the node follows its
-//! replica already, and asks it by `PSYNC id offset FAILOVER` to become the primary ([`crate::Replica::hand_over`]);
-//! so at no time are there two. Once that was asked, and no answer has come, only ABORT takes the role back: the
-//! replica may have it.
+//! Writes are paused from [`Failover::begin`] until [`Action::Resume`]. In `InProgress` the node is already a replica
+//! of the failover target, and sends it `PSYNC id offset FAILOVER` to promote it ([`crate::Replica::start_switchover`]), so
+//! there are never two primaries. While that request is unanswered, only ABORT restores the primary role, because the
+//! target may already have been promoted.
 //!
-//! The driver calls this machine with the keyspace alone, and performs its actions before it lets go.
+//! The driver calls this state machine with exclusive access to the keyspace, and performs its actions before it
+//! releases the lock.
 //!
-//! Source: Redis documentation, "FAILOVER"; behaviour and texts of 7.0.15.
+//! Source: Redis documentation, "FAILOVER"; behavior and messages of Redis 7.0.15.
 
 use crate::History;
 use crate::encode::integer;
@@ -23,7 +24,7 @@ use base::{HostPort, Millis, Offset};
 use std::collections::VecDeque;
 use thiserror::Error;
 
-/// How long the one that is to take over may be gone, or out of reach.
+/// How long the failover target may be disconnected or unreachable.
 pub const ABSENCE_MAX: Millis = Millis(10_000);
 
 /// Whether a replication client that announces this address can become the primary.
@@ -35,53 +36,53 @@ pub fn is_promotable(host: &str, port: u16) -> bool {
     port != 0 && !domain.eq_ignore_ascii_case("invalid")
 }
 
-/// Why FAILOVER is refused. The texts are stock's.
+/// The reason why FAILOVER is rejected. The messages are those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum Refused {
-    /// There is one under way.
+pub enum FailoverError {
+    /// A failover is already in progress.
     #[error("FAILOVER already in progress.")]
     InProgress,
-    /// This node has no role to hand over.
+    /// This node is not a primary.
     #[error("FAILOVER is not valid when server is a replica.")]
     IsReplica,
-    /// Nobody follows this node.
+    /// This node has no replicas.
     #[error("FAILOVER requires connected replicas.")]
     NoReplicas,
-    /// FORCE alone.
+    /// FORCE was given without both a timeout and a target.
     #[error("FAILOVER with force option requires both a timeout and target HOST and IP.")]
-    ForceAlone,
-    /// Nobody with that address follows this node.
+    IncompleteForce,
+    /// This node has no replica with that address.
     #[error("FAILOVER target HOST and PORT is not a replica.")]
     NotReplica,
-    /// It is in its first sync.
+    /// The target is still in its initial sync.
     #[error("FAILOVER target replica is not online.")]
     NotOnline,
-    /// ABORT of nothing.
+    /// ABORT was given while no failover is in progress.
     #[error("No failover in progress.")]
     NoFailover,
 }
 
-/// What FAILOVER asks for.
+/// The arguments of FAILOVER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Order {
-    /// To whom; to whoever has everything first if not said.
+pub struct FailoverRequest {
+    /// The failover target. If `None`, the first replica that catches up is used.
     pub to: Option<(String, i64)>,
-    /// How long that one may take to have everything.
+    /// How long the target may take to catch up.
     pub timeout: Option<Millis>,
-    /// Hand over when that time is up, whatever it lacks.
+    /// Switch over when the timeout expires, even if the target still lags.
     pub force: bool,
 }
 
 /// A promotable replica of this node (see [`is_promotable`]).
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Its address, as it announces it.
+    /// The host that the replica announces.
     pub host: &'a str,
-    /// Its port.
+    /// The port that the replica announces.
     pub port: u16,
-    /// Whether it follows the stream.
+    /// Whether the replica is receiving the replication stream.
     pub is_online: bool,
-    /// What it has acknowledged.
+    /// The offset that the replica has acknowledged.
     pub acked: Offset,
 }
 
@@ -90,34 +91,34 @@ impl Candidate<'_> {
         self.host.eq_ignore_ascii_case(host) && i64::from(self.port) == port
     }
 
-    fn has_all(&self, end: Offset) -> bool {
+    fn is_caught_up(&self, end: Offset) -> bool {
         self.is_online && self.acked == end
     }
 }
 
-/// What the driver must do, in order.
+/// An action that the driver must perform, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Write a line to the log.
     Log(String),
-    /// Become a replica of that node, and ask it to take over.
-    HandOver(HostPort),
+    /// Become a replica of the given node, and request its promotion.
+    Switchover(HostPort),
     /// Become the primary again.
-    TakeBack,
-    /// Let writes go on, as the role allows.
+    RestorePrimaryRole,
+    /// Resume writes, if the node's role allows them.
     Resume,
 }
 
-/// What became of asking the successor.
+/// The status of the promotion request to the failover target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// It could not be asked yet.
-    OutOfReach,
-    /// It is asked.
-    Asked,
-    /// It is the primary.
-    Taken,
-    /// It does not want to be.
+pub enum PromotionStatus {
+    /// The request could not be sent yet.
+    Unreachable,
+    /// The request has been sent.
+    Requested,
+    /// The target is now the primary.
+    Accepted,
+    /// The target rejected the request.
     Refused,
 }
 
@@ -126,19 +127,19 @@ enum State {
     #[default]
     None,
     WaitForSync {
-        order: Order,
+        request: FailoverRequest,
         until: Option<Millis>,
-        /// Since when nobody is there who could take over.
+        /// The time since which no eligible replica has been connected.
         absent_since: Option<Millis>,
     },
     InProgress {
         to: HostPort,
         since: Millis,
-        is_asked: bool,
+        is_request_sent: bool,
     },
 }
 
-/// The failover of a node, if there is one.
+/// The FAILOVER state machine of a node.
 #[derive(Debug, Default)]
 pub struct Failover {
     state: State,
@@ -146,115 +147,120 @@ pub struct Failover {
 }
 
 impl Failover {
-    /// FAILOVER. The driver lets writes stand still if this comes back well.
+    /// Starts a FAILOVER. If this succeeds, the driver pauses writes.
     ///
     /// # Errors
-    /// Why it cannot be; nothing has changed then.
+    /// Returns the reason why the failover cannot start. The state is unchanged.
     pub fn begin(
         &mut self,
         now: Millis,
-        order: Order,
+        request: FailoverRequest,
         is_replica: bool,
         replicas: &[Candidate<'_>],
-    ) -> Result<(), Refused> {
+    ) -> Result<(), FailoverError> {
         if self.is_under_way() {
-            return Err(Refused::InProgress);
+            return Err(FailoverError::InProgress);
         }
         if is_replica {
-            return Err(Refused::IsReplica);
+            return Err(FailoverError::IsReplica);
         }
         if replicas.is_empty() {
-            return Err(Refused::NoReplicas);
+            return Err(FailoverError::NoReplicas);
         }
-        if order.force && (order.timeout.is_none() || order.to.is_none()) {
-            return Err(Refused::ForceAlone);
+        if request.force && (request.timeout.is_none() || request.to.is_none()) {
+            return Err(FailoverError::IncompleteForce);
         }
-        let aim = if let Some((host, port)) = &order.to {
+        let target_name = if let Some((host, port)) = &request.to {
             let target = replicas.iter().find(|replica| replica.is_at(host, *port));
-            if !target.ok_or(Refused::NotReplica)?.is_online {
-                return Err(Refused::NotOnline);
+            if !target.ok_or(FailoverError::NotReplica)?.is_online {
+                return Err(FailoverError::NotOnline);
             }
             format!("{host}:{port}")
         } else {
             "any replica".to_owned()
         };
-        self.log(format!("FAILOVER requested to {aim}."));
-        let until = order.timeout.map(|timeout| now + timeout);
-        self.state = State::WaitForSync { order, until, absent_since: None };
+        self.log(format!("FAILOVER requested to {target_name}."));
+        let until = request.timeout.map(|timeout| now + timeout);
+        self.state = State::WaitForSync { request, until, absent_since: None };
         Ok(())
     }
 
-    /// FAILOVER ABORT.
+    /// Handles FAILOVER ABORT.
     ///
     /// # Errors
-    /// There is nothing to abort.
-    pub fn abort(&mut self) -> Result<(), Refused> {
+    /// Returns an error if no failover is in progress.
+    pub fn abort(&mut self) -> Result<(), FailoverError> {
         if !self.is_under_way() {
-            return Err(Refused::NoFailover);
+            return Err(FailoverError::NoFailover);
         }
-        self.give_up("Failover manually aborted");
+        self.abort_with("Failover manually aborted");
         Ok(())
     }
 
-    /// Whether [`Failover::handle_replicas`] has something to do.
+    /// Returns whether [`Failover::handle_replicas`] has work to do.
     pub fn is_due(&self, now: Millis, end: Offset, replicas: &[Candidate<'_>]) -> bool {
-        let State::WaitForSync { order, until, absent_since } = &self.state else { return false };
-        let mut fit = replicas.iter().filter(|replica| order.admits(replica)).peekable();
-        fit.peek().is_none() != absent_since.is_some()
+        let State::WaitForSync { request, until, absent_since } = &self.state else { return false };
+        let mut eligible = replicas.iter().filter(|replica| request.admits(replica)).peekable();
+        eligible.peek().is_none() != absent_since.is_some()
             || absent_since.is_some_and(|since| now.since(since) >= ABSENCE_MAX)
             || until.is_some_and(|until| until <= now)
-            || fit.any(|replica| replica.has_all(end))
+            || eligible.any(|replica| replica.is_caught_up(end))
     }
 
-    /// Looks how far the replicas are. `end` is the end of the log, which stands still.
+    /// Checks the progress of the replicas. `end` is the end of the replication log, which does not move while writes
+    /// are paused.
     pub fn handle_replicas(&mut self, now: Millis, end: Offset, replicas: &[Candidate<'_>]) {
-        let State::WaitForSync { order, until, absent_since } = &mut self.state else { return };
+        let State::WaitForSync { request, until, absent_since } = &mut self.state else { return };
         if until.is_some_and(|until| until <= now) {
-            let forced = order.to.clone().filter(|_| order.force);
+            let forced = request.to.clone().filter(|_| request.force);
             let Some((host, port)) = forced else {
-                return self.give_up("Replica never caught up before timeout");
+                return self.abort_with("Replica never caught up before timeout");
             };
             self.log(format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
-            return self.hand_over(now, HostPort::new(host, u16::try_from(port).unwrap_or(0)));
+            return self
+                .start_switchover(now, HostPort::new(host, u16::try_from(port).unwrap_or(0)));
         }
-        let mut fit = replicas.iter().filter(|replica| order.admits(replica)).peekable();
-        if fit.peek().is_some() {
+        let mut eligible = replicas.iter().filter(|replica| request.admits(replica)).peekable();
+        if eligible.peek().is_some() {
             *absent_since = None;
         } else if now.since(*absent_since.get_or_insert(now)) >= ABSENCE_MAX {
-            return self.give_up("No replica is left that could take over");
+            return self.abort_with("No eligible replica is connected");
         }
-        if let Some(&Candidate { host, port, .. }) = fit.find(|replica| replica.has_all(end)) {
+        if let Some(&Candidate { host, port, .. }) =
+            eligible.find(|replica| replica.is_caught_up(end))
+        {
             self.log(format!("Failover target {host}:{port} is synced, failing over."));
-            self.hand_over(now, HostPort::new(host, port));
+            self.start_switchover(now, HostPort::new(host, port));
         }
     }
 
-    /// What the link to the successor says.
-    pub fn handle_step(&mut self, now: Millis, step: Step) {
-        let State::InProgress { since, is_asked, .. } = &mut self.state else { return };
+    /// Handles a status update from the link to the failover target.
+    pub fn handle_step(&mut self, now: Millis, step: PromotionStatus) {
+        let State::InProgress { since, is_request_sent, .. } = &mut self.state else { return };
         match step {
-            Step::Asked => *is_asked = true,
-            Step::OutOfReach if *is_asked || now.since(*since) < ABSENCE_MAX => {}
-            Step::OutOfReach => self.give_up("Failover target is out of reach"),
-            Step::Refused => self.give_up("Failover target rejected psync request"),
-            Step::Taken => {
+            PromotionStatus::Requested => *is_request_sent = true,
+            PromotionStatus::Unreachable if *is_request_sent || now.since(*since) < ABSENCE_MAX => {
+            }
+            PromotionStatus::Unreachable => self.abort_with("Failover target is unreachable"),
+            PromotionStatus::Refused => self.abort_with("Failover target rejected psync request"),
+            PromotionStatus::Accepted => {
                 self.state = State::None;
                 self.actions.push_back(Action::Resume);
             }
         }
     }
 
-    /// Whether there is one.
+    /// Returns whether a failover is running, in any phase.
     pub fn is_under_way(&self) -> bool {
         !matches!(self.state, State::None)
     }
 
-    /// Whether the node follows its successor, which does not know it yet.
+    /// Returns whether the node is a replica of the failover target, which has not confirmed its promotion yet.
     pub fn is_in_progress(&self) -> bool {
         matches!(self.state, State::InProgress { .. })
     }
 
-    /// `master_failover_state` of INFO.
+    /// Returns the value of `master_failover_state` in INFO.
     pub fn name(&self) -> &'static str {
         match self.state {
             State::None => "no-failover",
@@ -263,36 +269,38 @@ impl Failover {
         }
     }
 
-    /// When [`Failover::handle_replicas`] has something to do next, whatever the replicas say.
+    /// Returns the next deadline for [`Failover::handle_replicas`], regardless of the replicas' progress.
     pub fn poll_timeout(&self) -> Option<Millis> {
         let State::WaitForSync { until, absent_since, .. } = &self.state else { return None };
         let absent_until = absent_since.map(|since| since + ABSENCE_MAX);
         until.iter().chain(&absent_until).min().copied()
     }
 
-    /// The next thing to do.
+    /// Returns the next action to perform.
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    fn hand_over(&mut self, now: Millis, to: HostPort) {
-        self.actions.push_back(Action::HandOver(to.clone()));
-        self.state = State::InProgress { to, since: now, is_asked: false };
+    fn start_switchover(&mut self, now: Millis, to: HostPort) {
+        self.actions.push_back(Action::Switchover(to.clone()));
+        self.state = State::InProgress { to, since: now, is_request_sent: false };
     }
 
-    fn give_up(&mut self, reason: &str) {
-        let aim = match std::mem::take(&mut self.state) {
+    fn abort_with(&mut self, reason: &str) {
+        let target_name = match std::mem::take(&mut self.state) {
             State::None => return,
             State::InProgress { to: HostPort { host, port }, .. } => {
-                self.actions.push_back(Action::TakeBack);
+                self.actions.push_back(Action::RestorePrimaryRole);
                 format!("{host}:{port}")
             }
-            State::WaitForSync { order: Order { to: Some((host, port)), .. }, .. } => {
+            State::WaitForSync {
+                request: FailoverRequest { to: Some((host, port)), .. }, ..
+            } => {
                 format!("{host}:{port}")
             }
             State::WaitForSync { .. } => "any replica".to_owned(),
         };
-        self.log(format!("FAILOVER to {aim} aborted: {reason}"));
+        self.log(format!("FAILOVER to {target_name} aborted: {reason}"));
         self.actions.push_back(Action::Resume);
     }
 
@@ -301,47 +309,47 @@ impl Failover {
     }
 }
 
-impl Order {
-    /// Whether that replica may take over.
+impl FailoverRequest {
+    /// Returns whether `replica` is an eligible failover target.
     fn admits(&self, replica: &Candidate<'_>) -> bool {
         self.to.as_ref().is_none_or(|(host, port)| replica.is_at(host, *port))
     }
 }
 
-/// What a node knows of itself that is asked to take over.
+/// The state of a node that has received a promotion request.
 #[derive(Clone, Copy, Debug)]
-pub struct Successor {
-    /// Whether it follows another.
+pub struct FailoverTarget {
+    /// Whether the node is a replica.
     pub is_replica: bool,
-    /// Its history.
+    /// The node's replication history.
     pub history: History,
-    /// The end of its log.
+    /// The end of the node's replication log.
     pub end: Offset,
 }
 
-/// What becomes of `PSYNC id offset FAILOVER`.
+/// The decision on `PSYNC id offset FAILOVER`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TakeOver {
-    /// The node becomes the primary, then answers PSYNC as one.
+pub enum TakeoverDecision {
+    /// The node promotes itself, then replies to PSYNC as the primary.
     Now,
-    /// What the old primary has written is still on its way.
+    /// The node has not yet received all writes of the old primary.
     Later,
-    /// An error, without its `-`.
+    /// An error reply, without the leading `-`.
     Refused(&'static str),
 }
 
-impl Successor {
+impl FailoverTarget {
     /// Decides on `PSYNC replid next FAILOVER`.
-    pub fn decide(&self, replid: &[u8], next: &[u8]) -> TakeOver {
+    pub fn decide(&self, replid: &[u8], next: &[u8]) -> TakeoverDecision {
         if !self.is_replica {
-            return TakeOver::Refused("ERR PSYNC FAILOVER can't be sent to a master.");
+            return TakeoverDecision::Refused("ERR PSYNC FAILOVER can't be sent to a master.");
         }
         if !replid.eq_ignore_ascii_case(self.history.replid.as_str().as_bytes()) {
-            return TakeOver::Refused("ERR PSYNC FAILOVER replid must match my replid.");
+            return TakeoverDecision::Refused("ERR PSYNC FAILOVER replid must match my replid.");
         }
         let next =
             integer(next).and_then(|next| u64::try_from(next).ok()).map_or(Offset(0), Offset);
-        if self.end + 1 < next { TakeOver::Later } else { TakeOver::Now }
+        if self.end + 1 < next { TakeoverDecision::Later } else { TakeoverDecision::Now }
     }
 }
 

@@ -1,65 +1,65 @@
-//! Which history of writes a node holds, and whether a replica of some history may continue from it.
+//! The replication history of a node, and the decision between a partial and a full resync.
 //!
-//! A history is named by a replication id; `(id, offset)` names its first `offset` bytes. A promoted
-//! replica begins a new id and remembers the one it followed as its second, valid up to the offset
-//! at which it was promoted, so that its former siblings may continue from it:
+//! A replication ID identifies a history, and `(id, offset)` identifies its first `offset` bytes. A promoted replica
+//! generates a new ID and retains the previous one as its secondary ID, valid up to the offset of the promotion. The
+//! other replicas of the old primary can then resync partially:
 //!
 //! ```text
-//! id A:  0 ......................... 500 | A goes on elsewhere, we do not know how
+//! id A:  0 ......................... 500 | A may continue on another node
 //! id B:                              500 ............ 900        replid B, replid2 A up to 500
 //! ```
 //!
-//! Off by one: our offsets count bytes, and PSYNC asks for the number of the *next* byte, counted
-//! from one. A replica that holds 500 bytes asks for 501. INFO's `second_repl_offset` is such a
-//! number too (501 above), as is `repl_backlog_first_byte_offset`.
+//! Offsets in this crate count bytes, whereas PSYNC sends the 1-based number of the *next* byte. A replica that has 500
+//! bytes requests 501. The INFO fields `second_repl_offset` (501 above) and `repl_backlog_first_byte_offset` are also
+//! 1-based.
 //!
-//! Source: Redis documentation, "Replication"; behaviour observed with 7.0.15.
+//! Source: Redis documentation, "Replication"; behavior observed with Redis 7.0.15.
 
 use crate::encode::integer;
 use base::{Offset, RunId};
 
-/// The held part of the command stream, as the log reports it.
+/// The range of the replication stream that the backlog retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The bytes of the stream before the first held one.
+    /// The number of stream bytes before the first retained byte.
     pub first: Offset,
     /// The end of the stream.
     pub end: Offset,
 }
 
-/// The ids under which a node's data is known.
+/// The replication IDs of a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct History {
-    /// The id of the history this node writes or follows.
+    /// The ID of the history that this node writes or replicates.
     pub replid: RunId,
-    /// The id it had before it was promoted; zeros if there is none.
+    /// The ID that the node had before its promotion, or all zeros if there is none.
     pub replid2: RunId,
-    /// How many bytes of `replid2`'s history are also ours.
+    /// The number of bytes that the history of `replid2` shares with the current history.
     pub second_offset: Option<Offset>,
-    /// `replid` began at a start with data from a file, not at a promotion.
+    /// Whether `replid` was generated when data was loaded from a file at startup, rather than at a promotion.
     pub is_reloaded: bool,
 }
 
-/// What a replica asks for.
+/// The PSYNC request of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// `PSYNC ? -1`: the replica has nothing to continue from.
+    /// `PSYNC ? -1`: the replica has no replication history to resume.
     Anything,
-    /// The replica holds the bytes of `replid` before `from`.
+    /// The replica has the bytes of `replid` before `from`.
     Continue {
-        /// The history it holds.
+        /// The replica's replication ID.
         replid: RunId,
-        /// The first byte it lacks.
+        /// The offset of the first byte that the replica needs.
         from: Offset,
     },
 }
 
-/// What the replica gets.
+/// The kind of resync that a replica receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// The stream from `from` on; `replid` is the id it bears from now on.
+    /// A partial resync: the stream starting at `from`, under the ID `replid`.
     Continue {
-        /// Our present id, which may be newer than the one asked for.
+        /// The primary's current ID, which may be newer than the requested one.
         replid: RunId,
         /// The first byte to be sent.
         from: Offset,
@@ -68,73 +68,73 @@ pub enum Decision {
     FullResync(FullReason),
 }
 
-/// Why a replica may not continue.
+/// The reason why a replica needs a full resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FullReason {
-    /// It did not ask to.
-    #[error("the replica has no history")]
-    Asked,
-    /// Its history is not ours, or went on after ours had parted from it.
-    #[error("the replica holds another history")]
+    /// The replica requested a full resync.
+    #[error("the replica has no replication history")]
+    Requested,
+    /// The replica's history is unknown, or continued past the point where this node's history branched off.
+    #[error("the replica has a different replication history")]
     UnknownHistory,
-    /// It holds other bytes than we do under the same id and offset.
-    #[error("the replica holds another stream under the same name")]
+    /// The replica has different bytes for the same ID and offset.
+    #[error("the replica has different data for the same replication ID and offset")]
     Diverged,
-    /// We no longer hold what it lacks, or it claims more than there is.
-    #[error("the backlog does not hold what the replica lacks")]
+    /// The requested offset is no longer in the backlog, or is beyond its end.
+    #[error("the requested offset is not in the backlog")]
     OutOfBacklog,
 }
 
 impl History {
-    /// The history of a node without data, or of data that came whole: from a full sync, or from a file.
+    /// Creates the history of a node that has no data, or has loaded a complete dataset from a full sync or a file.
     pub const fn new(replid: RunId) -> History {
         History { replid, replid2: RunId::zero(), second_offset: None, is_reloaded: false }
     }
 
-    /// Begins the history `replid` at `at`, where the present one ends for us. As long as nothing is written in the
-    /// new one, it is the old that a replica asks to continue ([`History::resumable`]).
+    /// Ends the current history at `at` and starts the history `replid`. Until something is written to the new history,
+    /// a replica requests a partial resync with the old ID ([`History::resumable`]).
     pub fn shift(&mut self, at: Offset, replid: RunId) {
         *self =
             History { replid, replid2: self.replid, second_offset: Some(at), is_reloaded: false };
     }
 
-    /// As [`History::shift`], at a start with data from a file, which may lack what came behind `at`.
+    /// Like [`History::shift`], but for a startup with data from a file, which may be missing writes after `at`.
     pub fn reload(&mut self, at: Offset, replid: RunId) {
         self.shift(at, replid);
         self.is_reloaded = true;
     }
 
-    /// Our primary continues what we hold up to `end`, from there on under the name `replid`.
-    pub fn go_on(&mut self, end: Offset, replid: RunId) {
+    /// Records that the primary continues this node's data from `end` under the ID `replid`.
+    pub fn continue_as(&mut self, end: Offset, replid: RunId) {
         if self.replid == replid {
             return;
         }
-        // One that we have begun and written nothing in never was.
+        // Discard a history that this node started but never wrote to.
         *self = History::new(self.resumable(end));
         if self.replid != replid {
             self.shift(end, replid);
         }
     }
 
-    /// The name by which a primary may know what we hold up to `end`. A history that began exactly there
-    /// says nothing that the one before does not say.
+    /// Returns the ID under which a primary may recognize this node's data up to `end`. A history that started exactly
+    /// at `end` adds nothing to the previous one, so the previous ID is used.
     pub fn resumable(&self, end: Offset) -> RunId {
         if self.second_offset == Some(end) { self.replid2 } else { self.replid }
     }
 
-    /// `second_repl_offset` of INFO: the first byte that is not shared with `replid2`, counted from
-    /// one; -1 if there is no second id.
+    /// Returns `second_repl_offset` for INFO: the 1-based number of the first byte that is not shared with `replid2`,
+    /// or -1 if there is no secondary ID.
     pub fn second_repl_offset(&self) -> i64 {
         self.second_offset
             .map_or(-1, |at| i64::try_from(at.0).unwrap_or(i64::MAX).saturating_add(1))
     }
 
-    /// Decides whether a replica may continue instead of receiving a full snapshot. O(1).
+    /// Decides whether a replica can resync partially instead of receiving a snapshot. O(1).
     ///
-    /// `window` is what the backlog holds, `None` while there is no backlog.
+    /// `window` is the range in the backlog, or `None` if there is no backlog.
     pub fn decide(&self, request: Request, window: Option<Window>) -> Decision {
         let Request::Continue { replid, from } = request else {
-            return Decision::FullResync(FullReason::Asked);
+            return Decision::FullResync(FullReason::Requested);
         };
         let shared = self.second_offset.is_some_and(|at| from <= at) && replid == self.replid2;
         if replid != self.replid && !shared {
@@ -150,17 +150,17 @@ impl History {
 }
 
 impl Request {
-    /// The arguments of PSYNC. An id that is none of ours, whatever its form, is simply unknown; a
-    /// number below one names no byte.
+    /// Parses the arguments of PSYNC. A malformed ID is treated as an unknown ID, and an offset below 1 matches no
+    /// byte.
     ///
-    /// `None` if the offset is not an integer.
+    /// Returns `None` if the offset is not an integer.
     pub fn parse(replid: &[u8], offset: &[u8]) -> Option<Request> {
         let number = integer(offset)?;
         let from = u64::try_from(number).ok().and_then(|number| number.checked_sub(1)).map(Offset);
         Some(match (RunId::parse(&replid.to_ascii_lowercase()), from) {
             (Some(replid), Some(from)) => Request::Continue { replid, from },
             (None, _) if replid == b"?" => Request::Anything,
-            // Asked to continue, but by a name that nothing can have.
+            // A partial resync request with an ID or offset that can never match.
             (replid, _) => Request::Continue {
                 replid: replid.unwrap_or(RunId::zero()),
                 from: Offset(u64::MAX),
@@ -178,14 +178,14 @@ mod tests {
     }
 
     #[test]
-    fn decides_as_stock_does() {
+    fn decides_as_redis_does() {
         let mut history = History::new(id(b'a'));
         history.shift(Offset(500), id(b'b'));
         assert_eq!(history.second_repl_offset(), 501);
         let window = Some(Window { first: Offset(400), end: Offset(900) });
         let go = |from| Decision::Continue { replid: id(b'b'), from: Offset(from) };
         let full = Decision::FullResync;
-        // The numbers are those on the wire: one more than the bytes the replica holds.
+        // Offsets are as on the wire: one more than the number of bytes that the replica has.
         let rows: &[(u8, &str, Option<Window>, Decision)] = &[
             (b'b', "401", window, go(400)),
             (b'b', "400", window, full(FullReason::OutOfBacklog)),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn histories_that_say_nothing_new_are_not_asked_for() {
+    fn empty_history_resumes_with_the_previous_id() {
         let mut history = History::new(id(b'a'));
         assert_eq!(history.resumable(Offset(5)), id(b'a'));
         history.shift(Offset(5), id(b'b'));
@@ -243,22 +243,22 @@ mod tests {
     }
 
     #[test]
-    fn what_a_primary_continues_has_its_name() {
+    fn partial_resync_adopts_the_id_of_the_primary() {
         let promoted = |at| {
             let mut history = History::new(id(b'a'));
             history.shift(Offset(at), id(b'b'));
             history
         };
-        // What is held up to 9, the name under which it goes on, and the name before, up to 9.
+        // Columns: the history up to offset 9, the primary's ID, and the expected secondary ID.
         for (mut history, name, before) in [
             (History::new(id(b'a')), b'a', None),
             (History::new(id(b'a')), b'c', Some(b'a')),
             (promoted(5), b'c', Some(b'b')),
-            // Nothing was written since.
+            // Nothing has been written since the promotion.
             (promoted(9), b'a', None),
             (promoted(9), b'c', Some(b'a')),
         ] {
-            history.go_on(Offset(9), id(name));
+            history.continue_as(Offset(9), id(name));
             assert_eq!(history.replid, id(name));
             assert_eq!(history.second_offset, before.map(|_| Offset(9)));
             assert_eq!(history.replid2, before.map_or(RunId::zero(), id));

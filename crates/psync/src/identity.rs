@@ -1,46 +1,45 @@
-//! Who a Redoubt node is, told in the handshake beside the addresses that stock knows.
+//! The identity of a Redoubt node, exchanged in the handshake in addition to the addresses that Redis uses.
 //!
-//! A replica sends one `REPLCONF redoubt-group-id G redoubt-node-id N redoubt-epoch E`. Stock
-//! answers `-ERR Unrecognized REPLCONF option` and the handshake goes on; a Redoubt primary answers
-//! with its own:
+//! A replica sends one `REPLCONF redoubt-group-id G redoubt-node-id N redoubt-epoch E`. Redis replies
+//! `-ERR Unrecognized REPLCONF option`, and the handshake continues. A Redoubt primary replies with its own identity:
 //!
 //! ```text
 //! +OK redoubt-group-id G redoubt-node-id N redoubt-epoch E
 //! ```
 //!
-//! One whose history began with nothing, as it does at a start without data, adds `redoubt-from-scratch yes`; one whose
-//! history began at a start with a file that ended at offset N adds `redoubt-reloaded N`.
+//! A primary whose history started with an empty dataset adds `redoubt-from-scratch yes`. A primary whose history
+//! started by loading a file that ended at offset N adds `redoubt-reloaded N`.
 //!
-//! Epochs count the primaries of a group, so they compare only within one group.
+//! Epochs count the primaries of a group, so they are comparable only within one group.
 
 use crate::encode::{command, integer};
 use crate::history::History;
-use crate::stream_sum::{self, StreamSum};
+use crate::stream_checksum::{self, StreamChecksum};
 use base::{NodeId, Offset, RunId};
 
 /// The identity of a node in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The group.
+    /// The ID of the replication group.
     pub group: RunId,
-    /// The node, for life.
+    /// The permanent ID of the node.
     pub node: NodeId,
-    /// The newest epoch the node knows.
+    /// The latest epoch that the node has seen.
     pub epoch: u64,
 }
 
-/// What a peer told of itself; a field that was absent or malformed is `None`.
+/// The identity that a peer reported. An absent or malformed field is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// The peer's group.
     pub group: Option<RunId>,
-    /// The peer.
+    /// The peer's node ID.
     pub node: Option<NodeId>,
-    /// The newest epoch the peer knows.
+    /// The latest epoch that the peer has seen.
     pub epoch: Option<u64>,
-    /// The peer has begun its history without data: it continues no other.
+    /// Whether the peer's history started with an empty dataset and has no predecessor.
     pub is_from_scratch: bool,
-    /// The peer has begun its history at a start, with a file that ended here.
+    /// The end offset of the file from which the peer started its history at startup, if any.
     pub reloaded: Option<Offset>,
 }
 
@@ -51,30 +50,32 @@ const FROM_SCRATCH: &str = "redoubt-from-scratch";
 const RELOADED: &str = "redoubt-reloaded";
 
 impl Identity {
-    /// Appends the REPLCONF that tells this identity, and the sums of the stream that is held.
-    pub(crate) fn encode_replconf(&self, sums: &[StreamSum], out: &mut Vec<u8>) {
+    /// Appends the REPLCONF request with this identity and the checksums of the local stream.
+    pub(crate) fn encode_replconf(&self, checksums: &[StreamChecksum], out: &mut Vec<u8>) {
         let epoch = self.epoch.to_string();
-        let sums: Vec<String> = sums.iter().map(StreamSum::encode).collect();
-        let mut words =
+        let checksums: Vec<String> = checksums.iter().map(StreamChecksum::encode).collect();
+        let mut args =
             vec!["REPLCONF", GROUP, self.group.as_str(), NODE, self.node.as_str(), EPOCH, &epoch];
-        for sum in &sums {
-            words.extend([stream_sum::OPTION, sum]);
+        for sum in &checksums {
+            args.extend([stream_checksum::OPTION, sum]);
         }
-        let words: Vec<&[u8]> = words.into_iter().map(str::as_bytes).collect();
-        command(&words, out);
+        let args: Vec<&[u8]> = args.into_iter().map(str::as_bytes).collect();
+        command(&args, out);
     }
 
-    /// The answer to such a REPLCONF, without its `+` and line end. `led` is the history of a node that is a primary.
-    pub fn answer(&self, led: Option<&History>) -> String {
-        let told = format!("OK {GROUP} {} {NODE} {} {EPOCH} {}", self.group, self.node, self.epoch);
-        match led.map(|history| (history.second_offset, history.is_reloaded)) {
-            Some((None, _)) => format!("{told} {FROM_SCRATCH} yes"),
-            Some((Some(end), true)) => format!("{told} {RELOADED} {end}"),
-            _ => told,
+    /// Returns the reply to an identity REPLCONF, without the `+` and the line ending. The argument is the node's
+    /// history if the node is a primary.
+    pub fn replconf_reply(&self, primary_history: Option<&History>) -> String {
+        let text = format!("OK {GROUP} {} {NODE} {} {EPOCH} {}", self.group, self.node, self.epoch);
+        match primary_history.map(|history| (history.second_offset, history.is_reloaded)) {
+            Some((None, _)) => format!("{text} {FROM_SCRATCH} yes"),
+            Some((Some(end), true)) => format!("{text} {RELOADED} {end}"),
+            _ => text,
         }
     }
 
-    /// The identity of this node once its data is that of `peer`: it belongs to that one's group.
+    /// Returns this node's identity after it has loaded the data of `peer`, which makes it a member of the peer's
+    /// group.
     #[must_use]
     pub fn joined(self, peer: Option<PeerIdentity>) -> Identity {
         match peer.and_then(|peer| Some((peer.group?, peer.epoch.unwrap_or(0)))) {
@@ -83,26 +84,26 @@ impl Identity {
         }
     }
 
-    /// True if `peer` is of our group and knows only older epochs than we do.
+    /// Returns whether `peer` is in the same group and has an older epoch than this node.
     pub fn is_newer_than(&self, peer: &PeerIdentity) -> bool {
         peer.group == Some(self.group) && peer.epoch.is_some_and(|epoch| epoch < self.epoch)
     }
 }
 
 impl PeerIdentity {
-    /// True if `other` cannot be this peer, nor one that took its place in the group: the address has got
-    /// another server, as a host whose disk was replaced.
+    /// Returns whether `other` is neither this peer nor another member of its group. A different server then has the
+    /// address, for example after a disk replacement.
     pub(crate) fn is_replaced_by(&self, other: &PeerIdentity) -> bool {
-        let differs = |ours: Option<RunId>, theirs| ours.is_some() && theirs != ours;
+        let differs = |local: Option<RunId>, remote| local.is_some() && remote != local;
         differs(self.node, other.node) && differs(self.group, other.group)
     }
 
-    /// True if `option` of REPLCONF is one of ours.
-    pub fn knows(option: &str) -> bool {
+    /// Returns whether `option` is one of Redoubt's identity options for REPLCONF.
+    pub fn is_identity_option(option: &str) -> bool {
         [GROUP, NODE, EPOCH].contains(&option)
     }
 
-    /// Takes over one field. A malformed value leaves it as it was.
+    /// Sets one field. A malformed value leaves the field unchanged.
     pub(crate) fn set(&mut self, option: &str, value: &[u8]) {
         let number = || integer(value).and_then(|number| u64::try_from(number).ok());
         match option {
@@ -115,13 +116,13 @@ impl PeerIdentity {
         }
     }
 
-    /// The identity in an answer, `None` if the peer is not a Redoubt node. Unknown fields are
-    /// skipped, so that later versions may add some.
-    pub(crate) fn parse_answer(line: &[u8]) -> Option<PeerIdentity> {
+    /// Parses the identity in a reply. Returns `None` if the peer is not a Redoubt node. Unknown fields are skipped, so
+    /// that later versions can add fields.
+    pub(crate) fn parse_reply(line: &[u8]) -> Option<PeerIdentity> {
         let text = std::str::from_utf8(line).ok()?.strip_prefix("+OK ")?;
         let mut peer = PeerIdentity::default();
-        let mut words = text.split(' ');
-        while let (Some(option), Some(value)) = (words.next(), words.next()) {
+        let mut args = text.split(' ');
+        while let (Some(option), Some(value)) = (args.next(), args.next()) {
             peer.set(option, value.as_bytes());
         }
         (peer != PeerIdentity::default()).then_some(peer)
@@ -133,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_back() {
+    fn reply_round_trips() {
         let (group, node) =
             (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
         let identity = Identity { group, node, epoch: 7 };
@@ -141,21 +142,21 @@ mod tests {
         restarted.reload(Offset(4), node);
         promoted.reload(Offset(4), group);
         promoted.shift(Offset(5), node);
-        for (led, is_from_scratch, reloaded) in [
+        for (primary_history, is_from_scratch, reloaded) in [
             (None, false, None),
             (Some(&promoted), false, None),
             (Some(&first), true, None),
             (Some(&restarted), false, Some(Offset(4))),
         ] {
-            let line = format!("+{}", identity.answer(led));
-            let told = PeerIdentity {
+            let line = format!("+{}", identity.replconf_reply(primary_history));
+            let text = PeerIdentity {
                 group: Some(group),
                 node: Some(node),
                 epoch: Some(7),
                 is_from_scratch,
                 reloaded,
             };
-            assert_eq!(PeerIdentity::parse_answer(line.as_bytes()), Some(told));
+            assert_eq!(PeerIdentity::parse_reply(line.as_bytes()), Some(text));
         }
         let rows: &[(&str, Option<u64>)] = &[
             ("+OK", None),
@@ -167,7 +168,7 @@ mod tests {
             ("+OK later 1 redoubt-epoch 3", Some(3)),
         ];
         for (line, epoch) in rows {
-            let peer = PeerIdentity::parse_answer(line.as_bytes());
+            let peer = PeerIdentity::parse_reply(line.as_bytes());
             assert_eq!(peer.and_then(|peer| peer.epoch), *epoch, "{line}");
         }
     }
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn epochs_compare_within_a_group_only() {
         let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
-        let ours = Identity { group: a, node: a, epoch: 5 };
+        let local = Identity { group: a, node: a, epoch: 5 };
         let rows: &[(Option<RunId>, Option<u64>, bool)] = &[
             (Some(a), Some(4), true),
             (Some(a), Some(5), false),
@@ -186,20 +187,20 @@ mod tests {
         ];
         for &(group, epoch, expected) in rows {
             let peer = PeerIdentity { group, epoch, ..PeerIdentity::default() };
-            assert_eq!(ours.is_newer_than(&peer), expected, "{peer:?}");
+            assert_eq!(local.is_newer_than(&peer), expected, "{peer:?}");
         }
     }
 
     #[test]
-    fn a_node_belongs_to_the_group_whose_data_it_has() {
+    fn node_joins_the_group_whose_data_it_loads() {
         let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
-        let ours = Identity { group: a, node: a, epoch: 5 };
+        let local = Identity { group: a, node: a, epoch: 5 };
         let peer = |group| {
             Some(PeerIdentity { group, node: Some(b), epoch: Some(3), ..PeerIdentity::default() })
         };
-        assert_eq!(ours.joined(peer(Some(b))), Identity { group: b, node: a, epoch: 3 });
+        assert_eq!(local.joined(peer(Some(b))), Identity { group: b, node: a, epoch: 3 });
         for same in [None, peer(None), peer(Some(a))] {
-            assert_eq!(ours.joined(same), ours);
+            assert_eq!(local.joined(same), local);
         }
     }
 }

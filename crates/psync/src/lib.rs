@@ -1,16 +1,15 @@
-//! Both ends of PSYNC, the replication protocol, as state machines that do no I/O.
+//! Both ends of PSYNC, the replication protocol, as state machines that perform no I/O.
 //!
-//! [`replica::Replica`] is a node that follows a primary; [`primary::Primary`] is the side that
-//! replicas connect to, and a replica with replicas of its own runs both. A driver performs what
-//! [`poll_action`](replica::Replica::poll_action) hands out and reports what happened; the
-//! simulator is another such driver. The machines read no clock and draw no random number: `now`
-//! and fresh ids are arguments.
+//! [`replica::Replica`] replicates from a primary, and [`primary::Primary`] serves replicas. A replica that has
+//! replicas of its own runs both. A driver (the server or the simulator) performs the actions returned by
+//! [`poll_action`](replica::Replica::poll_action) and reports the results. The state machines do not read a clock or
+//! generate random numbers: `now` and new IDs are passed as arguments.
 //!
-//! `README.md` tells the protocol, draws the states and lists the invariants. Foreign bytes never
-//! panic here, and no line, queue or number that they control is without a limit.
+//! `README.md` describes the protocol, the states and the invariants. Untrusted input never causes a panic, and every
+//! line, queue and number that it controls has a limit.
 //!
-//! Source: Redis documentation, "Replication" and "Redis replication internals"; transcripts of a
-//! stock 7.0.15 pair (`tests/transcripts.rs`).
+//! Source: Redis documentation, "Replication" and "Redis replication internals"; transcripts of a Redis 7.0.15 primary
+//! and replica (`tests/transcripts.rs`).
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
@@ -22,7 +21,7 @@ mod line;
 pub mod primary;
 pub mod replica;
 mod snapshot;
-mod stream_sum;
+mod stream_checksum;
 
 pub use failover::Failover;
 pub use history::{Decision, FullReason, History, Request, Window};
@@ -30,18 +29,18 @@ pub use identity::{Identity, PeerIdentity};
 pub use line::LINE_BYTES_MAX;
 pub use primary::Primary;
 pub use replica::Replica;
-pub use stream_sum::StreamSum;
+pub use stream_checksum::StreamChecksum;
 
 use base::Offset;
 
-/// The greatest offset that stock can hold: offsets are signed 64-bit numbers there.
+/// The maximum offset that Redis supports. Its offsets are signed 64-bit integers.
 pub const OFFSET_MAX: Offset = Offset(i64::MAX as u64);
 
-/// How much attention a line of the log wants, as stock's log levels.
+/// The severity of a log line, matching the Redis log levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Stock's `*`: what an operator wants to see once.
+    /// `*` in the Redis log: a normal but significant event.
     Notice,
-    /// Stock's `#`: something is wrong.
+    /// `#` in the Redis log: a problem.
     Warning,
 }

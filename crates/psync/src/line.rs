@@ -1,6 +1,6 @@
-//! Lines out of a byte stream that may be cut anywhere, with a limit on their length.
+//! Reads lines of limited length from a byte stream that may be split at any position.
 
-/// The longest line a peer may send before we give it up.
+/// The maximum length of a line from a peer. A longer line closes the link.
 pub const LINE_BYTES_MAX: usize = 1024;
 
 /// The peer sent a line longer than [`LINE_BYTES_MAX`].
@@ -8,12 +8,12 @@ pub const LINE_BYTES_MAX: usize = 1024;
 #[error("the line is longer than {LINE_BYTES_MAX} bytes")]
 pub(crate) struct LineTooLong;
 
-/// The beginning of a line whose end has not arrived yet.
+/// Buffers an incomplete line.
 #[derive(Debug, Default)]
 pub(crate) struct LineBuffer(Vec<u8>);
 
 impl LineBuffer {
-    /// Moves bytes out of `input` up to the end of a line; the line without its end if it is whole.
+    /// Consumes `input` up to the next line ending. Returns the line, without its ending, once it is complete.
     pub(crate) fn take(&mut self, input: &mut &[u8]) -> Result<Option<Vec<u8>>, LineTooLong> {
         let end = memchr::memchr(b'\n', input);
         let (part, rest) = input.split_at(end.unwrap_or(input.len()));
@@ -38,11 +38,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn joins_lines_cut_anywhere() {
+    fn joins_lines_split_at_any_position() {
         let text: &[u8] = b"\n+OK\r\nab\r\n";
-        for cut in 0..=text.len() {
+        for split in 0..=text.len() {
             let (mut buffer, mut lines) = (LineBuffer::default(), Vec::new());
-            for mut part in [&text[..cut], &text[cut..]] {
+            for mut part in [&text[..split], &text[split..]] {
                 while let Some(line) = buffer.take(&mut part).unwrap() {
                     lines.push(line);
                 }

@@ -1,93 +1,93 @@
-//! The machine of a node that others replicate from.
+//! The state machine of a node that serves replicas.
 //!
-//! Each connection that spoke REPLCONF or PSYNC is a link in one of these states:
+//! Each connection that has sent REPLCONF or PSYNC is a link in one of these states:
 //!
 //! ```text
-//!                PSYNC: may continue
-//!   Greeting ---------------------------------------------------------------> Online
-//!       |        PSYNC: may not       cut made           all sent, by length    ^
+//!                PSYNC: partial resync
+//!   Handshake --------------------------------------------------------------> Online
+//!       |     PSYNC: full resync    snapshot started     sent (length prefix)   ^
 //!       +------------> WaitSnapshot ------------> Sending ----------------------+
-//!                          ^                         |  all sent, by mark       | ACK
-//!                          +---- cut refused         +----> AwaitAck -----------+
+//!                          ^                         |  sent (EOF marker)       | ACK
+//!                          +---- start failed        +----> AwaitAck -----------+
 //! ```
 //!
-//! A replica that can takes the snapshot over a second connection, and the stream beside it over the first
-//! (`channels.rs`).
+//! With dual-channel replication, a replica receives the snapshot on a second connection and, at the same time, the
+//! stream on the first (`channels.rs`).
 //!
-//! An ACK of the cut may come while it is not yet known that all was sent; then nothing more is awaited.
+//! The replica's ACK of the snapshot offset may arrive before the driver reports that the snapshot was sent. In that
+//! case, `AwaitAck` is skipped.
 //!
-//! A full sync begins with a *cut*: the driver notes the log's offset and begins a walk over the
-//! data, for all replicas that wait at that moment. It keeps a reader of the log at the cut for each
-//! and starts it at [`Action::StartStream`].
+//! A full sync starts at a *snapshot point*: the driver records the offset of the replication log and starts a snapshot
+//! scan for all replicas that are waiting. For each replica it holds a log reader at that offset, and starts the reader
+//! on [`Action::StartStream`].
 //!
 //! Invariants:
-//! - a replica receives bytes of the stream from exactly one offset on: the one it asked for, or
-//!   the one of its cut;
-//! - an acknowledged offset never exceeds the end of our own log and never goes back;
-//! - at most [`PrimarySettings::cuts_max`] walks run at once, each replica waits for at most one;
-//! - whoever is silent longer than the timeout is disconnected.
+//! - A replica receives the stream from exactly one offset: the requested one, or that of its snapshot point.
+//! - An acknowledged offset never exceeds the end of the local log and never decreases.
+//! - At most [`PrimarySettings::scans_max`] scans run at a time, and each replica waits for at most one.
+//! - A replica that is unresponsive for longer than the timeout is disconnected.
 
 mod channels;
 mod content;
-mod cuts;
-mod facts;
+mod full_sync;
 mod requests;
+mod status;
 
 pub use channels::{Channel, MAIN_WAIT_MAX};
 pub use content::Content;
-pub use facts::{ReplicaRow, ReplicaState, SyncCounts};
-pub use requests::{PsyncAnswer, ReplconfAnswer};
+pub use requests::{PsyncOutcome, ReplconfReply};
+pub use status::{ReplicaRow, ReplicaState, SyncCounts};
 
 use crate::identity::{Identity, PeerIdentity};
-use crate::{History, Level, StreamSum};
+use crate::{History, Level, StreamChecksum};
 use base::{Millis, Offset, RunId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The period of newlines to replicas that wait for a snapshot.
+/// The interval between keepalive newlines to replicas that wait for a snapshot.
 pub const NEWLINE_PERIOD: Millis = Millis(1000);
 
-/// The pause after a refused or failed cut before the next is asked for.
-pub const CUT_RETRY_PERIOD: Millis = Millis(1000);
+/// The delay before a snapshot is retried after it could not start or failed.
+pub const SNAPSHOT_RETRY_PERIOD: Millis = Millis(1000);
 
-/// The connections that may hold facts at once; a client beyond gets an error from REPLCONF.
+/// The maximum number of connections with replication state. Further clients receive an error from REPLCONF.
 pub const LINKS_MAX: usize = 10_000;
 
-/// A connection, by whatever number the driver knows it.
+/// The driver's ID of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId(pub u64);
 
-/// One walk over the data for full syncs.
+/// The ID of a snapshot scan for full syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CutId(pub u64);
+pub struct SnapshotScanId(pub u64);
 
-/// Whose form of snapshots a replica reads.
+/// The RDB dialect that a replica reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// That of Redis, which all but the others read.
+    /// The Redis format, used for all replicas except Valkey 9 and later.
     Redis,
-    /// That of Valkey 9 and later, which read nothing else where the two differ.
+    /// The format of Valkey 9 and later, which cannot read the Redis format where the two differ.
     Valkey,
 }
 
-/// What a replica needs a snapshot to be.
+/// The kind of snapshot that a replica needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kind {
-    /// Whose form it reads.
+pub struct SnapshotKind {
+    /// The RDB dialect that the replica reads.
     pub dialect: Dialect,
-    /// What of the data is wanted.
+    /// The part of the dataset that the replica requested.
     pub content: Content,
 }
 
 /// How the end of a snapshot is marked on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// `$EOF:<mark>`: sent while it is made. All replicas of the cut understand it.
+    /// `$EOF:<mark>`: the snapshot is streamed while it is generated. All of its replicas must support this.
     Mark,
-    /// `$<length>`: made whole, then sent.
+    /// `$<length>`: the snapshot is written completely, then sent.
     Length,
 }
 
-/// What the node is configured to do for its replicas.
+/// The replication settings of a node that serves replicas.
 #[derive(Clone, Debug)]
 pub struct PrimarySettings {
     /// `repl-timeout`.
@@ -98,19 +98,19 @@ pub struct PrimarySettings {
     pub diskless: bool,
     /// `repl-diskless-sync-delay`.
     pub diskless_delay: Millis,
-    /// `repl-diskless-sync-max-replicas`; zero for no such limit.
+    /// `repl-diskless-sync-max-replicas`; 0 means no limit.
     pub diskless_max_replicas: usize,
     /// `repl-backlog-size`.
     pub backlog_bytes: u64,
-    /// `repl-backlog-ttl`; zero keeps the backlog for ever.
+    /// `repl-backlog-ttl`; 0 retains the backlog forever.
     pub backlog_ttl: Millis,
-    /// The walks that may run at once.
-    pub cuts_max: usize,
+    /// The maximum number of concurrent snapshot scans.
+    pub scans_max: usize,
     /// `dual-channel-replication-enabled`.
     pub dual_channel: bool,
-    /// How long a replica that was sent its snapshot may take to ask for the stream.
+    /// How long a replica may take to request the stream after its snapshot was sent.
     pub main_wait: Millis,
-    /// Who we are, if the node has an identity.
+    /// The identity of this node, if it has one.
     pub identity: Option<Identity>,
 }
 
@@ -124,7 +124,7 @@ impl Default for PrimarySettings {
             diskless_max_replicas: 0,
             backlog_bytes: 1 << 20,
             backlog_ttl: Millis(3_600_000),
-            cuts_max: 1,
+            scans_max: 1,
             dual_channel: false,
             main_wait: MAIN_WAIT_MAX,
             identity: None,
@@ -132,46 +132,46 @@ impl Default for PrimarySettings {
     }
 }
 
-/// What the driver must do, in order.
+/// An action that the driver must perform, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Write a line to the log.
     Log(Level, String),
     /// Send bytes to a replica.
     Send(ReplicaId, Vec<u8>),
-    /// Send the stream from `from` on to a replica, behind what was sent to it before.
+    /// Send the stream to a replica, starting at `from`, after any pending output.
     StartStream {
         /// The replica.
         id: ReplicaId,
-        /// The first byte of the stream that it lacks.
+        /// The offset of the first byte that the replica needs.
         from: Offset,
     },
-    /// The log need not be kept for this replica: its other connection follows the stream.
+    /// Stop retaining the log for this connection, because the replica's other connection receives the stream.
     ForgetStream(ReplicaId),
-    /// Make a cut and begin a walk, then report `handle_cut`. Force a SELECT in the log at the cut.
-    Cut {
-        /// The walk's number.
-        cut: CutId,
-        /// For whom.
+    /// Set a snapshot point and start a scan, then call `handle_cut`. Force a SELECT in the log at that point.
+    StartSnapshot {
+        /// The ID of the snapshot scan.
+        scan: SnapshotScanId,
+        /// The replicas that receive the snapshot.
         replicas: Vec<ReplicaId>,
-        /// `Length`: write the snapshot whole first and report `handle_snapshot_length`.
+        /// For `Length`, write the complete snapshot first and call `handle_snapshot_length`.
         format: Format,
-        /// What all of them need.
-        kind: Kind,
+        /// The kind of snapshot that these replicas need.
+        kind: SnapshotKind,
     },
-    /// Send the snapshot's bytes, then `mark` if there is one, to these replicas; report
-    /// `handle_progress` now and then and `handle_snapshot_sent` for each.
+    /// Send the snapshot to these replicas, followed by `mark` if it is set. Call `handle_progress` periodically, and
+    /// `handle_snapshot_sent` for each replica.
     SendSnapshot {
-        /// The walk.
-        cut: CutId,
-        /// The replicas of the cut that are still there.
+        /// The ID of the snapshot scan.
+        scan: SnapshotScanId,
+        /// The replicas of this snapshot that are still connected.
         replicas: Vec<ReplicaId>,
-        /// What stands behind the snapshot.
+        /// The EOF marker that follows the snapshot.
         mark: Option<RunId>,
     },
-    /// Nobody needs this walk any more: all its replicas were served or have gone.
-    CancelCut(CutId),
-    /// Activate the log's backlog with this size, if it is not.
+    /// Cancel this scan. All of its replicas have been served or have disconnected.
+    CancelSnapshot(SnapshotScanId),
+    /// Enable the backlog with this size, unless it is already enabled.
     RetainBacklog(u64),
     /// Free the log's backlog.
     ReleaseBacklog,
@@ -179,21 +179,21 @@ pub enum Action {
     AppendPing,
     /// Append `REPLCONF GETACK *` to the log.
     AppendGetAck,
-    /// Close a connection, after what was sent to it before if `flush`.
+    /// Close a connection. If `flush` is set, send its pending output first.
     Disconnect {
         /// The connection.
         id: ReplicaId,
-        /// Whether bytes under way should still be sent.
+        /// Whether pending output should be sent before closing.
         flush: bool,
-        /// Why, for the log of the driver.
+        /// The reason, for the driver's log.
         reason: String,
     },
 }
 
-/// What a connection told of itself.
+/// The address, options and capabilities that a connection has reported.
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
-struct Facts {
+struct ReplicaInfo {
     ip: String,
     announced_ip: Option<String>,
     port: u16,
@@ -201,53 +201,54 @@ struct Facts {
     rdb_only: bool,
     content: Content,
     psync2: bool,
-    /// It can take the snapshot over a second connection.
+    /// The replica supports dual-channel replication.
     dual_channel: bool,
-    /// This is such a connection.
+    /// This connection is the snapshot channel of a dual-channel sync.
     is_for_snapshot: bool,
-    /// The connection over which its snapshot comes.
+    /// The snapshot channel that belongs to this main channel.
     snapshot: Option<ReplicaId>,
-    /// The sums of the stream that it holds.
-    sums: Vec<StreamSum>,
-    /// One of them is wrong.
+    /// The checksums of the replica's copy of the stream.
+    checksums: Vec<StreamChecksum>,
+    /// One of the checksums does not match the local log.
     has_diverged: bool,
-    /// The first number of its version, if it told one.
+    /// The major version of the replica, if it reported one.
     version: Option<u64>,
-    /// It asked for a snapshot that Redis can load, whatever its version.
+    /// The replica requested a snapshot that Redis can load, regardless of its own version.
     needs_redis_rdb: bool,
     peer: PeerIdentity,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Greeting,
+    Handshake,
     WaitSnapshot {
         since: Millis,
         next_newline: Millis,
     },
-    /// The cut is asked for or its file is being written.
-    Cutting {
-        cut: CutId,
+    /// The snapshot has been requested, or its file is being written.
+    StartingSnapshot {
+        scan: SnapshotScanId,
         next_newline: Millis,
     },
     Sending {
-        cut: CutId,
+        scan: SnapshotScanId,
         offset: Offset,
         progress: Millis,
-        /// It has acknowledged the cut: it was sent all, which we are about to hear.
+        /// The replica has acknowledged the snapshot offset, so the driver is about to report that the transfer is
+        /// complete.
         has_acked: bool,
     },
     AwaitAck {
         offset: Offset,
         since: Millis,
     },
-    /// It was sent a snapshot and gets nothing more; its replica may have yet to ask for the stream over its main
-    /// channel.
+    /// The snapshot was sent, and this connection receives nothing more. The replica may still have to request the
+    /// stream on its main channel.
     AwaitMain {
         offset: Offset,
         since: Millis,
     },
-    /// It is sent the stream, and keeps that until it has loaded the snapshot, which comes over another connection.
+    /// The replica receives the stream and buffers it until it has loaded the snapshot from its other connection.
     Buffering,
     Online {
         acked: Offset,
@@ -257,20 +258,20 @@ enum State {
 
 #[derive(Debug)]
 struct Link {
-    facts: Facts,
+    info: ReplicaInfo,
     state: State,
-    /// It said SYNC, not PSYNC: it knows no offsets and sends no ACK.
+    /// The replica sent SYNC instead of PSYNC, so it does not track offsets or send ACKs.
     legacy: bool,
-    /// The main channel of a replica that takes its snapshot over this connection, once it has asked for the stream.
+    /// For a snapshot channel, the replica's main channel, once that has requested the stream.
     main: Option<ReplicaId>,
-    /// Its append-only file is durable up to here, if it has told.
+    /// The offset up to which the replica's append-only file is durable, if it reported one.
     durable: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Cut {
+struct SnapshotScan {
     format: Format,
-    /// Known once the cut is made.
+    /// The offset of the snapshot point, once it is set.
     offset: Option<Offset>,
 }
 
@@ -279,24 +280,24 @@ struct Cut {
 pub struct Primary {
     settings: PrimarySettings,
     history: History,
-    /// We follow a primary ourselves: its PINGs pass through, we append nothing.
+    /// This node is itself a replica. It forwards the PINGs of its primary and appends nothing to the log.
     chained: bool,
-    /// A chained node serves only while its own link is up.
+    /// Whether the link to this node's primary is up. A chained node serves syncs only while it is.
     linked: bool,
     links: BTreeMap<ReplicaId, Link>,
-    cuts: BTreeMap<CutId, Cut>,
-    next_cut: u64,
-    cut_not_before: Millis,
+    scans: BTreeMap<SnapshotScanId, SnapshotScan>,
+    next_scan: u64,
+    scan_not_before: Millis,
     next_ping: Option<Millis>,
     ack_requested: bool,
-    /// When the last replica left, while a backlog is kept.
-    alone_since: Option<Millis>,
+    /// The time at which the last replica disconnected, while a backlog is retained.
+    no_replicas_since: Option<Millis>,
     counts: SyncCounts,
     actions: VecDeque<Action>,
 }
 
 impl Primary {
-    /// A machine without replicas.
+    /// Creates a state machine without replicas.
     pub fn new(settings: PrimarySettings, history: History) -> Primary {
         Primary {
             settings,
@@ -304,79 +305,79 @@ impl Primary {
             chained: false,
             linked: true,
             links: BTreeMap::new(),
-            cuts: BTreeMap::new(),
-            next_cut: 0,
-            cut_not_before: Millis(0),
+            scans: BTreeMap::new(),
+            next_scan: 0,
+            scan_not_before: Millis(0),
             next_ping: None,
             ack_requested: false,
-            alone_since: None,
+            no_replicas_since: None,
             counts: SyncCounts::default(),
             actions: VecDeque::new(),
         }
     }
 
-    /// Changes the settings. Another period of PINGs counts from the last one.
+    /// Updates the settings. A new PING period is measured from the last PING.
     pub fn set_settings(&mut self, settings: PrimarySettings) {
         let (before, period) = (self.settings.ping_period, settings.ping_period);
         self.next_ping = self.next_ping.map(|at| (at + period).since(before));
         self.settings = settings;
     }
 
-    /// The history that is served.
+    /// Returns the history that this node serves.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Serves another history from now on. If replicas must learn of it, disconnect them too.
+    /// Replaces the served history. If replicas must learn the new ID, the caller must also disconnect them.
     pub fn set_history(&mut self, history: History) {
         self.history = history;
     }
 
-    /// Whether this node follows a primary itself, and if so whether that link is up.
+    /// Sets whether this node is itself a replica and, if so, whether its link is up.
     pub fn set_chained(&mut self, now: Millis, chained: bool, linked: bool) {
         if self.chained && !chained {
-            // The backlog of a replica has no end of life; that of a primary begins now.
-            self.alone_since = self.alone_since.map(|_| now);
+            // A replica's backlog does not expire, so the TTL starts at the promotion.
+            self.no_replicas_since = self.no_replicas_since.map(|_| now);
         }
         self.chained = chained;
         self.linked = linked;
     }
 
-    /// Disconnects every replica, after our history changed under them.
+    /// Disconnects all replicas after the history has changed.
     pub fn disconnect_all(&mut self, now: Millis, reason: &str) {
         for id in self.replica_ids() {
             self.drop_link(now, id, reason);
         }
     }
 
-    /// A connection is closed, whether it was a replica or only a client that spoke REPLCONF.
+    /// Handles a closed connection, either of a replica or of a client that only sent REPLCONF.
     pub fn handle_closed(&mut self, now: Millis, id: ReplicaId) {
         let Some(link) = self.links.remove(&id) else { return };
-        if link.state == State::Greeting {
+        if link.state == State::Handshake {
             return;
         }
         let text = format!("Connection with replica {} lost.", link.name());
         self.actions.push_back(Action::Log(Level::Warning, text));
         if link.state == State::Buffering
-            && let Some(snapshot) = link.facts.snapshot
+            && let Some(snapshot) = link.info.snapshot
         {
-            self.drop_link(now, snapshot, "nobody follows the stream behind its snapshot");
+            self.drop_link(now, snapshot, "the main channel of the dual-channel sync was closed");
         }
-        if let Some(cut) = link.state.cut() {
-            self.note_loss(cut);
+        if let Some(scan) = link.state.scan() {
+            self.note_loss(scan);
         }
-        self.cancel_cuts_without_replicas();
+        self.cancel_scans_without_replicas();
         if self.replica_ids().is_empty() {
-            self.alone_since = Some(now);
+            self.no_replicas_since = Some(now);
             self.next_ping = None;
         }
     }
 
-    /// Does what is due at `now`.
+    /// Runs the timers that are due at `now`.
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.drop_silent(now);
+        self.drop_unresponsive(now);
         self.send_newlines(now);
-        self.start_due_cuts(now);
+        self.start_due_scans(now);
         if self.next_ping.is_some_and(|at| at <= now) {
             self.next_ping = Some(now + self.settings.ping_period);
             if !self.chained {
@@ -384,7 +385,7 @@ impl Primary {
             }
         }
         if self.backlog_expires().is_some_and(|at| at <= now) {
-            self.alone_since = None;
+            self.no_replicas_since = None;
             let seconds = self.settings.backlog_ttl.0 / 1000;
             self.notice(format!(
                 "Replication backlog freed after {seconds} seconds without connected replicas."
@@ -393,14 +394,14 @@ impl Primary {
         }
     }
 
-    /// When [`Primary::handle_timeout`] has something to do next.
+    /// Returns the next deadline for [`Primary::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Millis> {
         let links = self.links.values().filter_map(|link| self.link_timeout(link));
-        let due = [self.next_ping, self.backlog_expires(), self.next_cut_at()];
+        let due = [self.next_ping, self.backlog_expires(), self.next_scan_at()];
         links.chain(due.into_iter().flatten()).min()
     }
 
-    /// The next thing to do.
+    /// Returns the next action to perform.
     pub fn poll_action(&mut self) -> Option<Action> {
         let action = self.actions.pop_front();
         if action == Some(Action::AppendGetAck) {
@@ -409,8 +410,7 @@ impl Primary {
         action
     }
 
-    /// Asks the replicas for an acknowledgement (WAIT). Several requests before the driver polls are
-    /// one.
+    /// Requests an acknowledgement from the replicas (WAIT). Requests made before the driver polls are coalesced.
     pub fn request_acks(&mut self) {
         if !self.ack_requested && !self.chained && !self.replica_ids().is_empty() {
             self.ack_requested = true;
@@ -419,27 +419,27 @@ impl Primary {
     }
 
     fn replica_ids(&self) -> Vec<ReplicaId> {
-        let replicas = self.links.iter().filter(|(_, link)| link.state != State::Greeting);
+        let replicas = self.links.iter().filter(|(_, link)| link.state != State::Handshake);
         replicas.map(|(&id, _)| id).collect()
     }
 
     fn backlog_expires(&self) -> Option<Millis> {
         let ttl = self.settings.backlog_ttl;
-        let since = self.alone_since.filter(|_| !self.chained && ttl > Millis(0))?;
+        let since = self.no_replicas_since.filter(|_| !self.chained && ttl > Millis(0))?;
         Some(since + ttl)
     }
 
     fn link_timeout(&self, link: &Link) -> Option<Millis> {
-        let silent = self.silent_at(link);
+        let deadline = self.deadline_of(link);
         let newline = link.state.next_newline();
-        silent.into_iter().chain(newline).min()
+        deadline.into_iter().chain(newline).min()
     }
 
-    /// When the link counts as dead if nothing happens.
-    fn silent_at(&self, link: &Link) -> Option<Millis> {
+    /// Returns the time at which the link times out if there is no activity.
+    fn deadline_of(&self, link: &Link) -> Option<Millis> {
         let last = match link.state {
-            // Those who are sent the same wait for each other, and no longer than the timeout that they have, too.
-            State::Sending { cut, progress, .. } if self.is_shared(cut) => {
+            // Replicas that share a snapshot wait for each other, so drop a stalled one before the others time out.
+            State::Sending { scan, progress, .. } if self.is_shared(scan) => {
                 return Some(progress + Millis(self.settings.timeout.0 / 2) + Millis(1));
             }
             State::Sending { progress, .. } => progress,
@@ -448,19 +448,19 @@ impl Primary {
             State::Online { acked_at, .. } if !link.legacy => acked_at,
             _ => return None,
         };
-        // Stock disconnects when more than the timeout has passed.
+        // Redis disconnects only when the timeout is exceeded, not when it is reached.
         Some(last + self.settings.timeout + Millis(1))
     }
 
-    fn is_shared(&self, cut: CutId) -> bool {
-        self.links.values().filter(|link| link.state.cut() == Some(cut)).count() > 1
+    fn is_shared(&self, scan: SnapshotScanId) -> bool {
+        self.links.values().filter(|link| link.state.scan() == Some(scan)).count() > 1
     }
 
-    fn drop_silent(&mut self, now: Millis) {
+    fn drop_unresponsive(&mut self, now: Millis) {
         let dead: Vec<_> = self
             .links
             .iter()
-            .filter(|(_, link)| self.silent_at(link).is_some_and(|at| at <= now))
+            .filter(|(_, link)| self.deadline_of(link).is_some_and(|at| at <= now))
             .map(|(&id, link)| (id, link.timed_out(self.settings.main_wait)))
             .collect();
         for (id, text) in dead {
@@ -471,8 +471,8 @@ impl Primary {
 
     fn send_newlines(&mut self, now: Millis) {
         for (&id, link) in &mut self.links {
-            let (State::WaitSnapshot { next_newline, .. } | State::Cutting { next_newline, .. }) =
-                &mut link.state
+            let (State::WaitSnapshot { next_newline, .. }
+            | State::StartingSnapshot { next_newline, .. }) = &mut link.state
             else {
                 continue;
             };
@@ -492,9 +492,9 @@ impl Primary {
         self.handle_closed(now, id);
     }
 
-    /// Notes that there is a replica now: the backlog is kept and PINGs flow.
+    /// Records that a replica has connected, which enables the backlog and periodic PINGs.
     fn gain_replica(&mut self, now: Millis) {
-        self.alone_since = None;
+        self.no_replicas_since = None;
         self.next_ping = self.next_ping.or(Some(now + self.settings.ping_period));
         self.actions.push_back(Action::RetainBacklog(self.settings.backlog_bytes));
     }
@@ -507,26 +507,25 @@ impl Primary {
 impl State {
     fn next_newline(self) -> Option<Millis> {
         match self {
-            State::WaitSnapshot { next_newline, .. } | State::Cutting { next_newline, .. } => {
-                Some(next_newline)
-            }
+            State::WaitSnapshot { next_newline, .. }
+            | State::StartingSnapshot { next_newline, .. } => Some(next_newline),
             _ => None,
         }
     }
 
-    fn cut(self) -> Option<CutId> {
+    fn scan(self) -> Option<SnapshotScanId> {
         match self {
-            State::Cutting { cut, .. } | State::Sending { cut, .. } => Some(cut),
+            State::StartingSnapshot { scan, .. } | State::Sending { scan, .. } => Some(scan),
             _ => None,
         }
     }
 }
 
 impl Link {
-    /// The replica as log lines name it.
+    /// Returns the name of the replica for log lines.
     fn name(&self) -> String {
-        let ip = self.facts.announced_ip.as_ref().unwrap_or(&self.facts.ip);
-        match self.facts.port {
+        let ip = self.info.announced_ip.as_ref().unwrap_or(&self.info.ip);
+        match self.info.port {
             0 => format!("{ip}:<unknown-replica-port>"),
             port => format!("{ip}:{port}"),
         }

@@ -1,7 +1,7 @@
-//! The machine of a node that follows a primary.
+//! The state machine of a node that replicates from a primary.
 //!
 //! ```text
-//!            follow                 connected            all answered
+//!            follow                 connected            all replies
 //!    Idle ----------> Connecting ------------> Handshake ------------+-- +CONTINUE --> Online
 //!     ^ unfollow          ^   ^                    | fault           |                  ^  |
 //!     |                   |   +--- Waiting <-------+                 +-- +FULLRESYNC    |  | lost
@@ -11,78 +11,77 @@
 //!                         +----------------------------------------------------------------+
 //! ```
 //!
-//! A primary that can sends the snapshot over a second connection (`channels.rs`).
+//! With dual-channel replication, the primary sends the snapshot on a second connection (`channels.rs`).
 //!
 //! Invariants:
-//! - The data set in service is replaced only after a snapshot is complete and loaded: the driver
-//!   loads it aside and swaps when it reports [`Replica::handle_loaded`]. A transfer that breaks off
-//!   leaves the old data *and* the old history, so the next attempt may still continue from it.
-//! - `applied <= received`, and an ACK never tells more than `applied`.
-//! - What was received and not applied when a link is lost is asked for again: the next PSYNC asks
-//!   for `applied + 1`. The driver drops such bytes on [`Action::Disconnect`].
-//! - A full sync that leads to nothing (its snapshot cannot be loaded, the stream behind it cannot be
-//!   applied, the primary breaks off) is asked for again ever more slowly, up to [`RETRY_PERIOD_MAX`];
-//!   a link that has lasted for as long begins anew.
-//! - A primary of our own group that knows only older epochs does not get to replace our data.
+//! - The live dataset is replaced only after a snapshot is complete and loaded. The driver loads it into a staging
+//!   dataset and swaps that in when it calls [`Replica::handle_loaded`]. An interrupted transfer leaves the old data
+//!   *and* the old history, so the next attempt can still request a partial resync.
+//! - `applied <= received`, and an ACK never reports more than `applied`.
+//! - Bytes that were received but not applied when a link is lost are requested again: the next PSYNC requests
+//!   `applied + 1`. The driver discards them on [`Action::Disconnect`].
+//! - A failed full sync (the snapshot cannot be loaded, the following stream cannot be applied, or the primary
+//!   disconnects) is retried with exponential backoff, up to [`RETRY_PERIOD_MAX`]. A link that stays up for that long
+//!   resets the backoff.
+//! - A primary of the same group with an older epoch is not allowed to replace the local data.
 //!
-//! The driver performs actions in order, and after `Disconnect` reports nothing more of the old
-//! connection.
+//! The driver performs actions in order. After `Disconnect`, it reports no further events of the old connection.
 
 mod action;
 mod channels;
-mod facts;
 mod fault;
 mod handshake;
-mod kept;
-mod setback;
+mod pending_stream;
+mod retry;
+mod status;
 mod transfer;
 
 pub use action::Action;
-pub use facts::{LinkFacts, LinkState};
-pub use setback::{RETRY_PERIOD, RETRY_PERIOD_MAX};
+pub use retry::{RETRY_PERIOD, RETRY_PERIOD_MAX};
+pub use status::{LinkState, LinkStatus};
 
 use crate::encode::command;
 use crate::failover::ABSENCE_MAX;
 use crate::identity::{Identity, PeerIdentity};
 use crate::line::LineBuffer;
 use crate::snapshot::Decoder;
-use crate::stream_sum::{SUMS_MAX, StreamSum};
+use crate::stream_checksum::{CHECKSUMS_MAX, StreamChecksum};
 use crate::{Level, OFFSET_MAX};
 use base::{HostPort, Millis, Offset, RunId};
-use channels::{Beside, Second};
+use channels::{MainChannel, SnapshotHandshake};
 use fault::{Fault, refused_transfer};
 use handshake::Handshake;
 pub(crate) use handshake::printable;
-use kept::Kept;
+use pending_stream::PendingStream;
 use std::collections::VecDeque;
 
-/// The period of ACKs, and of newlines while a snapshot is loaded.
+/// The interval between ACKs, and between keepalive newlines while a snapshot is being loaded.
 pub const ACK_PERIOD: Millis = Millis(1000);
 
-/// The period of ACKs while there is something new to tell. A primary that hands its role over lets writes
-/// stand still until it is told that a replica has everything.
+/// The interval between ACKs while the applied offset advances. During a switchover, the primary pauses writes until a
+/// replica acknowledges all of them.
 ///
-/// It is also that of the first ACKs after a full sync. Stock starts the stream at the first ACK that it
-/// sees after it has reaped its child, and forgets those before; seen with 7.0.15, where one ACK a
-/// second delayed the stream by that second.
+/// This interval also applies to the first ACKs after a full sync. Redis starts the stream at the first ACK that it
+/// receives after it has reaped its child process, and ignores earlier ones. With Redis 7.0.15, one ACK per second
+/// delayed the stream by 1 s.
 pub const EAGER_ACK_PERIOD: Millis = Millis(100);
 
-/// How many ACKs follow each other that quickly, at most.
+/// The maximum number of ACKs sent at the short interval after a full sync.
 pub const EAGER_ACKS: u8 = 10;
 
-/// The bytes of the stream that may arrive while the snapshot before them is loaded. A driver that
-/// heeds [`Replica::wants_bytes`] stays far below.
+/// The maximum number of stream bytes that may arrive while the preceding snapshot is being loaded. A driver that
+/// respects [`Replica::wants_bytes`] stays far below this limit.
 pub const PENDING_BYTES_MAX: usize = 16 << 20;
 
-/// What [`ReplicaSettings::kept_bytes_max`] is if nobody says otherwise: stock's limit of a replica's output buffer.
-const KEPT_BYTES_MAX: usize = 256 << 20;
+/// The default of [`ReplicaSettings::buffer_bytes_max`], equal to the Redis limit on a replica's output buffer.
+const BUFFER_BYTES_MAX: usize = 256 << 20;
 
-/// What the node is configured to say and to tolerate.
+/// The replication settings of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaSettings {
-    /// The port we tell the primary (`replica-announce-port`, else the port we listen on).
+    /// The port announced to the primary: `replica-announce-port`, or else the listening port.
     pub listening_port: u16,
-    /// Asks a Redoubt primary for a snapshot that Redis can load. A replica with an `identity` gets one anyway.
+    /// Requests a snapshot that Redis can load from a Redoubt primary. A replica with an `identity` gets one anyway.
     pub needs_redis_rdb: bool,
     /// `replica-announce-ip`.
     pub announce_ip: Option<String>,
@@ -94,9 +93,9 @@ pub struct ReplicaSettings {
     pub timeout: Millis,
     /// `dual-channel-replication-enabled`.
     pub dual_channel: bool,
-    /// How much of the stream may be kept while a snapshot comes over another connection; more stays in the socket.
-    pub kept_bytes_max: usize,
-    /// Who we are, if the node has an identity.
+    /// The maximum number of stream bytes buffered during a dual-channel sync. Further bytes are left in the socket.
+    pub buffer_bytes_max: usize,
+    /// The identity of this node, if it has one.
     pub identity: Option<Identity>,
 }
 
@@ -110,22 +109,22 @@ impl Default for ReplicaSettings {
             password: None,
             timeout: Millis(60_000),
             dual_channel: false,
-            kept_bytes_max: KEPT_BYTES_MAX,
+            buffer_bytes_max: BUFFER_BYTES_MAX,
             identity: None,
         }
     }
 }
 
-/// What the node holds and could continue from.
+/// The position from which the node can request a partial resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resume {
-    /// The history.
+    /// The replication ID.
     pub replid: RunId,
-    /// How many bytes of it are applied.
+    /// The applied offset in that history.
     pub applied: Offset,
 }
 
-/// A full sync that was announced.
+/// A full sync that the primary has announced.
 #[derive(Clone, Copy, Debug)]
 struct FullSync {
     replid: RunId,
@@ -135,7 +134,7 @@ struct FullSync {
 
 #[derive(Debug)]
 enum Phase {
-    /// Before the line that announces the payload.
+    /// Waiting for the header line of the payload.
     Header(LineBuffer),
     Payload {
         decoder: Decoder,
@@ -152,8 +151,8 @@ enum State {
     },
     Connecting,
     Handshake(Handshake),
-    /// The connection for the snapshot is made.
-    Second(Second),
+    /// The snapshot channel is being set up.
+    SnapshotHandshake(SnapshotHandshake),
     Transfer {
         sync: FullSync,
         phase: Phase,
@@ -163,20 +162,20 @@ enum State {
         total: u64,
         next_newline: Millis,
     },
-    /// The snapshot is in service, and the primary has yet to answer that it sends the stream.
+    /// The snapshot is live, but the primary has not yet accepted PSYNC on the main channel.
     Joining {
         peer: Option<PeerIdentity>,
     },
     Online {
         next_ack: Millis,
         eager_acks: u8,
-        told: Told,
+        last_ack: LastAck,
     },
 }
 
 /// The last ACK.
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct LastAck {
     offset: Offset,
     at: Millis,
 }
@@ -187,32 +186,32 @@ pub struct Replica {
     settings: ReplicaSettings,
     target: Option<HostPort>,
     state: State,
-    /// What we hold, while it is under a name that a primary may know.
+    /// The position of the local data, if it has a replication ID that a primary may recognize.
     resume: Option<Resume>,
     received: Offset,
-    /// The sums of the stream that is held.
-    sums: Vec<StreamSum>,
-    /// The main connection, while the snapshot comes over another.
-    beside: Option<Beside>,
-    /// What came of the stream and is not counted as received yet.
-    kept: Kept,
-    /// Our append-only file is durable up to here, if there is one.
+    /// The checksums of the local copy of the stream.
+    checksums: Vec<StreamChecksum>,
+    /// The state of the main channel during a dual-channel sync.
+    main_channel: Option<MainChannel>,
+    /// Buffered stream bytes that are not yet counted in `received`.
+    pending: PendingStream,
+    /// The offset up to which the local append-only file is durable, if there is one.
     durable: Option<Offset>,
-    /// The primary has asked for this, and was told less of the file.
-    owed: Option<Offset>,
+    /// The offset at the primary's last GETACK, until it has been reported as durable.
+    pending_fack: Option<Offset>,
     holds_data: bool,
-    /// Who was last in step with us at the address that is followed, if it has told.
+    /// The identity of the primary that this node last replicated from at the target address, if it reported one.
     followed: Option<PeerIdentity>,
-    /// Whoever gave the order to follow knew what it replaces.
-    is_meant: bool,
-    /// Since when full syncs of this primary are refused, for what it tells of itself.
+    /// Whether a user, rather than a sentinel, issued the current REPLICAOF.
+    is_user_request: bool,
+    /// The time since which full syncs from this primary have been refused because of the state that it reports.
     refused_since: Option<Millis>,
-    /// Full syncs that were begun since the link was last steady.
+    /// The number of full syncs started since the link was last stable.
     syncs: u32,
     online_since: Millis,
-    /// The one that is followed is asked to take over from this node: how often so far.
-    hands_over: Option<u32>,
-    /// Why the last attempt has failed; `None` while the stream is followed.
+    /// During a switchover, the number of promotion requests sent to the failover target so far.
+    promotion_requests: Option<u32>,
+    /// The error of the last attempt, or `None` while the link is up.
     last_fault: Option<String>,
     last_io: Millis,
     down_since: Option<Millis>,
@@ -220,7 +219,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A machine that follows nobody yet.
+    /// Creates a state machine without a primary.
     pub fn new(settings: ReplicaSettings) -> Replica {
         Replica {
             settings,
@@ -228,18 +227,18 @@ impl Replica {
             state: State::Idle,
             resume: None,
             received: Offset(0),
-            sums: Vec::new(),
-            beside: None,
-            kept: Kept::default(),
+            checksums: Vec::new(),
+            main_channel: None,
+            pending: PendingStream::default(),
             durable: None,
-            owed: None,
+            pending_fack: None,
             holds_data: false,
             followed: None,
-            is_meant: false,
+            is_user_request: false,
             refused_since: None,
             syncs: 0,
             online_since: Millis(0),
-            hands_over: None,
+            promotion_requests: None,
             last_fault: None,
             last_io: Millis(0),
             down_since: None,
@@ -247,32 +246,32 @@ impl Replica {
         }
     }
 
-    /// Changes the settings; the handshake in progress keeps what it has sent.
+    /// Updates the settings. Requests that a running handshake has already sent are not affected.
     pub fn set_settings(&mut self, settings: ReplicaSettings) {
         self.settings = settings;
     }
 
-    /// Tells whether the node holds keys, which are not given up for any primary.
+    /// Sets whether the node has keys. If it does, full syncs from a suspect primary are refused.
     pub fn set_holds_data(&mut self, holds_data: bool) {
         self.holds_data = holds_data;
     }
 
-    /// Tells the sums of the stream that is held, in answer to [`Action::Connect`]: parts that end where the next PSYNC
-    /// asks to continue. At most four count.
-    pub fn tell_sums(&mut self, mut sums: Vec<StreamSum>) {
-        sums.truncate(SUMS_MAX);
-        self.sums = sums;
+    /// Sets the checksums of the local stream, in response to [`Action::Connect`]. Each covers a range that ends at the
+    /// offset from which the next PSYNC resumes. At most 4 are used.
+    pub fn set_checksums(&mut self, mut checksums: Vec<StreamChecksum>) {
+        checksums.truncate(CHECKSUMS_MAX);
+        self.checksums = checksums;
     }
 
-    /// Follows `primary` (REPLICAOF). `resume` is what the node holds under its own id, or under the
-    /// one it followed before.
+    /// Starts replicating from `primary` (REPLICAOF). `resume` is the node's position under its own replication ID or
+    /// that of its previous primary.
     pub fn follow(&mut self, now: Millis, primary: HostPort, resume: Option<Resume>) {
         if matches!(self.state, State::Online { .. }) {
-            // As in stock: a redirected replica has been in step, and counts from now.
+            // As in Redis, the downtime of a link that was up starts at the redirection.
             self.down_since = Some(now);
         }
-        self.close("told to follow another primary");
-        self.forget_setbacks();
+        self.close("switching to another primary");
+        self.reset_failures();
         self.resume = resume;
         self.received = resume.map_or(Offset(0), |resume| resume.applied);
         self.notice(format!("Connecting to MASTER {}:{}", primary.host, primary.port));
@@ -280,29 +279,29 @@ impl Replica {
         self.connect(now);
     }
 
-    /// The present order to follow came from a person, not from a sentinel that may have slept through a failover: data
-    /// of an older epoch may replace ours.
-    pub fn mean_order(&mut self) {
-        self.is_meant = true;
+    /// Records that a user issued the current REPLICAOF, not a sentinel that may have missed a failover. Data of an
+    /// older epoch may then replace the local data.
+    pub fn mark_user_request(&mut self) {
+        self.is_user_request = true;
     }
 
-    /// Follows `successor`, which is asked to take over (FAILOVER). `resume` is what this node holds
-    /// under its own id.
-    pub fn hand_over(&mut self, now: Millis, successor: HostPort, resume: Resume) {
+    /// Starts replicating from `successor` and requests its promotion (FAILOVER). `resume` is this node's position
+    /// under its own replication ID.
+    pub fn start_switchover(&mut self, now: Millis, successor: HostPort, resume: Resume) {
         self.follow(now, successor, Some(resume));
-        self.hands_over = Some(0);
+        self.promotion_requests = Some(0);
     }
 
-    /// Follows nobody from now on (REPLICAOF NO ONE). The driver shifts the node's history.
+    /// Stops replicating (REPLICAOF NO ONE). The driver shifts the node's history.
     pub fn unfollow(&mut self) {
-        self.close("told to follow nobody");
-        self.forget_setbacks();
+        self.close("replication stopped");
+        self.reset_failures();
         self.target = None;
         self.resume = None;
         self.down_since = None;
     }
 
-    /// The connection is open.
+    /// Handles an established connection.
     pub fn handle_connected(&mut self, now: Millis) {
         if matches!(self.state, State::Connecting) {
             self.notice("Non blocking connect for SYNC fired the event.".to_owned());
@@ -313,7 +312,7 @@ impl Replica {
         }
     }
 
-    /// The connection could not be opened, or was closed by the other side or by an error.
+    /// Handles a connection that could not be opened, or was closed by the peer or after an error.
     pub fn handle_closed(&mut self, now: Millis, reason: &str) {
         let fault = match self.state {
             State::Idle | State::Waiting { .. } => return,
@@ -324,11 +323,11 @@ impl Replica {
         self.fail(now, &fault);
     }
 
-    /// Takes bytes from the primary.
+    /// Handles bytes from the primary.
     pub fn handle_bytes(&mut self, now: Millis, bytes: &[u8]) {
         let mut input = bytes;
-        if self.beside.is_none() {
-            // Beside a snapshot it is the snapshot that must not stand still.
+        if self.main_channel.is_none() {
+            // During a dual-channel sync, only the snapshot channel resets the timeout.
             self.last_io = now;
         }
         while !input.is_empty() {
@@ -339,24 +338,24 @@ impl Replica {
         }
     }
 
-    /// False while the driver should leave bytes in the socket.
+    /// Returns false while the driver should not read from the socket.
     pub fn wants_bytes(&self) -> bool {
         match self.state {
             State::Idle | State::Waiting { .. } => false,
-            State::Loading { .. } if self.beside.is_none() => false,
-            _ => self.kept.bytes() < self.settings.kept_bytes_max,
+            State::Loading { .. } if self.main_channel.is_none() => false,
+            _ => self.pending.bytes() < self.settings.buffer_bytes_max,
         }
     }
 
-    /// Whether a part of the stream that came beside a snapshot is still to be applied ([`Replica::apply_kept`]).
-    pub fn has_kept(&self) -> bool {
-        matches!(self.state, State::Online { .. }) && !self.kept.is_empty()
+    /// Returns whether stream bytes buffered during a sync are waiting to be applied ([`Replica::apply_pending`]).
+    pub fn has_pending(&self) -> bool {
+        matches!(self.state, State::Online { .. }) && !self.pending.is_empty()
     }
 
-    /// Hands on the next piece of what was kept of the stream. Piece by piece, so that the driver does what else is due
-    /// between them; false if there is none.
-    pub fn apply_kept(&mut self, now: Millis) -> bool {
-        let piece = if self.has_kept() { self.kept.pop() } else { None };
+    /// Emits the next block of the buffered stream, or returns false if there is none. Emitting one block at a time
+    /// lets the driver do other work in between.
+    pub fn apply_pending(&mut self, now: Millis) -> bool {
+        let piece = if self.has_pending() { self.pending.pop() } else { None };
         let is_there = piece.is_some();
         if let Some(Err(fault)) = piece.map(|bytes| self.take_stream(bytes)) {
             self.fail(now, &fault);
@@ -364,7 +363,7 @@ impl Replica {
         is_there
     }
 
-    /// The snapshot was loaded and is in service, or could not be loaded.
+    /// Handles the result of loading the snapshot. On success, the new dataset is live.
     pub fn handle_loaded(&mut self, now: Millis, loaded: Result<(), String>) {
         if let Err(error) = loaded {
             if matches!(self.state, State::Transfer { .. } | State::Loading { .. }) {
@@ -377,7 +376,7 @@ impl Replica {
         self.notice("MASTER <-> REPLICA sync: Finished with success".to_owned());
         self.resume = Some(Resume { replid: sync.replid, applied: sync.offset });
         self.received = sync.offset;
-        // What our file holds is of another history until we are told anew.
+        // The append-only file contains another history until the driver reports a new durable offset.
         self.durable = None;
         self.holds_data = true;
         self.refused_since = None;
@@ -388,19 +387,19 @@ impl Replica {
         }
     }
 
-    /// The stream is applied up to `offset`, at a border between commands and outside of MULTI.
+    /// Records that the stream is applied up to `offset`, which must be at a command boundary outside of MULTI.
     pub fn applied(&mut self, offset: Offset) {
         let Some(resume) = &mut self.resume else { return };
         resume.applied = offset.min(self.received).max(resume.applied);
-        if let State::Online { next_ack, told, .. } = &mut self.state
-            && told.offset < resume.applied
+        if let State::Online { next_ack, last_ack, .. } = &mut self.state
+            && last_ack.offset < resume.applied
         {
-            *next_ack = (*next_ack).min(told.at + EAGER_ACK_PERIOD);
+            *next_ack = (*next_ack).min(last_ack.at + EAGER_ACK_PERIOD);
         }
     }
 
-    /// A command of the stream could not be applied, so the data is no longer the primary's: the next
-    /// attempt asks for a full sync.
+    /// Handles a replicated command that could not be applied. The data no longer matches the primary's, so the next
+    /// attempt requests a full sync.
     pub fn handle_apply_failed(&mut self, now: Millis, error: &str) {
         if matches!(self.state, State::Online { .. }) {
             self.resume = None;
@@ -408,43 +407,49 @@ impl Replica {
         }
     }
 
-    /// The stream asked for an acknowledgement (`REPLCONF GETACK *`). Called before the bytes of
-    /// that command are reported as applied, since stock does not count them.
+    /// Handles `REPLCONF GETACK *` in the stream. Call this before reporting the bytes of that command as applied,
+    /// because Redis does not count them.
     pub fn handle_getack(&mut self, now: Millis) {
         if matches!(self.state, State::Online { .. }) {
-            self.owed = self.resume.map(|resume| resume.applied);
+            self.pending_fack = self.resume.map(|resume| resume.applied);
             self.send_ack(now);
         }
     }
 
-    /// Our append-only file is durable up to `durable`; `None` without one. The primary is told with
-    /// the next ACK; at once if it has asked for as much.
+    /// Records the offset up to which the append-only file is durable, or `None` if there is no file. The offset is
+    /// reported with the next ACK, or immediately if the primary is waiting for it.
     pub fn handle_durable(&mut self, now: Millis, durable: Option<Offset>) {
         self.durable = durable;
-        let comes = self.owed.zip(durable).is_some_and(|(owed, durable)| owed <= durable);
+        let comes = self
+            .pending_fack
+            .zip(durable)
+            .is_some_and(|(pending_fack, durable)| pending_fack <= durable);
         if comes && matches!(self.state, State::Online { .. }) {
             self.send_ack(now);
         }
     }
 
-    /// The offset that the primary is to be told of as soon as it is durable.
-    pub fn owes_durable(&self) -> Option<Offset> {
-        self.owed.filter(|_| matches!(self.state, State::Online { .. }))
+    /// Returns the offset that must be reported to the primary as soon as it is durable.
+    pub fn pending_durable_ack(&self) -> Option<Offset> {
+        self.pending_fack.filter(|_| matches!(self.state, State::Online { .. }))
     }
 
-    /// Does what is due at `now`.
+    /// Runs the timers that are due at `now`.
     pub fn handle_timeout(&mut self, now: Millis) {
-        let silent = !self.has_kept() && now.since(self.last_io) >= self.silence_max();
+        let idle = !self.has_pending() && now.since(self.last_io) >= self.idle_timeout();
         match &mut self.state {
             State::Waiting { until } if *until > now => {}
             State::Waiting { .. } => self.connect(now),
-            State::Connecting | State::Handshake(_) | State::Second(_) | State::Joining { .. }
-                if silent =>
+            State::Connecting
+            | State::Handshake(_)
+            | State::SnapshotHandshake(_)
+            | State::Joining { .. }
+                if idle =>
             {
                 self.fail(now, &Fault::ConnectTimeout);
             }
-            State::Transfer { .. } if silent => self.fail(now, &Fault::TransferTimeout),
-            State::Online { .. } if silent => self.fail(now, &Fault::OnlineTimeout),
+            State::Transfer { .. } if idle => self.fail(now, &Fault::TransferTimeout),
+            State::Online { .. } if idle => self.fail(now, &Fault::OnlineTimeout),
             State::Loading { next_newline, .. } if *next_newline <= now => {
                 *next_newline = now + ACK_PERIOD;
                 self.actions.push_back(Action::Send(b"\n".to_vec()));
@@ -454,49 +459,50 @@ impl Replica {
         }
     }
 
-    /// When [`Replica::handle_timeout`] has something to do next.
+    /// Returns the next deadline for [`Replica::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Millis> {
-        let silent = self.last_io + self.silence_max();
+        let idle = self.last_io + self.idle_timeout();
         match &self.state {
             State::Idle => None,
             State::Waiting { until } => Some(*until),
             State::Connecting
             | State::Handshake(_)
-            | State::Second(_)
+            | State::SnapshotHandshake(_)
             | State::Transfer { .. }
-            | State::Joining { .. } => Some(silent),
+            | State::Joining { .. } => Some(idle),
             State::Loading { next_newline, .. } => Some(*next_newline),
-            State::Online { next_ack, .. } => Some(silent.min(*next_ack)),
+            State::Online { next_ack, .. } => Some(idle.min(*next_ack)),
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next action to perform.
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    /// How long the other side may say nothing. Writes stand still until the successor has been asked.
-    fn silence_max(&self) -> Millis {
+    /// Returns the idle timeout. It is capped until the promotion request of a switchover is sent, because writes are
+    /// paused.
+    fn idle_timeout(&self) -> Millis {
         let timeout = self.settings.timeout;
-        if self.hands_over == Some(0) { timeout.min(ABSENCE_MAX) } else { timeout }
+        if self.promotion_requests == Some(0) { timeout.min(ABSENCE_MAX) } else { timeout }
     }
 
     fn step(&mut self, now: Millis, input: &mut &[u8]) -> Result<(), Fault> {
-        if self.beside.is_some() {
+        if self.main_channel.is_some() {
             return self.step_main(now, input);
         }
         match &self.state {
             State::Handshake(_) => self.step_handshake(now, input),
             State::Transfer { .. } => self.step_transfer(now, input),
-            State::Loading { .. } if self.kept.bytes() + input.len() > PENDING_BYTES_MAX => {
+            State::Loading { .. } if self.pending.bytes() + input.len() > PENDING_BYTES_MAX => {
                 Err(Fault::PendingOverflow)
             }
-            State::Online { .. } if self.kept.is_empty() => {
+            State::Online { .. } if self.pending.is_empty() => {
                 let bytes = std::mem::take(input).to_vec();
                 self.take_stream(bytes)
             }
             State::Loading { .. } | State::Online { .. } => {
-                self.kept.push(std::mem::take(input));
+                self.pending.push(std::mem::take(input));
                 Ok(())
             }
             _ => {
@@ -506,14 +512,14 @@ impl Replica {
         }
     }
 
-    /// The stream flows: the primary has seen an ACK.
+    /// Emits stream bytes. Their arrival shows that the primary has received an ACK.
     fn take_stream(&mut self, mut bytes: Vec<u8>) -> Result<(), Fault> {
         if let State::Online { eager_acks, .. } = &mut self.state {
             *eager_acks = 0;
         }
-        let room = usize::try_from(OFFSET_MAX - self.received).unwrap_or(usize::MAX);
-        let overflows = bytes.len() > room;
-        bytes.truncate(room);
+        let capacity = usize::try_from(OFFSET_MAX - self.received).unwrap_or(usize::MAX);
+        let overflows = bytes.len() > capacity;
+        bytes.truncate(capacity);
         self.received = self.received + bytes.len() as u64;
         if !bytes.is_empty() {
             self.actions.push_back(Action::Stream(bytes));
@@ -522,22 +528,22 @@ impl Replica {
     }
 
     fn enter_online(&mut self, now: Millis, peer: Option<PeerIdentity>) {
-        if let (Some(ours), Some(peer)) = (&mut self.settings.identity, peer)
-            && peer.group == Some(ours.group)
+        if let (Some(local), Some(peer)) = (&mut self.settings.identity, peer)
+            && peer.group == Some(local.group)
             && let Some(epoch) = peer.epoch
-            && epoch > ours.epoch
+            && epoch > local.epoch
         {
-            ours.epoch = epoch;
+            local.epoch = epoch;
             self.actions.push_back(Action::Persist { epoch });
         }
         self.followed = peer;
         self.down_since = None;
         self.last_fault = None;
         self.online_since = now;
-        self.owed = None;
+        self.pending_fack = None;
         self.last_io = now;
-        let told = Told { offset: self.received, at: now };
-        self.state = State::Online { next_ack: now + ACK_PERIOD, eager_acks: 0, told };
+        let last_ack = LastAck { offset: self.received, at: now };
+        self.state = State::Online { next_ack: now + ACK_PERIOD, eager_acks: 0, last_ack };
     }
 
     fn connect(&mut self, now: Millis) {
@@ -549,13 +555,14 @@ impl Replica {
     }
 
     fn close(&mut self, reason: &str) {
-        if self.beside.take().is_some() {
+        if self.main_channel.take().is_some() {
             self.actions.push_back(Action::DisconnectForSnapshot);
         }
-        self.kept.clear();
+        self.pending.clear();
         if let State::Transfer { phase: Phase::Payload { read, .. }, .. } = self.state {
-            let text =
-                format!("Internal error in RDB reading offset {read}: the transfer broke off");
+            let text = format!(
+                "Internal error in RDB reading offset {read}: the transfer was interrupted"
+            );
             self.actions.push_back(Action::Log(Level::Warning, text));
         }
         match self.state {
@@ -574,19 +581,19 @@ impl Replica {
         let mut ack = Vec::new();
         let offset = applied.to_string();
         if let Some(durable) = self.durable {
-            // Of the file, as Redis 7.2 says it; older ones stop reading behind the first offset.
+            // FACK, as in Redis 7.2. Older versions ignore everything after the first offset.
             let durable = durable.min(applied);
-            self.owed = self.owed.filter(|&owed| owed > durable);
+            self.pending_fack = self.pending_fack.filter(|&pending_fack| pending_fack > durable);
             let durable = durable.to_string();
-            let words: [&[u8]; 5] =
+            let args: [&[u8]; 5] =
                 [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", durable.as_bytes()];
-            command(&words, &mut ack);
+            command(&args, &mut ack);
         } else {
             command(&[b"REPLCONF", b"ACK", offset.as_bytes()], &mut ack);
         }
         self.actions.push_back(Action::Send(ack));
-        if let State::Online { next_ack, eager_acks, told } = &mut self.state {
-            *told = Told { offset: applied, at: now };
+        if let State::Online { next_ack, eager_acks, last_ack } = &mut self.state {
+            *last_ack = LastAck { offset: applied, at: now };
             *next_ack = now + if *eager_acks > 0 { EAGER_ACK_PERIOD } else { ACK_PERIOD };
             *eager_acks = eager_acks.saturating_sub(1);
         }

@@ -1,35 +1,35 @@
-//! The snapshot inside the byte stream from a primary: where it begins and where it ends.
+//! Finds the start and the end of a snapshot in the byte stream from a primary.
 //!
 //! ```text
-//! \n \n $1234\r\n  <1234 bytes>                         a file of known length
-//! \n \n $EOF:<40 bytes>\r\n  <bytes> <the same 40 bytes>   sent while it is made
+//! \n \n $1234\r\n  <1234 bytes>                            a file of known length
+//! \n \n $EOF:<40 bytes>\r\n  <bytes> <the same 40 bytes>   streamed while it is generated
 //! ```
 //!
-//! Newlines in front keep the link alive. The mark is random, so it does not occur in the data; it
-//! may be split over reads, therefore the last 39 bytes are held back until more arrive.
+//! Leading newlines keep the link alive. The EOF marker is random, so it does not occur in the data. It may be split
+//! across reads, so the last 39 bytes are held back until more arrive.
 //!
-//! Source: transcripts of stock 7.0.15.
+//! Source: transcripts of Redis 7.0.15.
 
 use crate::encode::integer;
 use memchr::memmem::Finder;
 
-/// The length of the mark that ends a snapshot of unknown length.
+/// The length of the EOF marker that ends a snapshot of unknown length.
 pub(crate) const MARK_LEN: usize = 40;
 
-/// The largest snapshot whose announced length we believe: 1 PiB.
+/// The maximum accepted snapshot length: 1 PiB.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 1 << 50;
 
-/// How the end of a snapshot is found.
+/// Detects the end of a snapshot.
 #[derive(Debug)]
 pub(crate) enum Decoder {
-    /// `left` bytes are still to come.
+    /// The snapshot ends after `left` more bytes.
     Length { left: u64 },
-    /// The mark will come. `held` may be the beginning of it.
+    /// The snapshot ends with an EOF marker. `held` may contain the start of the marker.
     Mark { finder: Box<Finder<'static>>, held: Vec<u8> },
 }
 
 impl Decoder {
-    /// The decoder that a header line asks for. `None` if it is no such line.
+    /// Returns the decoder for a header line, or `None` if the line is not a valid header.
     pub(crate) fn parse(line: &[u8]) -> Option<Decoder> {
         let announced = line.strip_prefix(b"$")?;
         if let Some(mark) = announced.strip_prefix(b"EOF:") {
@@ -40,7 +40,7 @@ impl Decoder {
         (left <= SNAPSHOT_BYTES_MAX).then_some(Decoder::Length { left })
     }
 
-    /// The announced length, `None` for a snapshot that ends by a mark.
+    /// Returns the announced length, or `None` if the snapshot ends with an EOF marker.
     pub(crate) fn length(&self) -> Option<u64> {
         match self {
             Decoder::Length { left } => Some(*left),
@@ -48,16 +48,16 @@ impl Decoder {
         }
     }
 
-    /// Moves bytes of the snapshot out of `input`, and says whether the snapshot has ended. What
-    /// stays in `input` then is not the snapshot's.
+    /// Consumes snapshot bytes from `input`. Returns them, and whether the snapshot has ended. Bytes after the end
+    /// remain in `input`.
     pub(crate) fn take(&mut self, input: &mut &[u8]) -> (Vec<u8>, bool) {
         match self {
             Decoder::Length { left } => {
                 let count = usize::try_from(*left).unwrap_or(usize::MAX).min(input.len());
-                let (ours, rest) = input.split_at(count);
+                let (local, rest) = input.split_at(count);
                 *left -= count as u64;
                 *input = rest;
-                (ours.to_vec(), *left == 0)
+                (local.to_vec(), *left == 0)
             }
             Decoder::Mark { finder, held } => {
                 let held_before = held.len();
@@ -107,10 +107,10 @@ mod tests {
         #[test]
         fn ends_where_the_mark_ends(
             data in prop::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), any::<u8>()], 0..300),
-            cuts in prop::collection::vec(1..50_usize, 1..20),
+            chunk_sizes in prop::collection::vec(1..50_usize, 1..20),
             by_length in any::<bool>(),
         ) {
-            // A mark that the data nearly contains everywhere.
+            // Use a marker that the data almost matches in many positions.
             let mark: Vec<u8> = [&[b'a'; MARK_LEN - 1][..], b"c"].concat();
             prop_assume!(!data.windows(MARK_LEN).any(|window| window == mark));
             let (header, mut wire) = if by_length {
@@ -121,7 +121,7 @@ mod tests {
             wire.extend_from_slice(b"*1\r\n");
             let mut decoder = Decoder::parse(&header).unwrap();
             let (mut got, mut rest, mut ended) = (Vec::new(), &wire[..], by_length && data.is_empty());
-            for cut in cuts.iter().cycle() {
+            for cut in chunk_sizes.iter().cycle() {
                 if ended || rest.is_empty() {
                     break;
                 }

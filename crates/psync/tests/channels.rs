@@ -1,10 +1,10 @@
-//! Full syncs over two connections: what a pair of Valkey 9.1.0 with `dual-channel-replication-enabled yes` said, played
-//! to both machines.
+//! Replays a dual-channel full sync against both state machines. It was recorded between two Valkey 9.1.0 servers with
+//! `dual-channel-replication-enabled yes`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use base::{HostPort, Millis, Offset, RunId};
-use psync::primary::{self, Channel, PrimarySettings, PsyncAnswer, ReplconfAnswer, ReplicaId};
+use psync::primary::{self, Channel, PrimarySettings, PsyncOutcome, ReplconfReply, ReplicaId};
 use psync::replica::{Action, LinkState, ReplicaSettings, Resume};
 use psync::{History, Primary, Replica, Window};
 
@@ -20,138 +20,138 @@ fn id(text: &str) -> RunId {
     RunId::parse(text.as_bytes()).unwrap()
 }
 
-/// What was sent as the requests that it is, words apart; an inline one is one too.
+/// Decodes the sent bytes into requests, each with its arguments separated by spaces.
 fn requests(sent: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(sent);
     let mut lines = text.split("\r\n");
     let mut requests = Vec::new();
     while let Some(count) = lines.next().and_then(|line| line.strip_prefix('*')) {
-        let words = (0..count.parse().unwrap()).map(|_| lines.nth(1).unwrap());
-        requests.push(words.collect::<Vec<_>>().join(" "));
+        let args = (0..count.parse().unwrap()).map(|_| lines.nth(1).unwrap());
+        requests.push(args.collect::<Vec<_>>().join(" "));
     }
     requests
 }
 
-/// A replica that was told to open a second connection, and what it did since it was last looked at.
-struct Following(Replica);
+/// A replica under test, with dual-channel replication enabled.
+struct TestReplica(Replica);
 
 #[derive(Debug, Default)]
-struct Did {
+struct Output {
     main: Vec<u8>,
     side: Vec<u8>,
     stream: Vec<u8>,
     others: Vec<Action>,
 }
 
-impl Following {
-    fn new(password: Option<&str>) -> Following {
+impl TestReplica {
+    fn new(password: Option<&str>) -> TestReplica {
         let settings = ReplicaSettings {
             listening_port: 27803,
             password: password.map(|text| text.as_bytes().to_vec()),
             dual_channel: true,
-            kept_bytes_max: 100,
+            buffer_bytes_max: 100,
             ..ReplicaSettings::default()
         };
-        let mut following = Following(Replica::new(settings));
+        let mut harness = TestReplica(Replica::new(settings));
         let resume = Resume { replid: id(OLD), applied: Offset(0) };
-        following.0.follow(Millis(0), HostPort::new("127.0.0.1", 27802), Some(resume));
-        following.0.handle_connected(Millis(0));
-        following.look();
-        following
+        harness.0.follow(Millis(0), HostPort::new("127.0.0.1", 27802), Some(resume));
+        harness.0.handle_connected(Millis(0));
+        harness.take_output();
+        harness
     }
 
-    fn look(&mut self) -> Did {
-        let mut did = Did::default();
+    fn take_output(&mut self) -> Output {
+        let mut output = Output::default();
         while let Some(action) = self.0.poll_action() {
             match action {
                 Action::Log(..) => {}
-                Action::Send(bytes) => did.main.extend(bytes),
-                Action::SendForSnapshot(bytes) => did.side.extend(bytes),
-                Action::Stream(bytes) => did.stream.extend(bytes),
-                other => did.others.push(other),
+                Action::Send(bytes) => output.main.extend(bytes),
+                Action::SendForSnapshot(bytes) => output.side.extend(bytes),
+                Action::Stream(bytes) => output.stream.extend(bytes),
+                other => output.others.push(other),
             }
         }
-        did
+        output
     }
 
-    fn main(&mut self, bytes: &str) -> Did {
+    fn main(&mut self, bytes: &str) -> Output {
         self.0.handle_bytes(Millis(10), bytes.as_bytes());
-        self.look()
+        self.take_output()
     }
 
-    fn side(&mut self, bytes: &str) -> Did {
+    fn side(&mut self, bytes: &str) -> Output {
         self.0.handle_snapshot_bytes(Millis(10), bytes.as_bytes());
-        self.look()
+        self.take_output()
     }
 
-    /// Up to the line that tells where the snapshot was cut; gives what is said to that.
-    fn until_cut(&mut self) -> Did {
+    /// Runs the sync through the `$ENDOFF` line, and returns the replica's response to it.
+    fn run_until_snapshot(&mut self) -> Output {
         self.main("+PONG\r\n");
-        let did = self.main("+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
-        assert_eq!(requests(&did.main), [format!("PSYNC {OLD} 1")]);
-        let did = self.main("+DUALCHANNELSYNC\r\n");
+        let output = self.main("+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+        assert_eq!(requests(&output.main), [format!("PSYNC {OLD} 1")]);
+        let output = self.main("+DUALCHANNELSYNC\r\n");
         let target = HostPort::new("127.0.0.1", 27802);
-        assert_eq!(did.others, [Action::ConnectForSnapshot(target)]);
+        assert_eq!(output.others, [Action::ConnectForSnapshot(target)]);
         self.0.handle_snapshot_connected(Millis(10));
-        let did = self.look();
+        let output = self.take_output();
         let said = "REPLCONF capa eof rdb-only 1 rdb-channel 1 listening-port 27803";
-        assert_eq!(requests(&did.side), ["AUTH sesame", said]);
-        let did = self.side("+OK\r\n+OK\r\n");
-        assert_eq!(requests(&did.side), ["SYNC"]);
+        assert_eq!(requests(&output.side), ["AUTH sesame", said]);
+        let output = self.side("+OK\r\n+OK\r\n");
+        assert_eq!(requests(&output.side), ["SYNC"]);
         assert_eq!(self.0.facts(Millis(10)).state, LinkState::Handshake);
         self.side(&format!("\n\n$ENDOFF:70 {REPLID} -1 5\r\n"))
     }
 }
 
 #[test]
-fn a_replica_keeps_the_stream_beside_the_snapshot() {
-    let mut following = Following::new(Some("sesame"));
-    let did = following.until_cut();
-    assert_eq!(requests(&did.main), ["REPLCONF set-rdb-client-id 5"]);
-    let did = following.main("+OK\r\n");
-    assert_eq!(requests(&did.main), [format!("PSYNC {REPLID} 71")]);
-    following.main(&format!("+CONTINUE {REPLID}\r\n{PING}"));
-    let did = following.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}{MARK}"));
+fn replica_buffers_the_stream_during_the_snapshot_transfer() {
+    let mut harness = TestReplica::new(Some("sesame"));
+    let output = harness.run_until_snapshot();
+    assert_eq!(requests(&output.main), ["REPLCONF set-rdb-client-id 5"]);
+    let output = harness.main("+OK\r\n");
+    assert_eq!(requests(&output.main), [format!("PSYNC {REPLID} 71")]);
+    harness.main(&format!("+CONTINUE {REPLID}\r\n{PING}"));
+    let output = harness.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}{MARK}"));
     let start = Action::StartSnapshot { replid: id(REPLID), offset: Offset(70), length: None };
     let bytes = Action::SnapshotBytes(SNAPSHOT.as_bytes().to_vec());
-    assert_eq!(did.others, [start, bytes, Action::EndSnapshot]);
+    assert_eq!(output.others, [start, bytes, Action::EndSnapshot]);
     for _ in 0..7 {
-        assert!(following.0.wants_bytes());
-        assert!(following.main(PING).stream.is_empty(), "kept until the snapshot is loaded");
+        assert!(harness.0.wants_bytes());
+        assert!(harness.main(PING).stream.is_empty(), "kept until the snapshot is loaded");
     }
-    assert!(!following.0.wants_bytes(), "112 of 100 bytes");
-    following.0.handle_loaded(Millis(20), Ok(()));
-    let did = following.look();
-    assert_eq!(requests(&did.main), ["REPLCONF ACK 70"]);
-    assert_eq!(did.others, [Action::DisconnectForSnapshot]);
-    assert!(following.0.is_link_up() && following.0.has_kept());
-    let mut stream = following.main(PING).stream;
+    assert!(!harness.0.wants_bytes(), "112 of 100 bytes");
+    harness.0.handle_loaded(Millis(20), Ok(()));
+    let output = harness.take_output();
+    assert_eq!(requests(&output.main), ["REPLCONF ACK 70"]);
+    assert_eq!(output.others, [Action::DisconnectForSnapshot]);
+    assert!(harness.0.is_link_up() && harness.0.has_pending());
+    let mut stream = harness.main(PING).stream;
     assert!(stream.is_empty(), "nothing overtakes what was kept");
-    while following.0.apply_kept(Millis(20)) {
-        stream.extend(following.look().stream);
+    while harness.0.apply_pending(Millis(20)) {
+        stream.extend(harness.take_output().stream);
     }
     assert_eq!(stream, PING.repeat(9).as_bytes());
-    assert_eq!(following.main(PING).stream, PING.as_bytes());
+    assert_eq!(harness.main(PING).stream, PING.as_bytes());
 }
 
 #[test]
-fn a_snapshot_may_be_loaded_before_the_stream_is_there() {
-    let mut following = Following::new(Some("sesame"));
-    following.until_cut();
-    following.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}{MARK}"));
-    following.0.handle_loaded(Millis(20), Ok(()));
-    // The primary is done with the second connection.
-    following.0.handle_snapshot_closed(Millis(20), "closed");
-    assert!(!following.0.is_link_up());
-    following.main("+OK\r\n");
-    let did = following.main(&format!("+CONTINUE {REPLID}\r\n"));
-    assert_eq!(requests(&did.main), ["REPLCONF ACK 70"]);
-    assert!(following.0.is_link_up());
-    assert_eq!(following.main(PING).stream, PING.as_bytes());
+fn snapshot_may_be_loaded_before_the_stream_starts() {
+    let mut harness = TestReplica::new(Some("sesame"));
+    harness.run_until_snapshot();
+    harness.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}{MARK}"));
+    harness.0.handle_loaded(Millis(20), Ok(()));
+    // The primary closes the snapshot channel.
+    harness.0.handle_snapshot_closed(Millis(20), "closed");
+    assert!(!harness.0.is_link_up());
+    harness.main("+OK\r\n");
+    let output = harness.main(&format!("+CONTINUE {REPLID}\r\n"));
+    assert_eq!(requests(&output.main), ["REPLCONF ACK 70"]);
+    assert!(harness.0.is_link_up());
+    assert_eq!(harness.main(PING).stream, PING.as_bytes());
 }
 
 #[test]
-fn a_sync_ends_with_either_connection_and_the_old_data_stay() {
+fn losing_either_connection_aborts_the_sync_and_retains_the_old_data() {
     type End = fn(&mut Replica);
     let ends: [End; 4] = [
         |replica| replica.handle_closed(Millis(30), "closed"),
@@ -160,47 +160,51 @@ fn a_sync_ends_with_either_connection_and_the_old_data_stay() {
         |replica| replica.handle_timeout(Millis(60_010)),
     ];
     for end in ends {
-        let mut following = Following::new(Some("sesame"));
-        following.until_cut();
-        following.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}"));
-        end(&mut following.0);
-        let did = following.look();
-        assert_eq!(did.others[..2], [Action::DisconnectForSnapshot, Action::AbortSnapshot]);
-        following.0.handle_timeout(Millis(70_000));
-        following.0.handle_connected(Millis(70_000));
-        following.main("+PONG\r\n");
-        let did = following.main("+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
-        assert_eq!(requests(&did.main), [format!("PSYNC {OLD} 1")], "what it holds still");
+        let mut harness = TestReplica::new(Some("sesame"));
+        harness.run_until_snapshot();
+        harness.side(&format!("$EOF:{MARK}\r\n{SNAPSHOT}"));
+        end(&mut harness.0);
+        let output = harness.take_output();
+        assert_eq!(output.others[..2], [Action::DisconnectForSnapshot, Action::AbortSnapshot]);
+        harness.0.handle_timeout(Millis(70_000));
+        harness.0.handle_connected(Millis(70_000));
+        harness.main("+PONG\r\n");
+        let output = harness.main("+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+        assert_eq!(
+            requests(&output.main),
+            [format!("PSYNC {OLD} 1")],
+            "the old history is retained"
+        );
     }
 }
 
-/// A primary to which a replica of Valkey 9.1 speaks.
-struct Served(Primary);
+/// A primary under test, which serves a Valkey 9.1 replica.
+struct TestPrimary(Primary);
 
-impl Served {
-    fn new() -> Served {
+impl TestPrimary {
+    fn new() -> TestPrimary {
         let settings = PrimarySettings {
             diskless_delay: Millis(0),
             dual_channel: true,
             ..PrimarySettings::default()
         };
-        Served(Primary::new(settings, History::new(id(REPLID))))
+        TestPrimary(Primary::new(settings, History::new(id(REPLID))))
     }
 
-    fn replconf(&mut self, who: ReplicaId, words: &str) -> ReplconfAnswer {
-        let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-        self.0.handle_replconf(Millis(0), who, "127.0.0.1", &words, Offset(500))
+    fn replconf(&mut self, connection: ReplicaId, args: &str) -> ReplconfReply {
+        let args: Vec<&[u8]> = args.split(' ').map(str::as_bytes).collect();
+        self.0.handle_replconf(Millis(0), connection, "127.0.0.1", &args, Offset(500))
     }
 
-    fn psync(&mut self, replid: &str, next: &str) -> PsyncAnswer {
-        let words = [replid.as_bytes(), next.as_bytes()];
-        // What the backlog holds has gone beyond the cut.
+    fn psync(&mut self, replid: &str, next: &str) -> PsyncOutcome {
+        let args = [replid.as_bytes(), next.as_bytes()];
+        // The backlog no longer contains the snapshot point.
         let window = Some(Window { first: Offset(300), end: Offset(500) });
-        self.0.handle_psync(Millis(0), MAIN, "127.0.0.1", &words, window)
+        self.0.handle_psync(Millis(0), MAIN, "127.0.0.1", &args, window)
     }
 
-    /// What is done, with the bytes sent to either connection.
-    fn look(&mut self) -> (String, String, Vec<primary::Action>) {
+    /// Returns the bytes sent on each connection, and the other actions.
+    fn take_output(&mut self) -> (String, String, Vec<primary::Action>) {
         let (mut main, mut side, mut others) = (Vec::new(), Vec::new(), Vec::new());
         while let Some(action) = self.0.poll_action() {
             match action {
@@ -214,26 +218,28 @@ impl Served {
         (text(main), text(side), others)
     }
 
-    /// Up to the cut, whose snapshot is on its way.
-    fn until_cut(&mut self) -> primary::CutId {
+    /// Runs the sync until the snapshot transfer has started.
+    fn run_until_snapshot(&mut self) -> primary::SnapshotScanId {
         self.replconf(MAIN, "listening-port 27803");
         self.replconf(MAIN, "capa eof capa psync2 capa dual-channel");
         self.replconf(MAIN, "version 9.1.0");
-        assert_eq!(self.psync(OLD, "1"), PsyncAnswer::Taken);
-        assert_eq!(self.look(), ("+DUALCHANNELSYNC\r\n".to_owned(), String::new(), vec![]));
+        assert_eq!(self.psync(OLD, "1"), PsyncOutcome::Accepted);
+        assert_eq!(self.take_output(), ("+DUALCHANNELSYNC\r\n".to_owned(), String::new(), vec![]));
         assert_eq!(self.0.replica_count(), 0);
-        let ok = ReplconfAnswer::Status("OK".to_owned());
+        let ok = ReplconfReply::Status("OK".to_owned());
         let said = "capa eof rdb-only 1 rdb-channel 1 listening-port 27803";
         assert_eq!(self.replconf(SIDE, said), ok);
-        assert_eq!(self.0.handle_sync(Millis(0), SIDE, "127.0.0.1"), PsyncAnswer::Taken);
-        let (.., others) = self.look();
-        let [primary::Action::Cut { cut, kind, .. }] = others[..] else { panic!("{others:?}") };
-        assert_eq!(kind.dialect, primary::Dialect::Valkey, "as its main channel has said");
-        self.0.handle_cut(Millis(0), cut, Ok(Offset(70)), id(MARK));
-        let (_, side, _) = self.look();
+        assert_eq!(self.0.handle_sync(Millis(0), SIDE, "127.0.0.1"), PsyncOutcome::Accepted);
+        let (.., others) = self.take_output();
+        let [primary::Action::StartSnapshot { scan, kind, .. }] = others[..] else {
+            panic!("{others:?}")
+        };
+        assert_eq!(kind.dialect, primary::Dialect::Valkey, "as reported on the main channel");
+        self.0.handle_snapshot_started(Millis(0), scan, Ok(Offset(70)), id(MARK));
+        let (_, side, _) = self.take_output();
         assert_eq!(side, format!("$ENDOFF:70 {REPLID} 0 5\r\n$EOF:{MARK}\r\n"));
         assert_eq!(self.0.awaited_count(), 1);
-        cut
+        scan
     }
 
     fn channels(&self) -> Vec<(Channel, &'static str)> {
@@ -243,63 +249,67 @@ impl Served {
 }
 
 #[test]
-fn a_primary_sends_the_stream_beside_the_snapshot() {
-    let mut served = Served::new();
-    let cut = served.until_cut();
-    let ok = ReplconfAnswer::Status("OK".to_owned());
-    assert_eq!(served.replconf(MAIN, "set-rdb-client-id 5"), ok);
-    assert_eq!(served.psync(REPLID, "71"), PsyncAnswer::Taken);
-    let (main, _, others) = served.look();
+fn primary_sends_stream_and_snapshot_concurrently() {
+    let mut harness = TestPrimary::new();
+    let scan = harness.run_until_snapshot();
+    let ok = ReplconfReply::Status("OK".to_owned());
+    assert_eq!(harness.replconf(MAIN, "set-rdb-client-id 5"), ok);
+    assert_eq!(harness.psync(REPLID, "71"), PsyncOutcome::Accepted);
+    let (main, _, others) = harness.take_output();
     assert_eq!(main, format!("+CONTINUE {REPLID}\r\n"));
     let start = primary::Action::StartStream { id: MAIN, from: Offset(70) };
     assert_eq!(others, [start, primary::Action::ForgetStream(SIDE)]);
     let both = [(Channel::Snapshot, "wait_bgsave"), (Channel::Main, "bg_transfer")];
-    assert_eq!((served.channels(), served.0.awaited_count()), (both.to_vec(), 0));
-    assert_eq!(served.0.acked(1), None, "it holds nothing yet");
-    served.0.handle_snapshot_sent(Millis(0), SIDE);
-    let (.., others) = served.look();
+    assert_eq!((harness.channels(), harness.0.awaited_count()), (both.to_vec(), 0));
+    assert_eq!(harness.0.acked(1), None, "the replica has acknowledged nothing yet");
+    harness.0.handle_snapshot_sent(Millis(0), SIDE);
+    let (.., others) = harness.take_output();
     assert!(matches!(others[0], primary::Action::Disconnect { id: SIDE, flush: true, .. }));
-    assert_eq!(others[1], primary::Action::CancelCut(cut));
-    served.replconf(MAIN, "ACK 84");
-    assert_eq!(served.channels(), [(Channel::Only, "online")]);
-    assert_eq!(served.0.acked(1), Some(Offset(84)));
-    let counts = served.0.counts();
+    assert_eq!(others[1], primary::Action::CancelSnapshot(scan));
+    harness.replconf(MAIN, "ACK 84");
+    assert_eq!(harness.channels(), [(Channel::Only, "online")]);
+    assert_eq!(harness.0.acked(1), Some(Offset(84)));
+    let counts = harness.0.counts();
     assert_eq!((counts.full, counts.partial_ok, counts.partial_err), (1, 1, 1));
 }
 
 #[test]
-fn a_primary_waits_a_minute_for_who_has_its_snapshot() {
-    let mut served = Served::new();
-    served.until_cut();
-    served.0.handle_snapshot_sent(Millis(0), SIDE);
-    assert_eq!((served.look().2.len(), served.0.awaited_count()), (1, 1), "the walk has ended");
-    served.0.handle_timeout(Millis(59_999));
-    assert_eq!(served.0.awaited_count(), 1);
-    served.0.handle_timeout(Millis(60_000));
-    assert_eq!(served.0.awaited_count(), 0);
-    let refused = ReplconfAnswer::Error("ERR Unrecognized RDB client id 5".to_owned());
-    assert_eq!(served.replconf(MAIN, "set-rdb-client-id 5"), refused);
+fn primary_waits_60_seconds_for_the_main_channel() {
+    let mut harness = TestPrimary::new();
+    harness.run_until_snapshot();
+    harness.0.handle_snapshot_sent(Millis(0), SIDE);
+    assert_eq!(
+        (harness.take_output().2.len(), harness.0.awaited_count()),
+        (1, 1),
+        "the scan has ended"
+    );
+    harness.0.handle_timeout(Millis(59_999));
+    assert_eq!(harness.0.awaited_count(), 1);
+    harness.0.handle_timeout(Millis(60_000));
+    assert_eq!(harness.0.awaited_count(), 0);
+    let refused = ReplconfReply::Error("ERR Unrecognized RDB client id 5".to_owned());
+    assert_eq!(harness.replconf(MAIN, "set-rdb-client-id 5"), refused);
 }
 
 #[test]
-fn a_snapshot_that_nobody_will_follow_is_given_up() {
-    let mut served = Served::new();
-    let cut = served.until_cut();
-    served.replconf(MAIN, "set-rdb-client-id 5");
-    served.psync(REPLID, "71");
-    served.look();
-    served.0.handle_closed(Millis(0), MAIN);
-    let (.., others) = served.look();
+fn snapshot_is_cancelled_when_the_main_channel_closes() {
+    let mut harness = TestPrimary::new();
+    let scan = harness.run_until_snapshot();
+    harness.replconf(MAIN, "set-rdb-client-id 5");
+    harness.psync(REPLID, "71");
+    harness.take_output();
+    harness.0.handle_closed(Millis(0), MAIN);
+    let (.., others) = harness.take_output();
     assert!(matches!(others[0], primary::Action::Disconnect { id: SIDE, flush: false, .. }));
-    assert_eq!(others[1], primary::Action::CancelCut(cut));
+    assert_eq!(others[1], primary::Action::CancelSnapshot(scan));
 }
 
 #[test]
-fn one_connection_does_if_two_are_switched_off() {
-    let mut served = Served::new();
+fn single_connection_is_used_if_dual_channel_is_disabled() {
+    let mut harness = TestPrimary::new();
     let settings = PrimarySettings { diskless_delay: Millis(0), ..PrimarySettings::default() };
-    served.0.set_settings(settings);
-    served.replconf(MAIN, "capa eof capa psync2 capa dual-channel");
-    served.psync(OLD, "1");
-    assert!(matches!(served.look().2[..], [primary::Action::Cut { .. }]));
+    harness.0.set_settings(settings);
+    harness.replconf(MAIN, "capa eof capa psync2 capa dual-channel");
+    harness.psync(OLD, "1");
+    assert!(matches!(harness.take_output().2[..], [primary::Action::StartSnapshot { .. }]));
 }

@@ -1,5 +1,5 @@
-//! Foreign bytes and requests, drawn and mutated: no panic, no spinning, no belief in lies, and the
-//! same result however the bytes were cut.
+//! Feeds random and mutated input to both state machines. They must not panic, spin or accept impossible values, and
+//! the result must not depend on how the bytes are split.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -12,7 +12,7 @@ use psync::{History, Identity, Primary, Replica, Window};
 const INPUTS: u64 = 50_000;
 const REPLID: &str = "303116aaf3896f301d6bce498ae4738b313ab785";
 
-/// Pieces that a primary says, or nearly says.
+/// Valid and almost valid fragments of a primary's output.
 const PIECES: &[&str] = &[
     "+PONG\r\n",
     "+OK\r\n",
@@ -43,7 +43,7 @@ fn below(random: &mut Random, bound: usize) -> usize {
     usize::try_from(random.below(bound as u64)).unwrap()
 }
 
-/// Mostly a plausible conversation, with bytes changed here and there.
+/// Generates a mostly plausible exchange with a few mutated bytes.
 fn conversation(random: &mut Random) -> Vec<u8> {
     let mut bytes = Vec::new();
     if !random.one_in(4) {
@@ -69,7 +69,7 @@ fn conversation(random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-/// What came out of a replica that heard `bytes` in pieces.
+/// The output of a replica that received its input in pieces.
 #[derive(Debug, Default, PartialEq)]
 struct Outcome {
     sent: Vec<u8>,
@@ -79,7 +79,7 @@ struct Outcome {
     log: Vec<String>,
 }
 
-fn hear(bytes: &[u8], mut next_len: impl FnMut() -> usize, resume: Option<Resume>) -> Outcome {
+fn receive(bytes: &[u8], mut next_len: impl FnMut() -> usize, resume: Option<Resume>) -> Outcome {
     let group = id(&"a".repeat(40));
     let identity = Some(Identity { group, node: group, epoch: 5 });
     let settings = ReplicaSettings {
@@ -122,7 +122,7 @@ fn hear(bytes: &[u8], mut next_len: impl FnMut() -> usize, resume: Option<Resume
 }
 
 #[test]
-fn a_replica_takes_any_bytes_cut_anywhere() {
+fn replica_handles_any_bytes_split_at_any_position() {
     let mut random = Random::from_seed(1);
     let (mut synced, mut streamed) = (0, 0);
     for input in 0..INPUTS {
@@ -130,13 +130,13 @@ fn a_replica_takes_any_bytes_cut_anywhere() {
         let resume = random
             .one_in(2)
             .then(|| Resume { replid: id(REPLID), applied: Offset(random.next_u64() >> 1) });
-        let whole = hear(&bytes, || usize::MAX, resume);
-        let parts = hear(&bytes, || below(&mut random, 40), resume);
+        let whole = receive(&bytes, || usize::MAX, resume);
+        let parts = receive(&bytes, || below(&mut random, 40), resume);
         assert_eq!(whole, parts, "input {input}: {:?}", String::from_utf8_lossy(&bytes));
         synced += u64::from(whole.others.contains(&Action::EndSnapshot));
         streamed += u64::from(!whole.stream.is_empty());
     }
-    // The inputs reach deep states often enough to mean something.
+    // Check that the inputs reach deep states often enough for the test to be meaningful.
     assert!(synced > INPUTS / 20 && streamed > INPUTS / 20, "{synced} {streamed}");
 }
 
@@ -170,7 +170,7 @@ const WORDS: &[&str] = &[
 ];
 
 #[test]
-fn a_primary_takes_any_requests_in_any_order() {
+fn primary_handles_any_requests_in_any_order() {
     const LOG_END: Offset = Offset(1000);
     let mut random = Random::from_seed(2);
     let (mut most_online, mut steps) = (0, 0);
@@ -178,13 +178,13 @@ fn a_primary_takes_any_requests_in_any_order() {
         let settings = PrimarySettings {
             diskless: random.one_in(2),
             diskless_delay: Millis(random.below(2000)),
-            cuts_max: below(&mut random, 3),
+            scans_max: below(&mut random, 3),
             timeout: Millis(random.below(5000)),
             ping_period: Millis(random.below(3000)),
             ..PrimarySettings::default()
         };
         let mut primary = Primary::new(settings, History::new(id(REPLID)));
-        let (mut now, mut cuts) = (Millis(0), Vec::new());
+        let (mut now, mut scans) = (Millis(0), Vec::new());
         for _ in 0..500 {
             steps += 1;
             let replica = ReplicaId(random.below(4));
@@ -205,25 +205,30 @@ fn a_primary_takes_any_requests_in_any_order() {
                 5 => primary.handle_closed(now, replica),
                 6 => primary.handle_snapshot_sent(now, replica),
                 7 => {
-                    if let Some(&cut) = cuts.get(below(&mut random, cuts.len() + 1)) {
+                    if let Some(&scan) = scans.get(below(&mut random, scans.len() + 1)) {
                         let mark = RunId::generate(&mut random);
                         match random.below(4) {
-                            0 => primary.handle_snapshot_failed(now, cut, "drawn"),
-                            1 => primary.handle_snapshot_length(now, cut, random.next_u64()),
-                            2 => primary.handle_cut(now, cut, Err("drawn".into()), mark),
-                            _ => primary.handle_cut(now, cut, Ok(LOG_END), mark),
+                            0 => primary.handle_snapshot_failed(now, scan, "random"),
+                            1 => primary.handle_snapshot_length(now, scan, random.next_u64()),
+                            2 => primary.handle_snapshot_started(
+                                now,
+                                scan,
+                                Err("random".into()),
+                                mark,
+                            ),
+                            _ => primary.handle_snapshot_started(now, scan, Ok(LOG_END), mark),
                         }
                     }
                 }
                 _ => {
                     now = now + Millis(random.below(2000));
                     primary.handle_timeout(now);
-                    assert!(primary.poll_timeout().is_none_or(|at| at > now), "it spins");
+                    assert!(primary.poll_timeout().is_none_or(|at| at > now), "busy loop");
                 }
             }
             while let Some(action) = primary.poll_action() {
-                if let primary::Action::Cut { cut, .. } = action {
-                    cuts.push(cut);
+                if let primary::Action::StartSnapshot { scan, .. } = action {
+                    scans.push(scan);
                 }
             }
             assert!(primary.acked(1).is_none_or(|acked| acked <= LOG_END));

@@ -1,17 +1,17 @@
-//! Both machines against each other over a pipe that fragments, stalls and breaks; over two of them, where they agree to
-//! have the snapshot come over one of its own.
+//! Connects both state machines through a pipe that fragments, stalls and breaks, or through two pipes if they
+//! negotiate dual-channel replication.
 //!
-//! The data set of a node is the prefix of the command stream that it applied, and a snapshot is
-//! that prefix. So one comparison tells whether a replica ever got a byte too many, too few or out of
-//! order: whenever its link is up, its data must be a prefix of the primary's log. After the faults
-//! end it must be all of it. Every run follows from its seed.
+//! A node's dataset is modeled as the prefix of the stream that it has applied, and a snapshot is a copy of that
+//! prefix. One comparison therefore detects any extra, missing or reordered byte: whenever the link is up, the
+//! replica's data must be a prefix of the primary's log. After the faults stop, it must equal the log. Each run is
+//! determined by its seed.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
 use psync::primary::{
-    self, CutId, Format, PrimarySettings, PsyncAnswer, ReplconfAnswer, ReplicaId,
+    self, Format, PrimarySettings, PsyncOutcome, ReplconfReply, ReplicaId, SnapshotScanId,
 };
 use psync::replica::{self, ReplicaSettings, Resume};
 use psync::{History, Primary, Replica, Window};
@@ -21,7 +21,7 @@ const RUNS: u64 = 400;
 const STEPS: usize = 1500;
 const HEALING_STEPS: usize = 5000;
 
-/// What the primary still has to put into the pipe, in order.
+/// Pending output of the primary, in order.
 enum Output {
     Bytes(VecDeque<u8>),
     SnapshotEnd,
@@ -34,7 +34,7 @@ struct Connection {
     to_replica: VecDeque<u8>,
     output: VecDeque<Output>,
     stream_from: Option<usize>,
-    /// The primary closes it once everything is sent.
+    /// The primary closes the connection once all output is sent.
     closing: bool,
 }
 
@@ -44,8 +44,8 @@ struct Seen {
     partial: u64,
     aborted: u64,
     diverged: u64,
-    /// Snapshots over a connection of their own.
-    beside: u64,
+    /// The number of dual-channel syncs.
+    dual_syncs: u64,
 }
 
 struct World {
@@ -54,14 +54,14 @@ struct World {
     log: Vec<u8>,
     retained_from: Option<usize>,
     capacity: usize,
-    cuts: BTreeMap<CutId, (usize, Format)>,
+    scans: BTreeMap<SnapshotScanId, (usize, Format)>,
     primary: Primary,
     replica: Replica,
     link: Option<Connection>,
-    /// The connection of a snapshot.
+    /// The snapshot channel.
     side: Option<Connection>,
     next_connection: u64,
-    /// The replica's data, what it received beyond, and the history it is under.
+    /// The replica's applied data. The next fields are its unapplied bytes and its history.
     data: Vec<u8>,
     unapplied: VecDeque<u8>,
     history: History,
@@ -82,7 +82,7 @@ impl World {
         };
         let of_replica = ReplicaSettings {
             dual_channel: true,
-            kept_bytes_max: usize::try_from(random.below(2000)).unwrap() + 1,
+            buffer_bytes_max: usize::try_from(random.below(2000)).unwrap() + 1,
             ..ReplicaSettings::default()
         };
         let own = History::new(RunId::generate(&mut random));
@@ -92,7 +92,7 @@ impl World {
             log: Vec::new(),
             retained_from: None,
             capacity,
-            cuts: BTreeMap::new(),
+            scans: BTreeMap::new(),
             primary: Primary::new(settings, history),
             replica: Replica::new(of_replica),
             link: None,
@@ -128,21 +128,21 @@ impl World {
         Some(Window { first: Offset(first as u64), end: Offset(end as u64) })
     }
 
-    fn cut_link(&mut self) {
+    fn drop_link(&mut self) {
         if let Some(link) = self.link.take() {
             self.primary.handle_closed(self.now, ReplicaId(link.id));
             self.replica.handle_closed(self.now, "cut");
         }
     }
 
-    fn cut_side(&mut self) {
+    fn drop_side(&mut self) {
         if let Some(side) = self.side.take() {
             self.primary.handle_closed(self.now, ReplicaId(side.id));
             self.replica.handle_snapshot_closed(self.now, "cut");
         }
     }
 
-    /// The connection of that number, whichever it is.
+    /// Returns the connection with this ID, on either channel.
     fn connection(&mut self, id: ReplicaId) -> Option<&mut Connection> {
         let both = self.link.iter_mut().chain(self.side.iter_mut());
         both.into_iter().find(|link| link.id == id.0)
@@ -157,11 +157,11 @@ impl World {
         if faults {
             match self.random.below(120) {
                 0..30 => self.write(300),
-                30 => self.cut_link(),
+                30 => self.drop_link(),
                 31 => self.promote(),
                 32 => self.diverge(),
                 33 => self.primary.request_acks(),
-                34 => self.cut_side(),
+                34 => self.drop_side(),
                 _ => {}
             }
         }
@@ -174,7 +174,7 @@ impl World {
             self.perform();
         }
         if self.random.one_in(2) {
-            self.replica.apply_kept(self.now);
+            self.replica.apply_pending(self.now);
             self.perform();
         }
         self.apply();
@@ -183,7 +183,7 @@ impl World {
         self.check();
     }
 
-    /// The primary goes on under a new id, as after a failover to a node with the same log.
+    /// Gives the primary a new replication ID, as after a failover to a node with the same log.
     fn promote(&mut self) {
         let mut history = *self.primary.history();
         let replid = RunId::generate(&mut self.random);
@@ -192,7 +192,7 @@ impl World {
         self.primary.disconnect_all(self.now, "new history");
     }
 
-    /// The replica is promoted, writes on its own, and is told to follow again.
+    /// Promotes the replica, writes to it, and makes it a replica again.
     fn diverge(&mut self) {
         self.replica.unfollow();
         self.perform();
@@ -232,23 +232,23 @@ impl World {
                     link.stream_from = Some(usize::try_from(from.0).unwrap());
                 }
             }
-            primary::Action::Cut { cut, format, .. } => {
+            primary::Action::StartSnapshot { scan, format, .. } => {
                 let mark = RunId::generate(&mut self.random);
                 if self.random.one_in(10) {
-                    self.primary.handle_cut(self.now, cut, Err("drawn".into()), mark);
+                    self.primary.handle_snapshot_started(self.now, scan, Err("drawn".into()), mark);
                     return;
                 }
                 let at = self.log.len();
-                self.cuts.insert(cut, (at, format));
-                self.primary.handle_cut(self.now, cut, Ok(Offset(at as u64)), mark);
+                self.scans.insert(scan, (at, format));
+                self.primary.handle_snapshot_started(self.now, scan, Ok(Offset(at as u64)), mark);
                 if self.random.one_in(20) {
-                    self.primary.handle_snapshot_failed(self.now, cut, "drawn");
+                    self.primary.handle_snapshot_failed(self.now, scan, "drawn");
                 } else if format == Format::Length {
-                    self.primary.handle_snapshot_length(self.now, cut, at as u64);
+                    self.primary.handle_snapshot_length(self.now, scan, at as u64);
                 }
             }
-            primary::Action::SendSnapshot { cut, replicas, mark } => {
-                let mut bytes = self.log[..self.cuts[&cut].0].to_vec();
+            primary::Action::SendSnapshot { scan, replicas, mark } => {
+                let mut bytes = self.log[..self.scans[&scan].0].to_vec();
                 bytes.extend(mark.iter().flat_map(|mark| mark.as_str().bytes()));
                 for id in replicas {
                     self.send(id, bytes.clone());
@@ -257,8 +257,8 @@ impl World {
                     }
                 }
             }
-            primary::Action::CancelCut(cut) => {
-                self.cuts.remove(&cut);
+            primary::Action::CancelSnapshot(scan) => {
+                self.scans.remove(&scan);
             }
             primary::Action::RetainBacklog(_) => {
                 self.retained_from.get_or_insert(self.log.len());
@@ -284,7 +284,7 @@ impl World {
         }
     }
 
-    /// A new connection to the primary, unless it refuses.
+    /// Opens a connection to the primary, which may refuse it.
     fn dial(&mut self) -> Option<Connection> {
         if self.random.one_in(10) {
             return None;
@@ -315,7 +315,7 @@ impl World {
                 match self.side {
                     Some(_) => {
                         self.replica.handle_snapshot_connected(self.now);
-                        self.seen.beside += 1;
+                        self.seen.dual_syncs += 1;
                     }
                     None => self.replica.handle_snapshot_closed(self.now, "refused"),
                 }
@@ -356,7 +356,7 @@ impl World {
                     self.primary.handle_closed(self.now, ReplicaId(link.id));
                 }
             }
-            replica::Action::HandOver(_)
+            replica::Action::Switchover(_)
             | replica::Action::Persist { .. }
             | replica::Action::Log(..) => {}
         }
@@ -407,7 +407,7 @@ impl World {
         }
     }
 
-    /// The session of the primary: parses whole commands and answers them.
+    /// Acts as the primary's session: parses complete commands and replies to them.
     fn pump_to_primary(&mut self, side: bool) {
         let Some(link) = (if side { &mut self.side } else { &mut self.link }) else { return };
         let id = ReplicaId(link.id);
@@ -416,30 +416,30 @@ impl World {
         link.to_primary.drain(..used);
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let end = Offset(self.log.len() as u64);
-        let answer = match args[..] {
+        let reply = match args[..] {
             [] => String::new(),
             [b"PING"] => "+PONG\r\n".to_owned(),
             [b"REPLCONF", ref rest @ ..] => {
                 match self.primary.handle_replconf(self.now, id, "10.0.0.1", rest, end) {
-                    ReplconfAnswer::Status(text) => format!("+{text}\r\n"),
-                    ReplconfAnswer::Error(text) => format!("-{text}\r\n"),
-                    ReplconfAnswer::Nothing | ReplconfAnswer::GetAck => String::new(),
+                    ReplconfReply::Status(text) => format!("+{text}\r\n"),
+                    ReplconfReply::Error(text) => format!("-{text}\r\n"),
+                    ReplconfReply::Nothing | ReplconfReply::GetAck => String::new(),
                 }
             }
             [b"PSYNC", ref rest @ ..] => {
                 let window = self.window();
                 match self.primary.handle_psync(self.now, id, "10.0.0.1", rest, window) {
-                    PsyncAnswer::Taken | PsyncAnswer::Ignored => String::new(),
-                    PsyncAnswer::Error(text) => format!("-{text}\r\n"),
+                    PsyncOutcome::Accepted | PsyncOutcome::Ignored => String::new(),
+                    PsyncOutcome::Error(text) => format!("-{text}\r\n"),
                 }
             }
             [b"SYNC"] => match self.primary.handle_sync(self.now, id, "10.0.0.1") {
-                PsyncAnswer::Taken | PsyncAnswer::Ignored => String::new(),
-                PsyncAnswer::Error(text) => format!("-{text}\r\n"),
+                PsyncOutcome::Accepted | PsyncOutcome::Ignored => String::new(),
+                PsyncOutcome::Error(text) => format!("-{text}\r\n"),
             },
-            _ => panic!("the replica said {args:?}"),
+            _ => panic!("unexpected request from the replica: {args:?}"),
         };
-        self.send(id, answer.into_bytes());
+        self.send(id, reply.into_bytes());
     }
 
     fn apply(&mut self) {
@@ -481,7 +481,7 @@ impl World {
     }
 }
 
-/// One RESP array of bulk strings (or nothing, for a newline) and its length.
+/// Parses one RESP array of bulk strings (empty for a newline), and returns it with its length.
 fn parse(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
     let text = String::from_utf8_lossy(bytes);
     if text.starts_with('\n') {
@@ -499,7 +499,7 @@ fn parse(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
 }
 
 #[test]
-fn a_replica_always_holds_a_prefix_and_in_the_end_everything() {
+fn replica_always_has_a_prefix_and_eventually_converges() {
     let mut total = Seen::default();
     for seed in 0..RUNS {
         let mut world = World::new(seed);
@@ -519,13 +519,13 @@ fn a_replica_always_holds_a_prefix_and_in_the_end_everything() {
         total.partial += world.seen.partial;
         total.aborted += world.seen.aborted;
         total.diverged += world.seen.diverged;
-        total.beside += world.seen.beside;
+        total.dual_syncs += world.seen.dual_syncs;
     }
-    // The faults really happened: otherwise the test proves nothing.
-    let Seen { full, partial, aborted, diverged, beside } = total;
+    // Check that the faults occurred. Otherwise the test proves nothing.
+    let Seen { full, partial, aborted, diverged, dual_syncs } = total;
     println!(
-        "full {full}, partial {partial}, aborted {aborted}, diverged {diverged}, beside {beside}"
+        "full {full}, partial {partial}, aborted {aborted}, diverged {diverged}, dual-channel {dual_syncs}"
     );
     assert!(full > RUNS && partial > RUNS && aborted > RUNS / 4 && diverged > RUNS);
-    assert!(beside > RUNS / 4);
+    assert!(dual_syncs > RUNS / 4);
 }

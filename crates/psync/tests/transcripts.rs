@@ -1,13 +1,13 @@
-//! What a stock 7.0.15 pair really sent each other, recorded through a proxy, against both machines:
-//! our replica says what stock's said when it hears what stock's primary said, and the reverse.
+//! Replays traffic between a Redis 7.0.15 primary and replica, recorded through a proxy, against both state machines.
+//! Given the same input, each must produce the same output as Redis.
 //!
-//! Recorded with `requirepass pw`, `masterauth pw`, `replica-announce-ip 127.0.0.1`; the snapshots
-//! are the recorded ones, shortened.
+//! Recorded with `requirepass pw`, `masterauth pw` and `replica-announce-ip 127.0.0.1`. The recorded snapshots are
+//! truncated.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use base::{HostPort, Millis, Offset, RunId};
-use psync::primary::{self, Format, PrimarySettings, PsyncAnswer, ReplconfAnswer, ReplicaId};
+use psync::primary::{self, Format, PrimarySettings, PsyncOutcome, ReplconfReply, ReplicaId};
 use psync::replica::{self, ReplicaSettings, Resume};
 use psync::{History, Identity, Primary, Replica, Window};
 
@@ -19,7 +19,7 @@ const INTRODUCTION: &str = "*3\r\n$8\r\nREPLCONF\r\n$14\r\nlistening-port\r\n$5\
     *3\r\n$8\r\nREPLCONF\r\n$10\r\nip-address\r\n$9\r\n127.0.0.1\r\n\
     *5\r\n$8\r\nREPLCONF\r\n$4\r\ncapa\r\n$3\r\neof\r\n$4\r\ncapa\r\n$6\r\npsync2\r\n\
     *3\r\n$8\r\nREPLCONF\r\n$7\r\nversion\r\n$5\r\n9.0.0\r\n";
-/// The last line is the answer to `version`, which stock's replica does not say.
+/// The last line is the reply to `version`, which a Redis replica does not send.
 const ACCEPTED: &str = "+OK\r\n+OK\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n";
 const PSYNC_ANY: &str = "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n";
 const NO_AUTH: &str = "-NOAUTH Authentication required.\r\n";
@@ -42,14 +42,14 @@ fn settings() -> ReplicaSettings {
     }
 }
 
-/// A replica under test, with what it did since the last look.
-struct Driven {
+/// A replica under test and its clock.
+struct TestReplica {
     machine: Replica,
     now: Millis,
 }
 
 #[derive(Debug, Default, PartialEq)]
-struct Did {
+struct Output {
     sent: String,
     snapshot: Vec<u8>,
     stream: Vec<u8>,
@@ -57,131 +57,132 @@ struct Did {
     log: Vec<String>,
 }
 
-impl Driven {
-    fn following(settings: ReplicaSettings, resume: Option<Resume>) -> Driven {
+impl TestReplica {
+    fn following(settings: ReplicaSettings, resume: Option<Resume>) -> TestReplica {
         let mut machine = Replica::new(settings);
         machine.follow(Millis(0), HostPort::new("127.0.0.1", 21002), resume);
-        let mut driven = Driven { machine, now: Millis(0) };
+        let mut harness = TestReplica { machine, now: Millis(0) };
         let connect = replica::Action::Connect(HostPort::new("127.0.0.1", 21002));
-        assert_eq!(driven.look().others, [connect]);
-        driven.machine.handle_connected(driven.now);
-        driven
+        assert_eq!(harness.take_output().others, [connect]);
+        harness.machine.handle_connected(harness.now);
+        harness
     }
 
-    fn look(&mut self) -> Did {
-        let mut did = Did::default();
+    fn take_output(&mut self) -> Output {
+        let mut output = Output::default();
         while let Some(action) = self.machine.poll_action() {
             match action {
-                replica::Action::Log(_, text) => did.log.push(text),
+                replica::Action::Log(_, text) => output.log.push(text),
                 replica::Action::Send(bytes) => {
-                    did.sent.push_str(std::str::from_utf8(&bytes).unwrap());
+                    output.sent.push_str(std::str::from_utf8(&bytes).unwrap());
                 }
-                replica::Action::SnapshotBytes(bytes) => did.snapshot.extend(bytes),
-                replica::Action::Stream(bytes) => did.stream.extend(bytes),
-                other => did.others.push(other),
+                replica::Action::SnapshotBytes(bytes) => output.snapshot.extend(bytes),
+                replica::Action::Stream(bytes) => output.stream.extend(bytes),
+                other => output.others.push(other),
             }
         }
-        did
+        output
     }
 
-    fn hear(&mut self, bytes: &str) -> Did {
+    fn receive(&mut self, bytes: &str) -> Output {
         self.machine.handle_bytes(self.now, bytes.as_bytes());
-        self.look()
+        self.take_output()
     }
 
     fn introduce(&mut self) {
-        assert_eq!(self.look().sent, PING);
-        assert_eq!(self.hear(NO_AUTH).sent, format!("{AUTH}{INTRODUCTION}"));
-        assert_eq!(self.hear("+OK\r\n").sent, "");
+        assert_eq!(self.take_output().sent, PING);
+        assert_eq!(self.receive(NO_AUTH).sent, format!("{AUTH}{INTRODUCTION}"));
+        assert_eq!(self.receive("+OK\r\n").sent, "");
     }
 }
 
 #[test]
-fn a_full_sync_by_mark() {
-    let mut driven = Driven::following(settings(), None);
-    driven.introduce();
-    let did = driven.hear(ACCEPTED);
-    assert_eq!(did.sent, PSYNC_ANY);
-    assert_eq!(did.log, ["Partial resynchronization not possible (no cached master)"]);
+fn full_sync_with_eof_marker() {
+    let mut harness = TestReplica::following(settings(), None);
+    harness.introduce();
+    let output = harness.receive(ACCEPTED);
+    assert_eq!(output.sent, PSYNC_ANY);
+    assert_eq!(output.log, ["Partial resynchronization not possible (no cached master)"]);
     for _ in 0..5 {
-        assert_eq!(driven.hear("\n"), Did::default());
+        assert_eq!(harness.receive("\n"), Output::default());
     }
-    let did = driven.hear(&format!("\n+FULLRESYNC {REPLID} 42\r\n$EOF:{MARK}\r\nREDIS0010{MARK}"));
-    assert_eq!(did.snapshot, b"REDIS0010");
+    let output =
+        harness.receive(&format!("\n+FULLRESYNC {REPLID} 42\r\n$EOF:{MARK}\r\nREDIS0010{MARK}"));
+    assert_eq!(output.snapshot, b"REDIS0010");
     let start =
         replica::Action::StartSnapshot { replid: id(REPLID), offset: Offset(42), length: None };
-    assert_eq!(did.others, [start, replica::Action::EndSnapshot]);
-    assert_eq!(did.log[0], format!("Full resync from master: {REPLID}:42"));
+    assert_eq!(output.others, [start, replica::Action::EndSnapshot]);
+    assert_eq!(output.log[0], format!("Full resync from master: {REPLID}:42"));
     assert_eq!(
-        did.log[1],
+        output.log[1],
         "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to parser"
     );
-    assert!(!driven.machine.wants_bytes());
-    driven.machine.handle_loaded(driven.now, Ok(()));
-    assert_eq!(driven.look().sent, ack(42));
-    // Stock may overlook the first ones, so they come quickly, but not for ever.
+    assert!(!harness.machine.wants_bytes());
+    harness.machine.handle_loaded(harness.now, Ok(()));
+    assert_eq!(harness.take_output().sent, ack(42));
+    // Redis may ignore the first ACKs, so a limited number are sent at a short interval.
     let mut times = Vec::new();
-    while let Some(at) = driven.machine.poll_timeout().filter(|at| *at < Millis(3500)) {
+    while let Some(at) = harness.machine.poll_timeout().filter(|at| *at < Millis(3500)) {
         times.push(at.0);
-        driven.now = at;
-        driven.machine.handle_timeout(at);
-        assert_eq!(driven.look().sent, ack(42));
+        harness.now = at;
+        harness.machine.handle_timeout(at);
+        assert_eq!(harness.take_output().sent, ack(42));
     }
     let expected: Vec<u64> = (1..=10).map(|n| n * 100).chain([2000, 3000]).collect();
     assert_eq!(times, expected);
-    assert_eq!(driven.hear("*1\r\n$4\r\nping\r\n").stream, b"*1\r\n$4\r\nping\r\n");
-    driven.machine.applied(Offset(56));
-    driven.now = Millis(4000);
-    driven.machine.handle_timeout(driven.now);
-    assert_eq!(driven.look().sent, ack(56));
-    // 50 bytes of writes, then GETACK, whose own 37 bytes stock does not count in its answer.
+    assert_eq!(harness.receive("*1\r\n$4\r\nping\r\n").stream, b"*1\r\n$4\r\nping\r\n");
+    harness.machine.applied(Offset(56));
+    harness.now = Millis(4000);
+    harness.machine.handle_timeout(harness.now);
+    assert_eq!(harness.take_output().sent, ack(56));
+    // 50 bytes of writes, then GETACK. Redis does not count the 37 bytes of GETACK in its ACK.
     let writes = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nset\r\n$1\r\nb\r\n$1\r\n2\r\n";
-    driven.hear(writes);
-    driven.hear("*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
-    driven.machine.applied(Offset(106));
-    driven.machine.handle_getack(driven.now);
-    assert_eq!(driven.look().sent, ack(106));
-    // What was not received cannot have been applied.
-    driven.machine.applied(Offset(9999));
-    let facts = driven.machine.facts(Millis(6500));
+    harness.receive(writes);
+    harness.receive("*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
+    harness.machine.applied(Offset(106));
+    harness.machine.handle_getack(harness.now);
+    assert_eq!(harness.take_output().sent, ack(106));
+    // The applied offset cannot exceed the received offset.
+    harness.machine.applied(Offset(9999));
+    let facts = harness.machine.facts(Millis(6500));
     assert_eq!((facts.read_offset, facts.applied_offset), (Offset(143), Offset(143)));
     assert_eq!((facts.last_io_seconds_ago, facts.link_down_since_seconds), (2, -1));
-    // The link is cut; stock connected again at once and asked for byte 144.
-    driven.machine.handle_closed(driven.now, "reset");
-    let did = driven.look();
-    assert_eq!(did.others.len(), 2);
-    assert!(did.log.contains(&"Connection with master lost.".to_owned()));
-    driven.machine.handle_connected(driven.now);
-    driven.introduce();
+    // The link drops. Redis reconnected immediately and requested byte 144.
+    harness.machine.handle_closed(harness.now, "reset");
+    let output = harness.take_output();
+    assert_eq!(output.others.len(), 2);
+    assert!(output.log.contains(&"Connection with master lost.".to_owned()));
+    harness.machine.handle_connected(harness.now);
+    harness.introduce();
     let psync = format!("*3\r\n$5\r\nPSYNC\r\n$40\r\n{REPLID}\r\n$3\r\n144\r\n");
-    assert_eq!(driven.hear(ACCEPTED).sent, psync);
-    let did = driven.hear(&format!("+CONTINUE {REPLID}\r\n*1\r\n$4\r\nping\r\n"));
-    assert_eq!(did.others, [replica::Action::Continue { replid: id(REPLID) }]);
-    assert_eq!(did.stream, b"*1\r\n$4\r\nping\r\n");
-    assert_eq!(did.log[0], "Successful partial resynchronization with master.");
+    assert_eq!(harness.receive(ACCEPTED).sent, psync);
+    let output = harness.receive(&format!("+CONTINUE {REPLID}\r\n*1\r\n$4\r\nping\r\n"));
+    assert_eq!(output.others, [replica::Action::Continue { replid: id(REPLID) }]);
+    assert_eq!(output.stream, b"*1\r\n$4\r\nping\r\n");
+    assert_eq!(output.log[0], "Successful partial resynchronization with master.");
 }
 
 #[test]
 fn a_link_that_was_up_is_down_since_it_was_redirected() {
-    let mut driven = Driven::following(settings(), None);
-    let down_for = |driven: &Driven, at| driven.machine.facts(Millis(at)).link_down_since_seconds;
-    driven.introduce();
-    driven.hear(ACCEPTED);
-    driven.hear(&format!("+FULLRESYNC {REPLID} 0\r\n$1\r\nx"));
-    driven.machine.handle_loaded(driven.now, Ok(()));
-    assert!(driven.machine.is_link_up());
-    // Stock 7.0.15 was sent from a primary that it followed to an address where nobody answers, and
-    // two seconds later to another such address.
-    driven.machine.follow(Millis(1000), HostPort::new("127.0.0.1", 23899), None);
-    assert_eq!(down_for(&driven, 1000), 0);
-    driven.machine.follow(Millis(3000), HostPort::new("127.0.0.1", 23898), None);
-    assert_eq!(down_for(&driven, 3000), 2);
-    driven.machine.unfollow();
-    driven.machine.follow(Millis(4000), HostPort::new("127.0.0.1", 23898), None);
-    assert_eq!(down_for(&driven, 4000), -1);
+    let mut harness = TestReplica::following(settings(), None);
+    let down_for =
+        |harness: &TestReplica, at| harness.machine.facts(Millis(at)).link_down_since_seconds;
+    harness.introduce();
+    harness.receive(ACCEPTED);
+    harness.receive(&format!("+FULLRESYNC {REPLID} 0\r\n$1\r\nx"));
+    harness.machine.handle_loaded(harness.now, Ok(()));
+    assert!(harness.machine.is_link_up());
+    // Redis 7.0.15 was redirected from a connected primary to an unreachable address, and to another one 2 s later.
+    harness.machine.follow(Millis(1000), HostPort::new("127.0.0.1", 23899), None);
+    assert_eq!(down_for(&harness, 1000), 0);
+    harness.machine.follow(Millis(3000), HostPort::new("127.0.0.1", 23898), None);
+    assert_eq!(down_for(&harness, 3000), 2);
+    harness.machine.unfollow();
+    harness.machine.follow(Millis(4000), HostPort::new("127.0.0.1", 23898), None);
+    assert_eq!(down_for(&harness, 4000), -1);
 }
 
-/// As Redis 7.2 says it.
+/// Returns an ACK with FACK, in the format of Redis 7.2.
 fn ack_with_file(offset: u64, durable: u64) -> String {
     let bulk = |number: u64| format!("${}\r\n{number}\r\n", number.to_string().len());
     let (offset, durable) = (bulk(offset), bulk(durable));
@@ -189,216 +190,232 @@ fn ack_with_file(offset: u64, durable: u64) -> String {
 }
 
 #[test]
-fn acknowledgements_tell_of_the_file_if_there_is_one() {
+fn acks_report_the_durable_offset_if_aof_is_enabled() {
     let resume = Some(Resume { replid: id(REPLID), applied: Offset(143) });
-    let mut driven = Driven::following(settings(), resume);
-    driven.introduce();
-    driven.hear(ACCEPTED);
-    driven.hear(&format!("+CONTINUE {REPLID}\r\n"));
-    driven.machine.handle_getack(driven.now);
-    assert_eq!(driven.look().sent, ack(143));
-    // What was asked for is told as soon as it is durable, once.
+    let mut harness = TestReplica::following(settings(), resume);
+    harness.introduce();
+    harness.receive(ACCEPTED);
+    harness.receive(&format!("+CONTINUE {REPLID}\r\n"));
+    harness.machine.handle_getack(harness.now);
+    assert_eq!(harness.take_output().sent, ack(143));
+    // The requested offset is reported once, as soon as it is durable.
     for (durable, sent) in [(100, None), (142, None), (143, Some(143)), (150, None)] {
-        driven.machine.handle_durable(driven.now, Some(Offset(durable)));
+        harness.machine.handle_durable(harness.now, Some(Offset(durable)));
         let expected = sent.map_or_else(String::new, |sent| ack_with_file(143, sent));
-        assert_eq!(driven.look().sent, expected, "{durable}");
+        assert_eq!(harness.take_output().sent, expected, "{durable}");
     }
-    driven.machine.handle_durable(driven.now, Some(Offset(120)));
-    driven.machine.handle_getack(driven.now);
-    assert_eq!(driven.look().sent, ack_with_file(143, 120));
-    assert_eq!(driven.machine.owes_durable(), Some(Offset(143)));
-    // Another history, of which the file holds nothing.
-    driven.machine.handle_closed(driven.now, "reset");
-    driven.machine.handle_connected(driven.now);
-    driven.look();
-    driven.hear(NO_AUTH);
-    driven.hear(&format!("+OK\r\n{ACCEPTED}"));
-    driven.hear(&format!("+FULLRESYNC {MARK} 42\r\n$9\r\nREDIS0010"));
-    driven.look();
-    driven.machine.handle_loaded(driven.now, Ok(()));
-    assert_eq!(driven.look().sent, ack(42));
-    assert_eq!(driven.machine.owes_durable(), None);
+    harness.machine.handle_durable(harness.now, Some(Offset(120)));
+    harness.machine.handle_getack(harness.now);
+    assert_eq!(harness.take_output().sent, ack_with_file(143, 120));
+    assert_eq!(harness.machine.pending_durable_ack(), Some(Offset(143)));
+    // A full sync starts a history that is not in the file yet.
+    harness.machine.handle_closed(harness.now, "reset");
+    harness.machine.handle_connected(harness.now);
+    harness.take_output();
+    harness.receive(NO_AUTH);
+    harness.receive(&format!("+OK\r\n{ACCEPTED}"));
+    harness.receive(&format!("+FULLRESYNC {MARK} 42\r\n$9\r\nREDIS0010"));
+    harness.take_output();
+    harness.machine.handle_loaded(harness.now, Ok(()));
+    assert_eq!(harness.take_output().sent, ack(42));
+    assert_eq!(harness.machine.pending_durable_ack(), None);
 }
 
 #[test]
-fn a_full_sync_by_length() {
+fn full_sync_with_length_prefix() {
     let own = "234fcc6d01910f8b02714381b37e59a8898b6fa9";
     let resume = Some(Resume { replid: id(own), applied: Offset(248) });
-    let mut driven = Driven::following(settings(), resume);
-    driven.introduce();
-    let did = driven.hear(ACCEPTED);
-    assert_eq!(did.sent, format!("*3\r\n$5\r\nPSYNC\r\n$40\r\n{own}\r\n$3\r\n249\r\n"));
-    assert_eq!(did.log, [format!("Trying a partial resynchronization (request {own}:249).")]);
-    driven.hear(&format!("+FULLRESYNC {REPLID} 171\r\n"));
-    let did = driven.hear("\n$9\r\nREDIS0010*1\r\n");
-    assert_eq!(did.snapshot, b"REDIS0010");
-    assert_eq!(did.log[0], "MASTER <-> REPLICA sync: receiving 9 bytes from master to parser");
-    assert!(did.stream.is_empty());
-    driven.now = Millis(1000);
-    driven.machine.handle_timeout(driven.now);
-    assert_eq!(driven.look().sent, "\n");
-    driven.machine.handle_loaded(driven.now, Ok(()));
-    let did = driven.look();
-    assert_eq!((did.sent, did.stream), (ack(171), b"*1\r\n".to_vec()));
+    let mut harness = TestReplica::following(settings(), resume);
+    harness.introduce();
+    let output = harness.receive(ACCEPTED);
+    assert_eq!(output.sent, format!("*3\r\n$5\r\nPSYNC\r\n$40\r\n{own}\r\n$3\r\n249\r\n"));
+    assert_eq!(output.log, [format!("Trying a partial resynchronization (request {own}:249).")]);
+    harness.receive(&format!("+FULLRESYNC {REPLID} 171\r\n"));
+    let output = harness.receive("\n$9\r\nREDIS0010*1\r\n");
+    assert_eq!(output.snapshot, b"REDIS0010");
+    assert_eq!(output.log[0], "MASTER <-> REPLICA sync: receiving 9 bytes from master to parser");
+    assert!(output.stream.is_empty());
+    harness.now = Millis(1000);
+    harness.machine.handle_timeout(harness.now);
+    assert_eq!(harness.take_output().sent, "\n");
+    harness.machine.handle_loaded(harness.now, Ok(()));
+    let output = harness.take_output();
+    assert_eq!((output.sent, output.stream), (ack(171), b"*1\r\n".to_vec()));
 }
 
 #[test]
-fn a_transfer_that_breaks_off_keeps_the_old_history() {
+fn interrupted_transfer_retains_the_old_history() {
     let own = "234fcc6d01910f8b02714381b37e59a8898b6fa9";
     let resume = Some(Resume { replid: id(own), applied: Offset(248) });
     for loaded in [false, true] {
-        let mut driven = Driven::following(settings(), resume);
-        driven.introduce();
-        driven.hear(ACCEPTED);
-        driven.hear(&format!("+FULLRESYNC {REPLID} 171\r\n$9\r\nREDIS00"));
+        let mut harness = TestReplica::following(settings(), resume);
+        harness.introduce();
+        harness.receive(ACCEPTED);
+        harness.receive(&format!("+FULLRESYNC {REPLID} 171\r\n$9\r\nREDIS00"));
         if loaded {
-            driven.hear("10");
-            driven.machine.handle_loaded(driven.now, Err("bad checksum".into()));
+            harness.receive("10");
+            harness.machine.handle_loaded(harness.now, Err("bad checksum".into()));
         } else {
-            driven.machine.handle_closed(driven.now, "reset");
+            harness.machine.handle_closed(harness.now, "reset");
         }
-        let others = driven.look().others;
+        let others = harness.take_output().others;
         assert_eq!(others[0], replica::Action::AbortSnapshot);
         assert!(matches!(others[1..], [replica::Action::Disconnect { .. }]));
-        assert_eq!(driven.machine.poll_timeout(), Some(Millis(1000)));
-        driven.now = Millis(1000);
-        driven.machine.handle_timeout(driven.now);
-        driven.look();
-        driven.machine.handle_connected(driven.now);
-        driven.introduce();
+        assert_eq!(harness.machine.poll_timeout(), Some(Millis(1000)));
+        harness.now = Millis(1000);
+        harness.machine.handle_timeout(harness.now);
+        harness.take_output();
+        harness.machine.handle_connected(harness.now);
+        harness.introduce();
         let psync = format!("*3\r\n$5\r\nPSYNC\r\n$40\r\n{own}\r\n$3\r\n249\r\n");
-        assert_eq!(driven.hear(ACCEPTED).sent, psync);
+        assert_eq!(harness.receive(ACCEPTED).sent, psync);
     }
 }
 
-/// Has the replica connect again when it wants to, up to the answer to its PSYNC; gives the time.
-fn next_attempt(driven: &mut Driven) -> u64 {
-    let at = driven.machine.poll_timeout().unwrap();
-    driven.now = at;
-    driven.machine.handle_timeout(at);
-    driven.look();
-    driven.machine.handle_connected(at);
-    driven.introduce();
-    driven.hear(ACCEPTED);
+/// Reconnects the replica when its timer expires and runs the handshake until PSYNC is sent. Returns the time.
+fn next_attempt(harness: &mut TestReplica) -> u64 {
+    let at = harness.machine.poll_timeout().unwrap();
+    harness.now = at;
+    harness.machine.handle_timeout(at);
+    harness.take_output();
+    harness.machine.handle_connected(at);
+    harness.introduce();
+    harness.receive(ACCEPTED);
     at.0
 }
 
 #[test]
-fn syncs_that_lead_to_nothing_come_ever_more_slowly() {
-    type End = fn(&mut Driven);
+fn failed_full_syncs_back_off_exponentially() {
+    type End = fn(&mut TestReplica);
     let ends: [(&str, End); 4] = [
-        ("a command that cannot be applied", |driven| {
-            driven.hear("REDIS0010");
-            driven.machine.handle_loaded(driven.now, Ok(()));
-            driven.machine.handle_apply_failed(driven.now, "unknown command\r\n'MYINCR'");
+        ("a command that cannot be applied", |harness| {
+            harness.receive("REDIS0010");
+            harness.machine.handle_loaded(harness.now, Ok(()));
+            harness.machine.handle_apply_failed(harness.now, "unknown command\r\n'MYINCR'");
         }),
-        ("a snapshot that cannot be loaded", |driven| {
-            driven.hear("REDIS0010");
-            driven.machine.handle_loaded(driven.now, Err("a wrong checksum".into()));
+        ("a snapshot that cannot be loaded", |harness| {
+            harness.receive("REDIS0010");
+            harness.machine.handle_loaded(harness.now, Err("a wrong checksum".into()));
         }),
-        ("a loader that gives up before the end", |driven| {
-            driven.hear("REDIS");
-            driven.machine.handle_loaded(driven.now, Err("an unknown type".into()));
+        ("a loader that gives up before the end", |harness| {
+            harness.receive("REDIS");
+            harness.machine.handle_loaded(harness.now, Err("an unknown type".into()));
         }),
-        ("a primary that breaks off", |driven| {
-            driven.hear("REDIS");
-            driven.machine.handle_closed(driven.now, "reset");
+        ("a primary that breaks off", |harness| {
+            harness.receive("REDIS");
+            harness.machine.handle_closed(harness.now, "reset");
         }),
     ];
     for (name, end) in ends {
-        let mut driven = Driven::following(settings(), None);
-        driven.introduce();
-        driven.hear(ACCEPTED);
+        let mut harness = TestReplica::following(settings(), None);
+        harness.introduce();
+        harness.receive(ACCEPTED);
         let (mut times, mut before) = (Vec::new(), 0);
         for _ in 0..9 {
-            driven.hear(&format!("+FULLRESYNC {REPLID} 42\r\n$9\r\n"));
-            end(&mut driven);
-            let facts = driven.machine.facts(driven.now);
+            harness.receive(&format!("+FULLRESYNC {REPLID} 42\r\n$9\r\n"));
+            end(&mut harness);
+            let facts = harness.machine.facts(harness.now);
             assert!(facts.last_fault.is_some_and(|fault| !fault.contains('\n')), "{name}");
-            let at = next_attempt(&mut driven);
+            let at = next_attempt(&mut harness);
             times.push(at - before);
             before = at;
         }
         let expected = [1, 2, 4, 8, 16, 32, 60, 60, 60].map(|seconds| seconds * 1000);
         assert_eq!(times, expected, "{name}");
-        // A link that lasts begins anew.
-        driven.hear(&format!("+FULLRESYNC {REPLID} 42\r\n$9\r\nREDIS0010"));
-        driven.machine.handle_loaded(driven.now, Ok(()));
-        assert_eq!(driven.machine.facts(driven.now).last_fault, None);
-        driven.now = driven.now + Millis(60_000);
-        driven.machine.handle_closed(driven.now, "reset");
+        // A stable link resets the backoff.
+        harness.receive(&format!("+FULLRESYNC {REPLID} 42\r\n$9\r\nREDIS0010"));
+        harness.machine.handle_loaded(harness.now, Ok(()));
+        assert_eq!(harness.machine.facts(harness.now).last_fault, None);
+        harness.now = harness.now + Millis(60_000);
+        harness.machine.handle_closed(harness.now, "reset");
         let connect = replica::Action::Connect(HostPort::new("127.0.0.1", 21002));
-        assert_eq!(driven.look().others.last(), Some(&connect), "{name}");
+        assert_eq!(harness.take_output().others.last(), Some(&connect), "{name}");
     }
 }
 
 #[test]
-fn a_primary_asks_its_replica_to_take_over() {
-    use psync::failover::Step;
+fn primary_requests_the_promotion_of_its_replica() {
+    use psync::failover::PromotionStatus;
     let resume = Resume { replid: id(REPLID), applied: Offset(143) };
     let psync = format!("*4\r\n$5\r\nPSYNC\r\n$40\r\n{REPLID}\r\n$3\r\n144\r\n$8\r\nFAILOVER\r\n");
     let new = "1".repeat(40);
     let no_master = "-ERR PSYNC FAILOVER can't be sent to a master.\r\n".to_owned();
-    // (the first answer, the second one) -> what is known afterwards
+    // (first reply, second reply) -> expected status
     for (first, second, expected) in [
-        (format!("+CONTINUE {new}\r\n"), String::new(), Step::Taken),
-        (format!("+FULLRESYNC {new} 1\r\n"), String::new(), Step::Taken),
-        ("-ERR unknown command\r\n".to_owned(), String::new(), Step::Refused),
-        (no_master.clone(), String::new(), Step::Refused),
-        // The answer got lost.
-        (String::new(), no_master, Step::Taken),
+        (format!("+CONTINUE {new}\r\n"), String::new(), PromotionStatus::Accepted),
+        (format!("+FULLRESYNC {new} 1\r\n"), String::new(), PromotionStatus::Accepted),
+        ("-ERR unknown command\r\n".to_owned(), String::new(), PromotionStatus::Refused),
+        (no_master.clone(), String::new(), PromotionStatus::Refused),
+        // The first reply is lost.
+        (String::new(), no_master, PromotionStatus::Accepted),
     ] {
-        let mut driven = Driven::following(settings(), None);
-        driven.machine.hand_over(driven.now, HostPort::new("127.0.0.1", 21002), resume);
-        driven.look();
-        driven.machine.handle_connected(driven.now);
-        driven.introduce();
-        let did = driven.hear(ACCEPTED);
-        assert_eq!((did.sent, did.others), (psync.clone(), vec![asked(Step::Asked)]));
-        let did = if second.is_empty() {
-            driven.hear(&first)
+        let mut harness = TestReplica::following(settings(), None);
+        harness.machine.start_switchover(harness.now, HostPort::new("127.0.0.1", 21002), resume);
+        harness.take_output();
+        harness.machine.handle_connected(harness.now);
+        harness.introduce();
+        let output = harness.receive(ACCEPTED);
+        assert_eq!(
+            (output.sent, output.others),
+            (psync.clone(), vec![switchover_action(PromotionStatus::Requested)])
+        );
+        let output = if second.is_empty() {
+            harness.receive(&first)
         } else {
-            driven.machine.handle_closed(driven.now, "reset");
-            assert!(driven.look().others.contains(&asked(Step::OutOfReach)));
-            next_attempt(&mut driven);
-            driven.hear(&second)
+            harness.machine.handle_closed(harness.now, "reset");
+            assert!(
+                harness
+                    .take_output()
+                    .others
+                    .contains(&switchover_action(PromotionStatus::Unreachable))
+            );
+            next_attempt(&mut harness);
+            harness.receive(&second)
         };
-        assert_eq!(did.others.first(), Some(&asked(expected)), "{first}{second}");
-        // From then on it is a replica like others.
-        driven.machine.handle_closed(driven.now, "reset");
-        assert!(!driven.look().others.iter().any(|o| matches!(o, replica::Action::HandOver(_))));
+        assert_eq!(output.others.first(), Some(&switchover_action(expected)), "{first}{second}");
+        // The node is now an ordinary replica.
+        harness.machine.handle_closed(harness.now, "reset");
+        assert!(
+            !harness
+                .take_output()
+                .others
+                .iter()
+                .any(|o| matches!(o, replica::Action::Switchover(_)))
+        );
     }
 }
 
 #[test]
-fn a_successor_that_is_silent_is_given_up_before_a_silent_primary() {
-    use psync::failover::{ABSENCE_MAX, Step};
+fn failover_target_has_a_shorter_timeout_than_a_primary() {
+    use psync::failover::{ABSENCE_MAX, PromotionStatus};
     let resume = Resume { replid: id(REPLID), applied: Offset(143) };
-    let mut driven = Driven::following(settings(), Some(resume));
-    assert_eq!(driven.machine.poll_timeout(), Some(settings().timeout));
-    driven.machine.hand_over(driven.now, HostPort::new("127.0.0.1", 21002), resume);
-    driven.look();
-    assert_eq!(driven.machine.poll_timeout(), Some(ABSENCE_MAX));
-    driven.machine.handle_timeout(ABSENCE_MAX);
-    assert!(driven.look().others.contains(&asked(Step::OutOfReach)));
+    let mut harness = TestReplica::following(settings(), Some(resume));
+    assert_eq!(harness.machine.poll_timeout(), Some(settings().timeout));
+    harness.machine.start_switchover(harness.now, HostPort::new("127.0.0.1", 21002), resume);
+    harness.take_output();
+    assert_eq!(harness.machine.poll_timeout(), Some(ABSENCE_MAX));
+    harness.machine.handle_timeout(ABSENCE_MAX);
+    assert!(
+        harness.take_output().others.contains(&switchover_action(PromotionStatus::Unreachable))
+    );
 }
 
 #[test]
-fn a_successor_has_begun_an_epoch_of_its_own() {
+fn promoted_failover_target_starts_a_new_epoch() {
     let settings = ReplicaSettings { identity: Some(identity('a', 5)), ..settings() };
-    let mut driven = Driven::following(settings, None);
+    let mut harness = TestReplica::following(settings, None);
     let resume = Resume { replid: id(REPLID), applied: Offset(143) };
-    driven.machine.hand_over(driven.now, HostPort::new("127.0.0.1", 21002), resume);
-    driven.look();
-    driven.machine.handle_connected(driven.now);
-    driven.hear("+PONG\r\n");
-    driven.hear(&format!("+OK\r\n{ACCEPTED}+{}\r\n", identity('a', 5).answer(None)));
-    let did = driven.hear(&format!("+CONTINUE {}\r\n", "1".repeat(40)));
-    assert!(did.others.contains(&replica::Action::Persist { epoch: 6 }), "{did:?}");
+    harness.machine.start_switchover(harness.now, HostPort::new("127.0.0.1", 21002), resume);
+    harness.take_output();
+    harness.machine.handle_connected(harness.now);
+    harness.receive("+PONG\r\n");
+    harness.receive(&format!("+OK\r\n{ACCEPTED}+{}\r\n", identity('a', 5).replconf_reply(None)));
+    let output = harness.receive(&format!("+CONTINUE {}\r\n", "1".repeat(40)));
+    assert!(output.others.contains(&replica::Action::Persist { epoch: 6 }), "{output:?}");
 }
 
-fn asked(step: psync::failover::Step) -> replica::Action {
-    replica::Action::HandOver(step)
+fn switchover_action(step: psync::failover::PromotionStatus) -> replica::Action {
+    replica::Action::Switchover(step)
 }
 
 #[test]
@@ -410,26 +427,26 @@ fn errors_to_ping_that_do_not_end_the_attempt() {
         "-FAILED A bug was caught in this server\r\n",
     ];
     for error in errors {
-        let did = Driven::following(settings(), None).hear(error);
-        assert!(did.sent.contains("REPLCONF"), "{error}: {did:?}");
+        let output = TestReplica::following(settings(), None).receive(error);
+        assert!(output.sent.contains("REPLCONF"), "{error}: {output:?}");
     }
 }
 
 #[test]
-fn a_password_that_the_primary_does_not_ask_for_keeps_nobody_out() {
+fn unneeded_password_does_not_fail_the_handshake() {
     for error in [
         "-ERR AUTH <password> called without any password configured for the default user. Are you sure your \
          configuration is correct?\r\n",
         "-ERR Client sent AUTH, but no password is set\r\n",
     ] {
-        let mut driven = Driven::following(settings(), None);
-        let did = driven.hear(&format!("+PONG\r\n{error}{ACCEPTED}"));
-        assert!(did.sent.ends_with(PSYNC_ANY), "{error}: {did:?}");
+        let mut harness = TestReplica::following(settings(), None);
+        let output = harness.receive(&format!("+PONG\r\n{error}{ACCEPTED}"));
+        assert!(output.sent.ends_with(PSYNC_ANY), "{error}: {output:?}");
     }
 }
 
 #[test]
-fn answers_that_end_the_attempt() {
+fn replies_that_fail_the_attempt() {
     let before_psync = "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n";
     let rows: &[(&str, &str)] = &[
         ("-LOADING Redis is loading\r\n", "Error reply to PING from master: '-LOADING"),
@@ -447,15 +464,15 @@ fn answers_that_end_the_attempt() {
     ];
     for (answers, expected) in rows {
         let answers = answers.replace("{}", before_psync).replace("{id}", REPLID);
-        let mut driven = Driven::following(settings(), None);
-        let did = driven.hear(&answers);
-        assert!(did.log.iter().any(|line| line.starts_with(expected)), "{expected}: {did:?}");
-        assert!(matches!(did.others.last(), Some(replica::Action::Disconnect { .. })));
-        assert_eq!(driven.machine.poll_timeout(), Some(Millis(1000)));
+        let mut harness = TestReplica::following(settings(), None);
+        let output = harness.receive(&answers);
+        assert!(output.log.iter().any(|line| line.starts_with(expected)), "{expected}: {output:?}");
+        assert!(matches!(output.others.last(), Some(replica::Action::Disconnect { .. })));
+        assert_eq!(harness.machine.poll_timeout(), Some(Millis(1000)));
     }
-    let mut driven = Driven::following(settings(), None);
-    driven.machine.handle_bytes(driven.now, &[b'x'; psync::LINE_BYTES_MAX + 1]);
-    assert!(matches!(driven.look().others[..], [replica::Action::Disconnect { .. }]));
+    let mut harness = TestReplica::following(settings(), None);
+    harness.machine.handle_bytes(harness.now, &[b'x'; psync::LINE_BYTES_MAX + 1]);
+    assert!(matches!(harness.take_output().others[..], [replica::Action::Disconnect { .. }]));
 }
 
 fn identity(group: char, epoch: u64) -> Identity {
@@ -464,142 +481,149 @@ fn identity(group: char, epoch: u64) -> Identity {
 }
 
 #[test]
-fn an_older_primary_of_our_group_does_not_replace_our_data() {
-    // (the primary's answer, we hold data, since when it is tried) -> refused
+fn primary_with_an_older_epoch_does_not_replace_local_data() {
+    // (the primary's reply, the replica has data, time since the first attempt) -> refused
     let redoubt = |group: char, epoch: u64| {
         let (group, node) = (group.to_string().repeat(40), "8".repeat(40));
         format!("+OK redoubt-group-id {group} redoubt-node-id {node} redoubt-epoch {epoch}\r\n")
     };
-    let stock = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
+    let redis_reply = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
     let rows = [
         (redoubt('a', 4), true, 0, true),
         (redoubt('a', 4), false, 0, false),
         (redoubt('a', 4), true, 9_999, true),
-        // The order stands: it is meant.
+        // The REPLICAOF is still in effect, so it is treated as intentional.
         (redoubt('a', 4), true, 10_000, false),
         (redoubt('a', 5), true, 0, false),
         (redoubt('b', 4), true, 0, false),
-        (stock, true, 0, false),
+        (redis_reply, true, 0, false),
     ];
-    for (answer, holds_data, since, refused) in rows {
+    for (reply, holds_data, since, refused) in rows {
         let settings = ReplicaSettings { identity: Some(identity('a', 5)), ..settings() };
-        let mut driven = Driven::following(settings, None);
-        driven.machine.set_holds_data(holds_data);
+        let mut harness = TestReplica::following(settings, None);
+        harness.machine.set_holds_data(holds_data);
         let mut attempt = |now| {
-            driven.now = Millis(now);
-            driven.machine.handle_timeout(driven.now);
-            driven.machine.handle_connected(driven.now);
-            let did = driven.hear("+PONG\r\n");
-            assert!(did.sent.contains("redoubt-group-id\r\n$40\r\naaaa"), "{}", did.sent);
-            let did = driven.hear(&format!("+OK\r\n{ACCEPTED}{answer}"));
-            assert_eq!(did.sent, PSYNC_ANY);
-            let did = driven.hear(&format!("+FULLRESYNC {REPLID} 42\r\n$3\r\n"));
-            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }))
+            harness.now = Millis(now);
+            harness.machine.handle_timeout(harness.now);
+            harness.machine.handle_connected(harness.now);
+            let output = harness.receive("+PONG\r\n");
+            assert!(output.sent.contains("redoubt-group-id\r\n$40\r\naaaa"), "{}", output.sent);
+            let output = harness.receive(&format!("+OK\r\n{ACCEPTED}{reply}"));
+            assert_eq!(output.sent, PSYNC_ANY);
+            let output = harness.receive(&format!("+FULLRESYNC {REPLID} 42\r\n$3\r\n"));
+            output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }))
         };
         let is_refused = attempt(0) && (since == 0 || attempt(since));
-        assert_eq!(is_refused, refused, "{answer} {holds_data} {since}");
+        assert_eq!(is_refused, refused, "{reply} {holds_data} {since}");
     }
 }
 
 #[test]
-fn a_primary_that_comes_back_with_less_does_not_empty_its_replicas() {
-    let tell = |group: char, node: char| {
+fn primary_that_restarts_with_less_data_does_not_empty_its_replicas() {
+    let identity_reply = |group: char, node: char| {
         let (group, node) = (group.to_string().repeat(40), node.to_string().repeat(40));
         format!("+OK redoubt-group-id {group} redoubt-node-id {node} redoubt-epoch 0\r\n")
     };
-    let stock = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
-    // Who was followed, who answers there now, and with how much -> refused
+    let redis_reply = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
+    // (previous primary, current server at its address, that server's offset) -> refused
     for (before, after, offset, refused) in [
-        (tell('a', '1'), tell('a', '1'), 10, false),
-        (tell('a', '1'), tell('a', '1'), 9, true),
-        // It follows another now, which was promoted without the last of what we hold.
-        (tell('a', '1'), tell('a', '1').replace("epoch 0", "epoch 1"), 9, false),
-        // Its disk was replaced.
-        (tell('a', '1'), tell('b', '2'), 10, true),
-        // Its address leads to the group's primary, or it has joined a group.
-        (tell('a', '1'), tell('a', '2'), 10, false),
-        (tell('a', '1'), tell('b', '1'), 0, false),
-        (stock.clone(), tell('b', '2'), 0, false),
-        (tell('a', '1'), stock, 0, false),
+        (identity_reply('a', '1'), identity_reply('a', '1'), 10, false),
+        (identity_reply('a', '1'), identity_reply('a', '1'), 9, true),
+        // The server now replicates from a node that was promoted without this replica's latest writes.
+        (
+            identity_reply('a', '1'),
+            identity_reply('a', '1').replace("epoch 0", "epoch 1"),
+            9,
+            false,
+        ),
+        // The server's disk was replaced.
+        (identity_reply('a', '1'), identity_reply('b', '2'), 10, true),
+        // The address now leads to the group's primary, or the server has joined another group.
+        (identity_reply('a', '1'), identity_reply('a', '2'), 10, false),
+        (identity_reply('a', '1'), identity_reply('b', '1'), 0, false),
+        (redis_reply.clone(), identity_reply('b', '2'), 0, false),
+        (identity_reply('a', '1'), redis_reply, 0, false),
     ] {
         let settings = ReplicaSettings { identity: Some(identity('a', 0)), ..settings() };
         let resume = Some(Resume { replid: id(REPLID), applied: Offset(10) });
-        let mut driven = Driven::following(settings, resume);
-        driven.machine.set_holds_data(true);
-        driven.hear(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{before}+CONTINUE\r\n"));
-        assert!(driven.machine.is_link_up());
-        driven.machine.handle_closed(driven.now, "the host is gone");
-        driven.machine.handle_connected(driven.now);
-        driven.look();
+        let mut harness = TestReplica::following(settings, resume);
+        harness.machine.set_holds_data(true);
+        harness.receive(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{before}+CONTINUE\r\n"));
+        assert!(harness.machine.is_link_up());
+        harness.machine.handle_closed(harness.now, "the host is gone");
+        harness.machine.handle_connected(harness.now);
+        harness.take_output();
         let hello = format!("+PONG\r\n+OK\r\n{ACCEPTED}{after}");
-        let did = driven.hear(&format!("{hello}+FULLRESYNC {REPLID} {offset}\r\n$3\r\n"));
-        let is_refused = |did: &Did| {
-            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }))
+        let output = harness.receive(&format!("{hello}+FULLRESYNC {REPLID} {offset}\r\n$3\r\n"));
+        let is_refused = |output: &Output| {
+            output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }))
         };
-        assert_eq!(is_refused(&did), refused, "{before} {after} {offset} {did:?}");
+        assert_eq!(is_refused(&output), refused, "{before} {after} {offset} {output:?}");
         if refused {
-            // It is written to, and soon counts further than we do.
-            driven.now = driven.now + Millis(2_000);
-            driven.machine.handle_timeout(driven.now);
-            driven.machine.handle_connected(driven.now);
-            driven.look();
-            let did = driven.hear(&format!("{hello}+FULLRESYNC {REPLID} 1000\r\n$3\r\n"));
-            assert!(is_refused(&did), "{before} {after} {did:?}");
+            // The primary accepts writes, and its offset soon exceeds the replica's.
+            harness.now = harness.now + Millis(2_000);
+            harness.machine.handle_timeout(harness.now);
+            harness.machine.handle_connected(harness.now);
+            harness.take_output();
+            let output = harness.receive(&format!("{hello}+FULLRESYNC {REPLID} 1000\r\n$3\r\n"));
+            assert!(is_refused(&output), "{before} {after} {output:?}");
         }
     }
 }
 
 #[test]
-fn a_new_primary_that_has_lost_its_data_does_not_empty_who_has_yet_to_reach_it() {
+fn new_primary_that_lost_its_data_does_not_empty_unsynced_replicas() {
     let (scratch, other) = (" redoubt-from-scratch yes", &*"e".repeat(40));
-    let whole = Some(Resume { replid: id(REPLID), applied: Offset(10) });
+    let intact = Some(Resume { replid: id(REPLID), applied: Offset(10) });
     for (resume, group, more, replid, offset, refused) in [
-        (whole, 'a', scratch, other, 0, true),
-        (whole, 'a', scratch, other, 1_000, true),
-        // It was promoted without the last of what we hold.
-        (whole, 'a', "", other, 9, false),
-        // It is the first primary of the group, and its backlog is too short, or our data are damaged.
-        (whole, 'a', scratch, REPLID, 1_000, false),
+        (intact, 'a', scratch, other, 0, true),
+        (intact, 'a', scratch, other, 1_000, true),
+        // The primary was promoted without this replica's latest writes.
+        (intact, 'a', "", other, 9, false),
+        // The group's first primary, when its backlog is too short or the replica's data is damaged.
+        (intact, 'a', scratch, REPLID, 1_000, false),
         (None, 'a', scratch, REPLID, 1_000, false),
-        (whole, 'b', scratch, other, 0, false),
+        (intact, 'b', scratch, other, 0, false),
     ] {
         let settings = ReplicaSettings { identity: Some(identity('a', 1)), ..settings() };
-        let mut driven = Driven::following(settings, resume);
-        driven.machine.set_holds_data(true);
+        let mut harness = TestReplica::following(settings, resume);
+        harness.machine.set_holds_data(true);
         let group = group.to_string().repeat(40);
-        let told = format!("+OK redoubt-group-id {group} redoubt-epoch 2{more}\r\n");
-        let did = driven.hear(&format!(
-            "+PONG\r\n+OK\r\n{ACCEPTED}{told}+FULLRESYNC {replid} {offset}\r\n$3\r\n"
+        let reported = format!("+OK redoubt-group-id {group} redoubt-epoch 2{more}\r\n");
+        let output = harness.receive(&format!(
+            "+PONG\r\n+OK\r\n{ACCEPTED}{reported}+FULLRESYNC {replid} {offset}\r\n$3\r\n"
         ));
         let is_refused =
-            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
-        assert_eq!(is_refused, refused, "{told} {offset}");
+            output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
+        assert_eq!(is_refused, refused, "{reported} {offset}");
     }
 }
 
 #[test]
-fn a_primary_that_has_started_from_an_older_file_is_refused_however_far_it_has_come() {
+fn primary_started_from_an_older_file_is_refused_at_any_offset() {
     let other = &*"e".repeat(40);
-    let whole = Some(Resume { replid: id(REPLID), applied: Offset(10) });
-    for (resume, told, replid, refused) in [
-        (whole, "1 redoubt-reloaded 9", other, true),
-        (whole, "1 redoubt-reloaded 10", other, false),
-        // It was promoted, or somebody has restored it.
-        (whole, "1", other, false),
-        (whole, "2 redoubt-reloaded 9", other, false),
-        // We have followed it since its start, or our data are damaged.
-        (whole, "1 redoubt-reloaded 9", REPLID, false),
+    let intact = Some(Resume { replid: id(REPLID), applied: Offset(10) });
+    for (resume, reported, replid, refused) in [
+        (intact, "1 redoubt-reloaded 9", other, true),
+        (intact, "1 redoubt-reloaded 10", other, false),
+        // The primary was promoted, or restored from a backup.
+        (intact, "1", other, false),
+        (intact, "2 redoubt-reloaded 9", other, false),
+        // The replica has synced since the primary's restart, or its data is damaged.
+        (intact, "1 redoubt-reloaded 9", REPLID, false),
         (None, "1 redoubt-reloaded 9", other, false),
     ] {
         let settings = ReplicaSettings { identity: Some(identity('a', 1)), ..settings() };
-        let mut driven = Driven::following(settings, resume);
-        driven.machine.set_holds_data(true);
-        let told = format!("+OK redoubt-group-id {} redoubt-epoch {told}\r\n", "a".repeat(40));
-        let did = driven
-            .hear(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{told}+FULLRESYNC {replid} 1000\r\n$3\r\n"));
+        let mut harness = TestReplica::following(settings, resume);
+        harness.machine.set_holds_data(true);
+        let reported =
+            format!("+OK redoubt-group-id {} redoubt-epoch {reported}\r\n", "a".repeat(40));
+        let output = harness.receive(&format!(
+            "+PONG\r\n+OK\r\n{ACCEPTED}{reported}+FULLRESYNC {replid} 1000\r\n$3\r\n"
+        ));
         let is_refused =
-            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
-        assert_eq!(is_refused, refused, "{told} {replid}");
+            output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
+        assert_eq!(is_refused, refused, "{reported} {replid}");
     }
 }
 
@@ -607,29 +631,29 @@ fn a_primary_that_has_started_from_an_older_file_is_refused_however_far_it_has_c
 fn a_newer_epoch_is_made_durable_before_the_stream_is_applied() {
     let settings = ReplicaSettings { identity: Some(identity('a', 5)), ..settings() };
     let resume = Some(Resume { replid: id(REPLID), applied: Offset(10) });
-    let mut driven = Driven::following(settings, resume);
-    let answer = identity('a', 7);
-    driven.hear(&format!(
+    let mut harness = TestReplica::following(settings, resume);
+    let reply = identity('a', 7);
+    harness.receive(&format!(
         "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK redoubt-group-id {} redoubt-epoch 7\r\n",
-        answer.group
+        reply.group
     ));
-    driven.machine.handle_bytes(driven.now, format!("+CONTINUE {REPLID}\r\n*1\r\n").as_bytes());
-    let actions: Vec<_> = std::iter::from_fn(|| driven.machine.poll_action()).collect();
+    harness.machine.handle_bytes(harness.now, format!("+CONTINUE {REPLID}\r\n*1\r\n").as_bytes());
+    let actions: Vec<_> = std::iter::from_fn(|| harness.machine.poll_action()).collect();
     let at = |wanted: &dyn Fn(&replica::Action) -> bool| actions.iter().position(wanted).unwrap();
     let persist = at(&|action| *action == replica::Action::Persist { epoch: 7 });
     assert!(persist < at(&|action| matches!(action, replica::Action::Stream(_))));
 }
 
 /// A primary under test.
-struct Served(Primary, Millis);
+struct TestPrimary(Primary, Millis);
 
-impl Served {
-    fn new(settings: PrimarySettings) -> Served {
-        Served(Primary::new(settings, History::new(id(REPLID))), Millis(0))
+impl TestPrimary {
+    fn new(settings: PrimarySettings) -> TestPrimary {
+        TestPrimary(Primary::new(settings, History::new(id(REPLID))), Millis(0))
     }
 
-    /// What was sent to replica 1, and the other actions without log lines.
-    fn look(&mut self) -> (String, Vec<primary::Action>) {
+    /// Returns the bytes sent to replica 1, and the other actions except log lines.
+    fn take_output(&mut self) -> (String, Vec<primary::Action>) {
         let (mut sent, mut others) = (String::new(), Vec::new());
         while let Some(action) = self.0.poll_action() {
             match action {
@@ -643,12 +667,12 @@ impl Served {
         (sent, others)
     }
 
-    fn replconf(&mut self, args: &[&str], end: u64) -> ReplconfAnswer {
+    fn replconf(&mut self, args: &[&str], end: u64) -> ReplconfReply {
         let args: Vec<_> = args.iter().map(|arg| arg.as_bytes()).collect();
         self.0.handle_replconf(self.1, ReplicaId(1), "10.0.0.9", &args, Offset(end))
     }
 
-    fn psync(&mut self, replid: &str, offset: &str, window: Option<(u64, u64)>) -> PsyncAnswer {
+    fn psync(&mut self, replid: &str, offset: &str, window: Option<(u64, u64)>) -> PsyncOutcome {
         let window = window.map(|(first, end)| Window { first: Offset(first), end: Offset(end) });
         let args = [replid.as_bytes(), offset.as_bytes()];
         self.0.handle_psync(self.1, ReplicaId(1), "10.0.0.9", &args, window)
@@ -657,127 +681,133 @@ impl Served {
     fn at(&mut self, now: u64) -> (String, Vec<primary::Action>) {
         self.1 = Millis(now);
         self.0.handle_timeout(self.1);
-        self.look()
+        self.take_output()
     }
 }
 
-fn ok() -> ReplconfAnswer {
-    ReplconfAnswer::Status("OK".into())
+fn ok() -> ReplconfReply {
+    ReplconfReply::Status("OK".into())
 }
 
 #[test]
-fn serves_a_full_sync_by_mark_as_stock_does() {
-    let mut served = Served::new(PrimarySettings::default());
-    assert_eq!(served.replconf(&["listening-port", "21003"], 0), ok());
-    assert_eq!(served.replconf(&["ip-address", "127.0.0.1"], 0), ok());
-    assert_eq!(served.replconf(&["capa", "eof", "capa", "psync2"], 0), ok());
-    assert_eq!(served.0.replica_count(), 0);
-    assert_eq!(served.psync("?", "-1", None), PsyncAnswer::Taken);
-    assert_eq!(served.look(), (String::new(), vec![primary::Action::RetainBacklog(1 << 20)]));
+fn serves_a_full_sync_with_eof_marker_as_redis_does() {
+    let mut harness = TestPrimary::new(PrimarySettings::default());
+    assert_eq!(harness.replconf(&["listening-port", "21003"], 0), ok());
+    assert_eq!(harness.replconf(&["ip-address", "127.0.0.1"], 0), ok());
+    assert_eq!(harness.replconf(&["capa", "eof", "capa", "psync2"], 0), ok());
+    assert_eq!(harness.0.replica_count(), 0);
+    assert_eq!(harness.psync("?", "-1", None), PsyncOutcome::Accepted);
+    assert_eq!(
+        harness.take_output(),
+        (String::new(), vec![primary::Action::RetainBacklog(1 << 20)])
+    );
     for second in 1..5 {
-        assert_eq!(served.at(second * 1000), ("\n".into(), vec![]));
+        assert_eq!(harness.at(second * 1000), ("\n".into(), vec![]));
     }
-    let (_, others) = served.at(5000);
-    let [primary::Action::Cut { cut, replicas, format: Format::Mark, .. }] = &others[..] else {
+    let (_, others) = harness.at(5000);
+    let [primary::Action::StartSnapshot { scan, replicas, format: Format::Mark, .. }] = &others[..]
+    else {
         panic!("{others:?}");
     };
     assert_eq!(replicas, &[ReplicaId(1)]);
-    served.0.handle_cut(served.1, *cut, Ok(Offset(42)), id(MARK));
-    let (sent, others) = served.look();
+    harness.0.handle_snapshot_started(harness.1, *scan, Ok(Offset(42)), id(MARK));
+    let (sent, others) = harness.take_output();
     assert_eq!(sent, format!("+FULLRESYNC {REPLID} 42\r\n$EOF:{MARK}\r\n"));
     assert!(matches!(&others[..], [primary::Action::SendSnapshot { mark: Some(_), .. }]));
-    let row = |served: &Served| served.0.rows(served.1)[0].to_string();
-    assert_eq!(row(&served), "ip=127.0.0.1,port=21003,state=wait_bgsave,offset=0,lag=0");
-    served.0.handle_snapshot_sent(served.1, ReplicaId(1));
-    assert_eq!(served.look().1, [primary::Action::CancelCut(*cut)]);
-    assert_eq!(served.replconf(&["ACK", "42"], 42), ReplconfAnswer::Nothing);
+    let row = |harness: &TestPrimary| harness.0.rows(harness.1)[0].to_string();
+    assert_eq!(row(&harness), "ip=127.0.0.1,port=21003,state=wait_bgsave,offset=0,lag=0");
+    harness.0.handle_snapshot_sent(harness.1, ReplicaId(1));
+    assert_eq!(harness.take_output().1, [primary::Action::CancelSnapshot(*scan)]);
+    assert_eq!(harness.replconf(&["ACK", "42"], 42), ReplconfReply::Nothing);
     let stream = primary::Action::StartStream { id: ReplicaId(1), from: Offset(42) };
-    assert_eq!(served.look().1, [stream]);
-    served.1 = Millis(5600);
-    served.replconf(&["ACK", "56"], 56);
-    served.1 = Millis(6700);
-    assert_eq!(row(&served), "ip=127.0.0.1,port=21003,state=online,offset=56,lag=1");
-    assert_eq!(served.0.counts().full, 1);
+    assert_eq!(harness.take_output().1, [stream]);
+    harness.1 = Millis(5600);
+    harness.replconf(&["ACK", "56"], 56);
+    harness.1 = Millis(6700);
+    assert_eq!(row(&harness), "ip=127.0.0.1,port=21003,state=online,offset=56,lag=1");
+    assert_eq!(harness.0.counts().full, 1);
 }
 
 #[test]
-fn serves_a_full_sync_by_length_to_those_without_eof() {
-    let mut served = Served::new(PrimarySettings { diskless: true, ..PrimarySettings::default() });
-    assert_eq!(served.psync("?", "-1", None), PsyncAnswer::Taken);
-    let (_, others) = served.look();
-    let Some(primary::Action::Cut { cut, format: Format::Length, .. }) = others.last() else {
+fn serves_a_length_prefixed_snapshot_without_capa_eof() {
+    let mut harness =
+        TestPrimary::new(PrimarySettings { diskless: true, ..PrimarySettings::default() });
+    assert_eq!(harness.psync("?", "-1", None), PsyncOutcome::Accepted);
+    let (_, others) = harness.take_output();
+    let Some(primary::Action::StartSnapshot { scan, format: Format::Length, .. }) = others.last()
+    else {
         panic!("{others:?}");
     };
-    served.0.handle_cut(served.1, *cut, Ok(Offset(171)), id(MARK));
-    assert_eq!(served.look().0, format!("+FULLRESYNC {REPLID} 171\r\n"));
-    assert_eq!(served.at(1000).0, "\n");
-    served.0.handle_snapshot_length(served.1, *cut, 188);
-    let (sent, others) = served.look();
+    harness.0.handle_snapshot_started(harness.1, *scan, Ok(Offset(171)), id(MARK));
+    assert_eq!(harness.take_output().0, format!("+FULLRESYNC {REPLID} 171\r\n"));
+    assert_eq!(harness.at(1000).0, "\n");
+    harness.0.handle_snapshot_length(harness.1, *scan, 188);
+    let (sent, others) = harness.take_output();
     assert_eq!(sent, "$188\r\n");
     assert!(matches!(&others[..], [primary::Action::SendSnapshot { mark: None, .. }]));
-    assert_eq!(served.at(2000).0, "");
-    served.0.handle_snapshot_sent(served.1, ReplicaId(1));
+    assert_eq!(harness.at(2000).0, "");
+    harness.0.handle_snapshot_sent(harness.1, ReplicaId(1));
     let stream = primary::Action::StartStream { id: ReplicaId(1), from: Offset(171) };
-    assert_eq!(served.look().1, [stream, primary::Action::CancelCut(*cut)]);
+    assert_eq!(harness.take_output().1, [stream, primary::Action::CancelSnapshot(*scan)]);
 }
 
 #[test]
-fn answers_requests_as_stock_does() {
-    // A partial resync, as recorded: the replica holds 143 bytes and asks for byte 144.
-    let mut served = Served::new(PrimarySettings::default());
-    served.replconf(&["capa", "eof", "capa", "psync2"], 0);
-    assert_eq!(served.psync(REPLID, "144", Some((0, 143))), PsyncAnswer::Taken);
-    let (sent, others) = served.look();
+fn replies_to_requests_as_redis_does() {
+    // A recorded partial resync: the replica has 143 bytes and requests byte 144.
+    let mut harness = TestPrimary::new(PrimarySettings::default());
+    harness.replconf(&["capa", "eof", "capa", "psync2"], 0);
+    assert_eq!(harness.psync(REPLID, "144", Some((0, 143))), PsyncOutcome::Accepted);
+    let (sent, others) = harness.take_output();
     assert_eq!(sent, format!("+CONTINUE {REPLID}\r\n"));
     let stream = primary::Action::StartStream { id: ReplicaId(1), from: Offset(143) };
     assert_eq!(others[1..], [stream]);
-    assert_eq!(served.psync(REPLID, "144", Some((0, 143))), PsyncAnswer::Ignored);
-    let rows: &[(&[&str], ReplconfAnswer)] = &[
+    assert_eq!(harness.psync(REPLID, "144", Some((0, 143))), PsyncOutcome::Ignored);
+    let rows: &[(&[&str], ReplconfReply)] = &[
         (&["listening-port", "abc"], error("ERR value is not an integer or out of range")),
         (&["listening-port"], error("ERR syntax error")),
         (&["foo", "bar"], error("ERR Unrecognized REPLCONF option: foo")),
         (&["capa", "eof", "foo"], error("ERR syntax error")),
         (&["version", "8.0.0"], ok()),
         (&["rdb-only", "1"], ok()),
-        (&["ACK", "x"], ReplconfAnswer::Nothing),
-        (&["GETACK", "*"], ReplconfAnswer::GetAck),
+        (&["ACK", "x"], ReplconfReply::Nothing),
+        (&["GETACK", "*"], ReplconfReply::GetAck),
         (&[], ok()),
     ];
     for (args, expected) in rows {
-        let mut served = Served::new(PrimarySettings::default());
-        assert_eq!(&served.replconf(args, 0), expected, "{args:?}");
+        let mut harness = TestPrimary::new(PrimarySettings::default());
+        assert_eq!(&harness.replconf(args, 0), expected, "{args:?}");
     }
     for (replid, offset) in [("x", "y"), ("?", "abc")] {
-        let mut served = Served::new(PrimarySettings::default());
-        let expected = PsyncAnswer::Error("ERR value is not an integer or out of range".into());
-        assert_eq!(served.psync(replid, offset, None), expected);
-        assert_eq!(served.0.replica_count(), 0);
+        let mut harness = TestPrimary::new(PrimarySettings::default());
+        let expected = PsyncOutcome::Error("ERR value is not an integer or out of range".into());
+        assert_eq!(harness.psync(replid, offset, None), expected);
+        assert_eq!(harness.0.replica_count(), 0);
     }
-    let mut served = Served::new(PrimarySettings::default());
-    served.0.set_chained(Millis(0), true, false);
+    let mut harness = TestPrimary::new(PrimarySettings::default());
+    harness.0.set_chained(Millis(0), true, false);
     let expected = "NOMASTERLINK Can't SYNC while not connected with my master";
-    assert_eq!(served.psync("?", "-1", None), PsyncAnswer::Error(expected.into()));
+    assert_eq!(harness.psync("?", "-1", None), PsyncOutcome::Error(expected.into()));
 }
 
-fn error(text: &str) -> ReplconfAnswer {
-    ReplconfAnswer::Error(text.into())
+fn error(text: &str) -> ReplconfReply {
+    ReplconfReply::Error(text.into())
 }
 
 #[test]
-fn tells_its_identity_to_those_who_ask() {
+fn reports_its_identity_on_request() {
     let settings =
         PrimarySettings { identity: Some(identity('a', 3)), ..PrimarySettings::default() };
-    let mut served = Served::new(settings);
-    assert_eq!(served.replconf(&["capa", "eof"], 0), ok());
+    let mut harness = TestPrimary::new(settings);
+    assert_eq!(harness.replconf(&["capa", "eof"], 0), ok());
     let node = "7".repeat(40);
-    let answer = served.replconf(&["redoubt-node-id", &node, "redoubt-epoch", "2"], 0);
+    let reply = harness.replconf(&["redoubt-node-id", &node, "redoubt-epoch", "2"], 0);
     let expected = format!(
         "OK redoubt-group-id {} redoubt-node-id {} redoubt-epoch 3 redoubt-from-scratch yes",
         "a".repeat(40),
         "9".repeat(40)
     );
-    assert_eq!(answer, ReplconfAnswer::Status(expected));
-    served.psync("?", "-1", None);
-    let row = &served.0.rows(Millis(0))[0];
+    assert_eq!(reply, ReplconfReply::Status(expected));
+    harness.psync("?", "-1", None);
+    let row = &harness.0.rows(Millis(0))[0];
     assert_eq!((row.peer.node, row.peer.epoch), (Some(id(&node)), Some(2)));
 }

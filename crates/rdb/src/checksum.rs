@@ -1,15 +1,15 @@
-//! The checksum at the end of a snapshot: CRC-64 with the Jones polynomial, initial value 0.
+//! The checksum at the end of a snapshot: CRC-64 with the Jones polynomial and initial value 0.
 //!
-//! It is taken over every byte from the magic to the END opcode.
+//! It covers every byte from the magic string to the END opcode.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// A checksum in the making.
+/// A running checksum.
 #[derive(Clone)]
 pub struct Checksum(Digest);
 
 impl Checksum {
-    /// The checksum of nothing.
+    /// Creates a checksum of no bytes.
     pub fn new() -> Checksum {
         Checksum(Digest::new(CrcAlgorithm::Crc64Redis))
     }
@@ -19,7 +19,7 @@ impl Checksum {
         self.0.update(bytes);
     }
 
-    /// The checksum of the bytes so far.
+    /// Returns the checksum of the bytes added so far.
     pub fn value(&self) -> u64 {
         self.0.finalize()
     }
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn the_check_value_of_the_polynomial() {
-        // The value that the CRC catalogue and stock's own self-test give for these nine digits.
+        // The check value for these nine digits, from the CRC catalog and the Redis self-test.
         let mut whole = Checksum::new();
         whole.update(b"123456789");
         assert_eq!(whole.value(), 0xe9c6_d914_c4b8_d9ca);
@@ -54,9 +54,9 @@ mod tests {
         assert_eq!(Checksum::new().value(), 0);
     }
 
-    /// Long inputs take other ways through the processor than nine bytes do.
+    /// Long inputs use different CPU code paths than the 9-byte check value.
     #[test]
-    fn any_length_cut_anywhere_gives_what_division_bit_by_bit_does() {
+    fn any_length_and_split_matches_bitwise_division() {
         const JONES_REFLECTED: u64 = 0xad93_d235_94c9_35a9_u64.reverse_bits();
         let divide = |register: u64, &byte: &u8| {
             let shift = |register: u64, _| (register >> 1) ^ ((register & 1) * JONES_REFLECTED);

@@ -3,14 +3,14 @@
 use ruzstd::decoding::StreamingDecoder;
 use std::io::{self, BufRead, Read};
 
-/// The first bytes of each.
+/// The magic bytes of gzip and zstd.
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
-/// The contents of `input`, decompressed if they are compressed.
+/// Returns a reader of `input` that decompresses it if necessary.
 ///
 /// # Errors
-/// If the first bytes cannot be read.
+/// Returns an error if the first bytes cannot be read.
 pub fn decompressed<'r>(mut input: impl BufRead + 'r) -> io::Result<Box<dyn Read + 'r>> {
     let head = input.fill_buf()?;
     if head.starts_with(GZIP) {
@@ -37,17 +37,17 @@ mod tests {
     }
 
     #[test]
-    fn packed_and_plain_files_read_alike() {
+    fn compressed_and_plain_files_have_the_same_contents() {
         let text = "REDIS0010 and more of it, and more of it, and more of it";
         let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
         gzip.write_all(text.as_bytes()).unwrap();
         let gzip = gzip.finish().unwrap();
-        // As zstd 1.5.4 has packed it.
+        // Compressed with zstd 1.5.4.
         let zstd =
             b"(\xb5/\xfd\x04X\xfd\x00\x00\xc8REDIS0010 and more of it,\x01\x00M3\xc7\xb2|\xa8:";
         assert_eq!(read(text.as_bytes()).unwrap(), text);
         assert_eq!(read(&gzip).unwrap(), text);
-        assert!(read(&gzip[..gzip.len() - 9]).is_err(), "its end is missing");
+        assert!(read(&gzip[..gzip.len() - 9]).is_err(), "the input is truncated");
         assert_eq!(read(zstd).unwrap(), text);
         assert_eq!(read(b"").unwrap(), "");
     }

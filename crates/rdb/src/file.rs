@@ -1,39 +1,39 @@
-//! A snapshot as a file: complete and durable under its name, or not there at all.
+//! Saves a snapshot file atomically and durably.
 //!
-//! It is written to `temp-<process id>.<name>` in the same directory, synced, renamed over the old one,
-//! and the directory is synced. Whatever fails before the rename removes the temporary file and
-//! leaves the old snapshot as it was. One save at a time per name and process is assumed; two
-//! would write the same temporary file.
+//! The snapshot is written to `temp-<process id>.<name>` in the same directory, synced and renamed over the old file,
+//! and then the directory is synced. Any failure before the rename removes the temporary file and leaves the old
+//! snapshot unchanged. A process must run only one save per name at a time, because two would use the same temporary
+//! file.
 
 use crate::save::{Options, Writer};
 use base::disk::{Disk, DiskFile};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 
-/// The bytes collected before they go to the kernel.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// With incremental syncs, the bytes between two of them; as in stock.
+/// The number of bytes between two incremental syncs, as in Redis.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// The writer that [`save_to_file`] hands to its caller.
+/// The writer that [`save_to_file`] passes to its caller.
 pub type FileWriter = Writer<BufWriter<SyncedFile>>;
 
-/// Says when a file is to be synced while it is written, so that no sync has much to do
+/// Determines when to sync a file while it is being written, so that no single sync takes long
 /// (`rdb-save-incremental-fsync`, `aof-rewrite-incremental-fsync`).
 #[derive(Debug)]
 pub struct IncrementalSync {
-    /// Bytes written since the last one, if there are any syncs.
+    /// The number of bytes written since the last sync, or `None` if incremental syncs are disabled.
     unsynced: Option<u64>,
 }
 
 impl IncrementalSync {
-    /// Never, unless `is_wanted`.
-    pub fn new(is_wanted: bool) -> IncrementalSync {
-        IncrementalSync { unsynced: is_wanted.then_some(0) }
+    /// Creates a schedule that never syncs unless `is_enabled` is set.
+    pub fn new(is_enabled: bool) -> IncrementalSync {
+        IncrementalSync { unsynced: is_enabled.then_some(0) }
     }
 
-    /// Whether it is time, now that so many more bytes are `written`.
+    /// Adds `written` bytes and returns whether a sync is due.
     pub fn is_due(&mut self, written: usize) -> bool {
         let Some(unsynced) = &mut self.unsynced else { return false };
         *unsynced += written as u64;
@@ -45,7 +45,7 @@ impl IncrementalSync {
     }
 }
 
-/// A file that is synced now and then while it is written.
+/// A file that is synced incrementally while it is written.
 #[derive(Debug)]
 pub struct SyncedFile {
     file: Box<dyn DiskFile>,
@@ -66,26 +66,26 @@ impl io::Write for SyncedFile {
     }
 }
 
-/// Why a snapshot was not saved. Its file is the one of the save before, unless it is the directory that
-/// cannot be synced: then it is the new one, but may be lost if the machine stops now.
+/// An error from saving a snapshot. The previous snapshot remains in place, unless only the directory sync failed. In
+/// that case the new snapshot is in place, but may be lost if the host crashes.
 #[derive(Debug, thiserror::Error)]
 #[error("{action} {}: {source}", path.display())]
 pub struct SaveError {
-    /// What was tried, as "Cannot write".
+    /// The failed operation, such as "Cannot write".
     pub action: &'static str,
-    /// With what.
+    /// The path of the file or directory.
     pub path: PathBuf,
-    /// The answer of the system, or of the caller's closure.
+    /// The error from the system or from the caller's closure.
     pub source: io::Error,
 }
 
-/// Saves what `write` puts into the writer as `dir/name`, and gives what `write` gave.
+/// Saves the output of `write` as `dir/name`, and returns the result of `write`.
 ///
-/// `write` adds fields and records; header, end, syncing and renaming are done here. `announce` is called
-/// with the path of the whole and durable file, which is about to take its name.
+/// `write` adds the fields and records. This function writes the header and the trailer, and syncs and renames the
+/// file. `announce` is called with the path of the complete, durable file just before the rename.
 ///
 /// # Errors
-/// [`SaveError`], also if `write` itself fails, for instance to give up a save.
+/// Returns [`SaveError`], including when `write` fails, for example to abort the save.
 pub fn save_to_file<T>(
     disk: &dyn Disk,
     dir: &Path,
@@ -96,13 +96,13 @@ pub fn save_to_file<T>(
 ) -> Result<T, SaveError> {
     let temporary = dir.join(temporary_name(std::process::id(), name));
     let target = dir.join(name);
-    let result = write_and_sync(disk, &temporary, options, write).and_then(|given| {
-        announce(&temporary).map_err(failed("Cannot announce", &target))?;
+    let result = write_and_sync(disk, &temporary, options, write).and_then(|output| {
+        announce(&temporary).map_err(failed("Cannot update the file inventory for", &target))?;
         disk.rename(&temporary, &target).map_err(failed("Cannot rename to", &target))?;
-        Ok(given)
+        Ok(output)
     });
     if result.is_err() {
-        // It may not exist; that it cannot be removed adds nothing to the first error.
+        // The file may not exist, and a removal error would add nothing to the original error.
         let _ = disk.remove(&temporary);
     } else {
         disk.sync_directory(dir).map_err(failed("Cannot sync", dir))?;
@@ -110,17 +110,16 @@ pub fn save_to_file<T>(
     result
 }
 
-/// The name of the file that the process `process_id` writes to before that is called `name`. Processes in
-/// two containers may have one number.
+/// Returns the name of the temporary file that process `process_id` renames to `name`. Processes in different
+/// containers can have the same ID.
 pub fn temporary_name(process_id: u32, name: &str) -> String {
     format!("temp-{process_id}.{name}")
 }
 
-/// Writes a snapshot to `path` and makes its bytes durable. What a failure leaves there is the caller's
-/// to remove.
+/// Writes a snapshot to `path` and syncs it. After a failure, the caller must remove the file.
 ///
 /// # Errors
-/// As [`save_to_file`].
+/// Same as [`save_to_file`].
 pub fn write_and_sync<T>(
     disk: &dyn Disk,
     path: &Path,
@@ -131,13 +130,13 @@ pub fn write_and_sync<T>(
     let file = SyncedFile { file, sync: IncrementalSync::new(options.incremental_sync) };
     let written = Writer::begin(BufWriter::with_capacity(BUFFER_BYTES, file), options)
         .and_then(|mut writer| {
-            let given = write(&mut writer)?;
-            Ok((writer.finish()?, given))
+            let output = write(&mut writer)?;
+            Ok((writer.finish()?, output))
         })
-        .and_then(|(buffer, given)| Ok((buffer.into_inner()?, given)));
-    let (mut file, given) = written.map_err(failed("Cannot write", path))?;
+        .and_then(|(buffer, output)| Ok((buffer.into_inner()?, output)));
+    let (mut file, output) = written.map_err(failed("Cannot write", path))?;
     file.file.sync().map_err(failed("Cannot sync", path))?;
-    Ok(given)
+    Ok(output)
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SaveError {
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn whichever_call_fails_a_whole_snapshot_is_there() {
+    fn complete_snapshot_survives_any_failed_call() {
         let dir = Path::new("/d");
         let saved = || {
             let disk = MemoryDisk::default();
@@ -248,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_synced_while_it_is_written_if_that_is_wanted() {
+    fn file_is_synced_incrementally_if_enabled() {
         let value = vec![b'x'; 1 << 20];
         for (incremental_sync, syncs) in [(false, 1), (true, 4)] {
             let disk = MemoryDisk::default();

@@ -1,64 +1,64 @@
-//! The numbers of the format: magic, versions, opcodes, types, and how lengths and integers are cut.
+//! The constants of the RDB format: magic strings, versions, opcodes, types, and the encodings of lengths and integers.
 //!
 //! ```text
 //! 00llllll                      a length of 6 bits
 //! 01llllll llllllll             14 bits
 //! 10000000 + 4 bytes            32 bits, big-endian
 //! 10000001 + 8 bytes            64 bits, big-endian
-//! 11000000 + i8                 instead of a string: an integer, 11000001 + i16 and
-//!                               11000010 + i32 little-endian
-//! 11000011 + packed + len + ..  instead of a string: LZF, the packed length first
+//! 11000000 + i8                 a string encoded as an integer; also 11000001 + i16 and
+//!                               11000010 + i32, little-endian
+//! 11000011 + clen + len + ..    a string compressed with LZF; clen is the compressed length
 //! ```
 
 use base::Millis;
 
-/// The first bytes of a Redis snapshot; four digits of version follow.
+/// The magic string of a Redis snapshot. A four-digit version follows.
 pub const MAGIC_REDIS: &[u8] = b"REDIS";
 
-/// The first bytes of a snapshot of Valkey 9 or later; three digits of version follow.
+/// The magic string of a snapshot from Valkey 9 or later. A three-digit version follows.
 pub const MAGIC_VALKEY: &[u8] = b"VALKEY";
 
-/// The length of magic and version together, in either spelling.
+/// The combined length of the magic string and the version, in both formats.
 pub const HEADER_LEN: usize = 9;
 
-/// The version written: that of stock 7.0, the oldest with listpacks. Newer types of value (hashes whose
-/// fields expire) are told by their type alone, so a reader that knows them needs no newer version.
+/// The version that is written: that of Redis 7.0, the oldest with listpacks. Newer value types, such as hashes with
+/// field expiry, are identified by their type number, so a reader that supports them needs no newer version.
 pub const VERSION_WRITTEN: u16 = 10;
 
-/// The newest version of Redis that is read: 12 is that of 7.4 to 8.4, 13 of 8.6, 14 of 8.8, 15 of 8.10 and
-/// 17 of 8.12.
+/// The newest supported Redis RDB version. Redis 7.4 to 8.4 write version 12, 8.6 writes 13, 8.8 writes 14, 8.10 writes
+/// 15, and 8.12 writes 17.
 pub const VERSION_REDIS_MAX: u16 = 17;
 
-/// The first version whose keys may carry more than expiry and use (8.6).
+/// The first version in which keys can have metadata other than expiry and access data (Redis 8.6).
 pub const VERSION_KEY_META_MIN: u16 = 13;
 
-/// The oldest version that begins with `VALKEY` (9.0).
+/// The oldest version that starts with `VALKEY` (9.0).
 pub const VERSION_VALKEY_MIN: u16 = 80;
 
-/// The newest version of Valkey that is read (9.2).
+/// The newest supported Valkey RDB version (9.2).
 pub const VERSION_VALKEY_MAX: u16 = 81;
 
 /// The first version that ends with a checksum.
 pub const VERSION_CHECKSUM_MIN: u16 = 5;
 
-/// The field that names a member of the key before it, which expires. `KeyDB`'s; stock passes it over.
+/// The auxiliary field that names an expiring member of the preceding key. It comes from `KeyDB`, and Redis ignores it.
 pub const MEMBER_EXPIRY_KEY: &[u8] = b"keydb-subexpire-key";
 
-/// The field that says when the member named before it expires, as a Unix time in milliseconds.
+/// The auxiliary field with the expiry time of the preceding member, in Unix milliseconds.
 pub const MEMBER_EXPIRY_WHEN: &[u8] = b"keydb-subexpire-when";
 
-/// Whose form is written: the two differ in hashes whose fields expire and in streams.
+/// The RDB variant to write. The two differ in hashes with field expiry and in streams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// What stock 7.0 and later read; of hashes whose fields expire 7.4 and later.
+    /// Readable by Redis 7.0 and later. Hashes with field expiry require 7.4 or later.
     #[default]
     Redis,
-    /// What Valkey 9 and later read.
+    /// Readable by Valkey 9 and later.
     Valkey,
 }
 
 impl Dialect {
-    /// The version that is written.
+    /// Returns the RDB version that is written.
     pub const fn version(self) -> u16 {
         match self {
             Dialect::Redis => VERSION_WRITTEN,
@@ -66,8 +66,8 @@ impl Dialect {
         }
     }
 
-    /// The type that streams are written as. Stock 7.0 does not know that of later ones, which tells when consumers
-    /// were last active.
+    /// Returns the value type for streams. Redis 7.0 cannot read the newer type, which records when consumers were last
+    /// active.
     pub(crate) const fn stream(self) -> u8 {
         match self {
             Dialect::Redis => value_type::STREAM_2,
@@ -76,19 +76,18 @@ impl Dialect {
     }
 }
 
-/// Whether a file that begins with `head` is a snapshot, of either server.
+/// Returns whether a file that starts with `head` is a Redis or Valkey snapshot.
 pub fn is_snapshot(head: &[u8]) -> bool {
     head.starts_with(b"REDIS") || head.starts_with(b"VALKEY")
 }
 
-/// The first byte of a record that is not a key with its value. What is below 244 means one thing to Redis
-/// and another to Valkey.
+/// The first byte of a record other than a key. Values below 244 have different meanings in Redis and Valkey.
 pub mod opcode {
     /// The next key is never evicted (Redis 8.12). Nothing follows.
     pub const NO_EVICTION: u8 = 241;
-    /// Names of fields that many hashes share (Redis 8.10): id, count, strings.
+    /// Field names that many hashes share (Redis 8.10): ID, count, strings.
     pub const HASH_TEMPLATE: u8 = 242;
-    /// What modules know of the next key (Redis 8.6): count, and of each 4 bytes and a module's data.
+    /// Module metadata for the next key (Redis 8.6): a count, then 4 bytes and module data for each item.
     pub const KEY_META: u8 = 243;
     /// State of a slot import (Valkey 9): name, count, pairs of slots.
     pub const SLOT_IMPORT: u8 = 243;
@@ -96,29 +95,29 @@ pub mod opcode {
     pub const SLOT_INFO: u8 = 244;
     /// A function library: one string.
     pub const FUNCTION: u8 = 245;
-    /// A function library as the release candidates of 7.0 wrote it. Refused, as stock does.
+    /// A function library from the release candidates of Redis 7.0. Rejected, as in Redis.
     pub const FUNCTION_EARLY: u8 = 246;
-    /// Data of a module outside the keyspace.
+    /// Module auxiliary data.
     pub const MODULE_AUX: u8 = 247;
     /// LRU idle time of the next key in seconds: one length.
     pub const IDLE: u8 = 248;
     /// LFU counter of the next key: one byte.
     pub const FREQUENCY: u8 = 249;
-    /// A field about the snapshot: two strings.
+    /// An auxiliary field: two strings.
     pub const AUX: u8 = 250;
-    /// Keys and keys with expiry of the db: two lengths. A hint.
+    /// The number of keys and of keys with an expiry in the database: two lengths. A hint.
     pub const RESIZE_DB: u8 = 251;
     /// Expiry of the next key: Unix milliseconds, 8 bytes little-endian.
     pub const EXPIRE_MS: u8 = 252;
     /// Expiry of the next key: Unix seconds, 4 bytes little-endian. Not written since 2.6.
     pub const EXPIRE_S: u8 = 253;
-    /// The db of the following keys: one length.
+    /// The database of the following keys: one length.
     pub const SELECT_DB: u8 = 254;
     /// The end; the checksum follows.
     pub const END: u8 = 255;
 }
 
-/// The first byte of a key with its value.
+/// The first byte of a key record, which is the type of its value.
 pub mod value_type {
     /// A string.
     pub const STRING: u8 = 0;
@@ -132,9 +131,9 @@ pub mod value_type {
     pub const HASH: u8 = 4;
     /// A sorted set: count, pairs of a string and a score as a double.
     pub const ZSET_2: u8 = 5;
-    /// A value of a module as the release candidates of 4.0 wrote it. Refused, as stock does.
+    /// A module value from the release candidates of Redis 4.0. Rejected, as in Redis.
     pub const MODULE_EARLY: u8 = 6;
-    /// A value of a module, self-describing.
+    /// A self-describing module value.
     pub const MODULE: u8 = 7;
     /// A hash as a zipmap (before 2.6).
     pub const HASH_ZIPMAP: u8 = 9;
@@ -156,37 +155,37 @@ pub mod value_type {
     pub const ZSET_LISTPACK: u8 = 17;
     /// A list as listpacks and long elements.
     pub const LIST_QUICKLIST_2: u8 = 18;
-    /// A stream that knows its first id, its greatest deleted id and how much was ever added.
+    /// A stream that also records its first ID, its highest deleted ID and the number of entries ever added.
     pub const STREAM_2: u8 = 19;
     /// A set as a listpack (7.2).
     pub const SET_LISTPACK: u8 = 20;
-    /// A stream whose consumers know when they were last active (7.2).
+    /// A stream that also records when consumers were last active (7.2).
     pub const STREAM_3: u8 = 21;
-    /// A hash whose fields expire, by the release candidates of Redis 7.4.
+    /// A hash with field expiry, from the release candidates of Redis 7.4.
     pub const HASH_METADATA_EARLY: u8 = 22;
-    /// The same number in files of Valkey 9: its own form of a hash whose fields expire.
+    /// In Valkey 9 files, type 22 is Valkey's own encoding of a hash with field expiry.
     pub const VALKEY_HASH: u8 = 22;
-    /// A hash whose fields expire as a listpack, by the release candidates of Redis 7.4.
+    /// A hash with field expiry as a listpack, from the release candidates of Redis 7.4.
     pub const HASH_LISTPACK_EX_EARLY: u8 = 23;
-    /// The same number in files of Valkey 9.2: a hash of hashes.
+    /// In Valkey 9.2 files, type 23 is a hash of hashes.
     pub const VALKEY_PATH_HASH: u8 = 23;
     /// A hash whose fields expire (Redis 7.4).
     pub const HASH_METADATA: u8 = 24;
     /// A hash whose fields expire as a listpack of triples (Redis 7.4).
     pub const HASH_LISTPACK_EX: u8 = 25;
-    /// A stream that knows what its producers have sent (Redis 8.6).
+    /// A stream that also records the messages of idempotent producers (Redis 8.6).
     pub const STREAM_4: u8 = 26;
-    /// A stream with entries that were given back (Redis 8.8).
+    /// A stream with pending entries that consumers have released (Redis 8.8).
     pub const STREAM_5: u8 = 27;
     /// A sparse array (Redis 8.8).
     pub const ARRAY: u8 = 28;
     /// A hash in two listpacks, one of names and one of values (Redis 8.10).
     pub const HASH_TEMPLATE_PACK: u8 = 29;
-    /// The same with the id of a template in place of the names.
+    /// Like `HASH_TEMPLATE_PACK`, with a template ID instead of the names.
     pub const HASH_TEMPLATE_PACK_REF: u8 = 30;
-    /// A hash with its names in front and its values behind (Redis 8.10).
+    /// A hash stored as all field names followed by all values (Redis 8.10).
     pub const HASH_TEMPLATE: u8 = 31;
-    /// The same with the id of a template in place of the names.
+    /// Like `HASH_TEMPLATE`, with a template ID instead of the names.
     pub const HASH_TEMPLATE_REF: u8 = 32;
     /// A compressed bitmap (Redis 8.12).
     pub const BITMAP: u8 = 33;
@@ -194,12 +193,12 @@ pub mod value_type {
     pub const SET_LISTPACK_EX: u8 = 34;
     /// A set whose members expire (Redis 8.12).
     pub const SET_METADATA: u8 = 35;
-    /// A rate limiter (Redis 8.12, unless built without).
+    /// A rate limiter (Redis 8.12, optional at build time).
     pub const GCRA: u8 = 36;
-    /// A job that runs a script again and again (`KeyDB`).
+    /// A job that runs a script periodically (`KeyDB`).
     pub const CRON: u8 = 64;
 
-    /// What stock's log calls the form of a value of this type.
+    /// Returns the name that Redis log messages use for the encoding of value type `kind`.
     pub const fn form(kind: u8) -> &'static str {
         match kind {
             HASH_ZIPMAP => "Zipmap",
@@ -226,7 +225,7 @@ pub(crate) mod special {
     pub const LZF: u8 = 3;
 }
 
-/// How a node of a list of type 18 is kept.
+/// The container types of a list node in value type 18.
 pub(crate) mod node {
     pub const PLAIN: u64 = 1;
     pub const PACKED: u64 = 2;
@@ -240,19 +239,19 @@ pub(crate) mod length {
     pub const SPECIAL: u8 = 0xC0;
 }
 
-/// Whether snapshots and DUMP's payloads of `version` are read.
+/// Returns whether snapshots and DUMP payloads of `version` are supported.
 pub fn is_known(version: u16) -> bool {
     (1..=VERSION_REDIS_MAX).contains(&version)
         || (VERSION_VALKEY_MIN..=VERSION_VALKEY_MAX).contains(&version)
 }
 
-/// What is kept of a key beside its value.
+/// The metadata that is stored with a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// When the key expires, in Unix time.
+    /// The expiry time, in Unix milliseconds.
     pub expire_at: Option<Millis>,
-    /// Seconds since the key was last used, kept under an LRU eviction policy.
+    /// The seconds since the key was last accessed. Stored under an LRU eviction policy.
     pub lru_idle_s: Option<u64>,
-    /// The logarithmic counter of uses, kept under an LFU eviction policy.
+    /// The logarithmic access counter. Stored under an LFU eviction policy.
     pub lfu_frequency: Option<u8>,
 }

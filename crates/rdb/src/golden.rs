@@ -1,13 +1,13 @@
-//! Snapshots written by stock 7.0.15 (SAVE), as hexadecimal digits: what tests expect.
+//! Reference snapshots for tests, written by SAVE in Redis 7.0.15, in hexadecimal.
 
-/// The bytes that `digits` stand for.
+/// Decodes hexadecimal `digits`.
 pub fn unhex(digits: &str) -> Vec<u8> {
     (0..digits.len() / 2)
         .map(|at| u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).unwrap())
         .collect()
 }
 
-/// Every form of string, an expiry, two dbs.
+/// Every string encoding, an expiry, and two databases.
 pub const STRINGS: &str = "\
     524544495330303130fa0972656469732d76657206372e302e3135fa0a72656469732d62697473c040fa05637469\
     6d65c2b045036bfa08757365642d6d656dc2f81c1200fa08616f662d62617365c000fe00fb0801000163c2701101\
@@ -15,13 +15,13 @@ pub const STRINGS: &str = "\
     30fc7bd8c32cbb0300000001660568656c6c6f00016500fe09fb010000046e696e65c3405440591f616162616163\
     61616461616561616661616761616861616961616a61616b61611f6c61616d61616e61616f616170616171616172\
     616173616174616175616176610a617761617861617961617ae00349016166ff17e09cc68aaaec91";
-/// A function library, and a key with an LFU mark.
+/// A function library, and a key with an LFU counter.
 pub const FUNCTION: &str = "\
     524544495330303130fa0972656469732d76657206372e302e3135fa0a72656469732d62697473c040fa05637469\
     6d65c28245036bfa08757365642d6d656dc2f8991000fa08616f662d62617365c000f5404123216c7561206e616d\
     653d6c0a72656469732e72656769737465725f66756e6374696f6e282266222c66756e6374696f6e282920726574\
     75726e203120656e6429fe00fb0100f9050001780179ffa656999980bfb77e";
-/// A key with an LRU mark.
+/// A key with an LRU idle time.
 pub const IDLE: &str = "\
     524544495330303130fa0972656469732d76657206372e302e3135fa0a72656469732d62697473c040fa05637469\
     6d65c28345036bfa08757365642d6d656dc298f81000fa08616f662d62617365c000fe00fb0100f880006cc87d00\

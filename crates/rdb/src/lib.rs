@@ -1,14 +1,14 @@
-//! The snapshot format of Redis: writing what stock 7.0 loads, reading what any server wrote.
+//! The RDB snapshot format. Writes files that Redis 7.0 can load, and reads files from any server version.
 //!
-//! [`save::Writer`] puts a snapshot together from records that [`save::Encoder`]s make, possibly on
-//! other threads; [`file::save_to_file`] makes the result durable under its name, or leaves nothing.
-//! [`load::Loader`] pulls items out of any `io::Read`. `README.md` beside this crate draws the format.
+//! [`save::Writer`] assembles a snapshot from records produced by [`save::Encoder`]s, possibly on other threads.
+//! [`file::save_to_file`] saves the result atomically and durably. [`load::Loader`] reads items from any `io::Read`.
+//! The crate's `README.md` describes the format.
 //!
-//! Invariants: reading never panics and never allocates more than the input read so far justifies;
-//! a snapshot that ends without an error had its checksum verified (unless its writer left it out).
+//! Invariants: reading never panics and allocates only in proportion to the input read so far; if a snapshot is read to
+//! its end without an error, its checksum has been verified (unless the writer omitted it).
 //!
-//! Source: Redis documentation and files written by stock 7.0.15; for newer versions the numbers in
-//! the headers of Redis 8 and Valkey 9.
+//! Source: Redis documentation and files written by Redis 7.0.15; for newer versions, the constants in the headers of
+//! Redis 8 and Valkey 9.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

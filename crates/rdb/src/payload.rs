@@ -1,10 +1,10 @@
-//! What DUMP gives and RESTORE takes: one value, then who wrote it and a checksum.
+//! The payload of DUMP and RESTORE: one value, followed by the RDB version and a checksum.
 //!
 //! ```text
-//! type: u8   value   version: u16 little-endian   CRC-64 of all before: u64 little-endian
+//! type: u8   value   version: u16 little-endian   CRC-64 of the preceding bytes: u64 little-endian
 //! ```
 //!
-//! FUNCTION DUMP's has the records of function libraries in place of type and value.
+//! The payload of FUNCTION DUMP contains function library records instead of the type and value.
 
 use crate::checksum::Checksum;
 use crate::format::{self, Dialect, opcode, value_type};
@@ -12,57 +12,58 @@ use crate::load::{HashField, Item, LoadedValue, Loader, RawKeys};
 use crate::save::{Encoder, SavedField, SavedValue};
 use structures::listpack::Item as Element;
 
-/// The bytes of version and checksum.
+/// The length of the version and the checksum.
 const FOOTER_LEN: usize = 10;
 
-/// The bytes of a payload beside the value's.
+/// The length of a payload, excluding the value.
 pub const FRAME_LEN: usize = FOOTER_LEN + 1;
 
-/// Why a payload is refused.
+/// The reason why a payload is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// It is of a newer version, or not what was written.
+    /// The version is unsupported or the checksum does not match.
     #[error("DUMP payload version or checksum are wrong")]
     VersionOrChecksum,
-    /// Its value cannot be read.
+    /// The value cannot be decoded.
     #[error("Bad data format")]
     BadData,
 }
 
-/// The payload of `value`. It says to be Valkey's only if nobody else can read it.
+/// Returns the payload of `value`. It has Valkey's RDB version only if Redis cannot read it.
 pub fn dump(encoder: &mut Encoder, value: SavedValue<'_>) -> Vec<u8> {
     let dialect = encoder.dialect();
     let kind = value.kind(dialect);
     let is_valkeys = dialect == Dialect::Valkey && kind == value_type::VALKEY_HASH;
     let mut out = vec![kind];
     encoder.push_value(&mut out, value);
-    closed(out, if is_valkeys { dialect } else { Dialect::Redis })
+    with_footer(out, if is_valkeys { dialect } else { Dialect::Redis })
 }
 
-/// The payload of function libraries with these codes.
+/// Returns the payload of the function libraries with the given source code.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let (mut encoder, mut out) = (Encoder::new(true), Vec::new());
     for code in codes {
         out.push(opcode::FUNCTION);
         encoder.push_bytes(&mut out, code);
     }
-    closed(out, Dialect::Redis)
+    with_footer(out, Dialect::Redis)
 }
 
-/// `body` with its footer.
-fn closed(mut body: Vec<u8>, dialect: Dialect) -> Vec<u8> {
+/// Appends the footer to `body`.
+fn with_footer(mut body: Vec<u8>, dialect: Dialect) -> Vec<u8> {
     body.extend_from_slice(&dialect.version().to_le_bytes());
     let sum = checksum(&body);
     body.extend_from_slice(&sum.to_le_bytes());
     body
 }
 
-/// Whether Valkey 9 reads another form of `payload`, which is one of ours: that of a hash whose fields expire.
+/// Returns whether Valkey 9 needs a different encoding of `payload`, which Redoubt wrote. This applies to hashes with
+/// field expiry.
 pub fn differs_for_valkey(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(value_type::HASH_METADATA | value_type::HASH_LISTPACK_EX)))
 }
 
-/// That form. `None` if there is none.
+/// Converts the payload of a hash to Valkey's encoding with field expiry. Returns `None` if that is not possible.
 pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
     let Ok(LoadedValue::Hash(fields)) = restore(payload, false, false) else { return None };
     let saved = fields.iter().map(|HashField { field, value, expire_at }| SavedField {
@@ -70,31 +71,31 @@ pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
         value: Element::Bytes(value),
         expire_at: *expire_at,
     });
-    let mut encoder = Encoder::new(true).speaking(Dialect::Valkey);
+    let mut encoder = Encoder::new(true).with_dialect(Dialect::Valkey);
     Some(dump(&mut encoder, SavedValue::ExpiringHash(saved.collect())))
 }
 
-/// The value in `payload`; with `verify` false its checksum is not compared, with `keep_modules` it may
-/// be that of a module.
+/// Decodes the value in `payload`. Checks the checksum if `verify` is set, and accepts module values if `keep_modules`
+/// is set.
 ///
 /// # Errors
-/// [`RestoreError`].
+/// Returns [`RestoreError`] if the payload is invalid.
 pub fn restore(
     payload: &[u8],
     verify: bool,
     keep_modules: bool,
 ) -> Result<LoadedValue, RestoreError> {
-    let (body, version) = opened(payload, verify)?;
+    let (body, version) = split_footer(payload, verify)?;
     let mut loader = Loader::of_value(body, body.len(), version).keep_modules(keep_modules);
     loader.typed_value().map_err(|_| RestoreError::BadData)
 }
 
-/// The codes of the function libraries in `payload`, which is one of FUNCTION DUMP.
+/// Returns the source code of the function libraries in a FUNCTION DUMP payload.
 ///
 /// # Errors
-/// [`RestoreError`].
+/// Returns [`RestoreError`] if the payload is invalid.
 pub fn libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, RestoreError> {
-    let (body, version) = opened(payload, true)?;
+    let (body, version) = split_footer(payload, true)?;
     let mut loader = RawKeys::of_payload(body.to_vec(), version).into_loader();
     let mut codes = Vec::new();
     while let Some(item) = loader.next_item().map_err(|_| RestoreError::BadData)? {
@@ -106,15 +107,15 @@ pub fn libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, RestoreError> {
     Ok(codes)
 }
 
-/// What `payload` holds in front of its footer, and the version that wrote it.
-fn opened(payload: &[u8], verify: bool) -> Result<(&[u8], u16), RestoreError> {
+/// Validates the footer of `payload`, and returns the body and the RDB version.
+fn split_footer(payload: &[u8], verify: bool) -> Result<(&[u8], u16), RestoreError> {
     let at = payload.len().checked_sub(FOOTER_LEN).ok_or(RestoreError::VersionOrChecksum)?;
     let (body, footer) = payload.split_at_checked(at).ok_or(RestoreError::VersionOrChecksum)?;
     let (version, sum) = footer.split_first_chunk().ok_or(RestoreError::VersionOrChecksum)?;
     let version = u16::from_le_bytes(*version);
-    let summed = payload.get(..at + 2).map(checksum);
+    let computed = payload.get(..at + 2).map(checksum);
     let sum = sum.first_chunk().map(|&sum| u64::from_le_bytes(sum));
-    if !format::is_known(version) || (verify && summed != sum) {
+    if !format::is_known(version) || (verify && computed != sum) {
         return Err(RestoreError::VersionOrChecksum);
     }
     Ok((body, version))
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use base::Millis;
 
-    /// As valkey 9.1.2 dumps a hash of the fields f and g, of which g expires: only the order may differ.
+    /// Matches the dump by Valkey 9.1.2 of a hash with the fields f and g, where g expires. Only the order may differ.
     #[test]
     fn a_hash_whose_fields_expire_has_a_form_for_valkey() {
         let at = Some(Millis(4_102_444_800_000));

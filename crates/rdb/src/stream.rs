@@ -1,6 +1,6 @@
-//! A stream as a snapshot has it: blocks of entries as listpacks, counters, groups of consumers.
+//! A stream as stored in a snapshot: listpack blocks of entries, counters and consumer groups.
 //!
-//! What the blocks hold is the business of `values`; here they are bytes that are a listpack.
+//! This crate treats each block as a listpack; `values` interprets its contents.
 
 use base::Millis;
 
@@ -12,29 +12,28 @@ pub type StreamId = (u64, u64);
 pub struct StreamImage {
     /// Master ids and listpacks, ascending.
     pub blocks: Vec<(StreamId, Vec<u8>)>,
-    /// Entries that are not deleted.
+    /// The number of entries that are not deleted.
     pub len: u64,
-    /// The greatest id ever given.
+    /// The highest ID ever assigned.
     pub last_id: StreamId,
-    /// The id of the first entry; zero in files older than 7.0, which do not say.
+    /// The ID of the first entry, or zero in files from before Redis 7.0, which do not record it.
     pub first_id: StreamId,
     /// The greatest id that was deleted.
     pub max_deleted_id: StreamId,
-    /// Entries ever added; `len` in files older than 7.0.
+    /// The number of entries ever added, or `len` in files from before Redis 7.0.
     pub entries_added: u64,
-    /// Whether the file says `first_id`, `max_deleted_id` and `entries_added`.
+    /// Whether the file records `first_id`, `max_deleted_id` and `entries_added`.
     pub is_counted: bool,
     /// The groups.
     pub groups: Vec<StreamGroup>,
-    /// How many producers the file knew, whose messages it kept in mind to refuse them when they come again.
-    /// That is passed over.
+    /// The number of idempotent producers in the file. Their deduplication state is skipped.
     pub producers: u64,
 }
 
-/// A group of consumers.
+/// A consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamGroup {
-    /// Its name.
+    /// The group name.
     pub name: Vec<u8>,
     /// The last id delivered.
     pub last_id: StreamId,
@@ -49,23 +48,23 @@ pub struct StreamGroup {
 /// An entry delivered but not acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamPending {
-    /// Its id.
+    /// The entry ID.
     pub id: StreamId,
-    /// When it was last delivered.
+    /// The time of the last delivery.
     pub delivered_at: Millis,
-    /// How often.
+    /// The number of deliveries.
     pub deliveries: u64,
 }
 
 /// A consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamConsumer {
-    /// Its name.
+    /// The consumer name.
     pub name: Vec<u8>,
-    /// When it last tried anything.
+    /// The time of the last attempted interaction.
     pub seen_at: Millis,
-    /// When it last got anything; `None` if never, or if the file does not say.
+    /// The time of the last successful interaction, or `None` if there was none or the file does not record it.
     pub active_at: Option<Millis>,
-    /// The ids that it was given, ascending; in a sound stream all are in the group's `pending`.
+    /// The IDs delivered to this consumer, ascending. In a valid stream, all are in the group's `pending`.
     pub pending: Vec<StreamId>,
 }

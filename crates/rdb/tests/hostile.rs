@@ -1,7 +1,7 @@
-//! Snapshots from an enemy: no input may panic the loader, nor make it allocate more than the input
-//! is worth. What a thread allocates is counted by the allocator itself.
+//! Feeds malformed snapshots to the loader, which must not panic or allocate out of proportion to the input. The
+//! allocator measures each thread's allocations.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a setup failure should fail the test")]
 
 mod corpus;
 mod reading;
@@ -17,15 +17,15 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// How many damaged snapshots are tried.
+/// The number of corrupt snapshots.
 const MUTATIONS: u64 = 50_000;
 
-/// What may be allocated for each byte of input, and for any input at all.
+/// The allocation budget per input byte, and the fixed budget per input.
 const PER_BYTE: u64 = 16;
-const AT_ALL: u64 = 1024 * 1024;
+const FIXED_BUDGET: u64 = 1024 * 1024;
 
-/// Loads all of `bytes`: how many items there were, whether it ended well, and the bytes that were
-/// allocated meanwhile, freed ones included.
+/// Loads all of `bytes`. Returns the number of items, the result, and the number of bytes allocated, including freed
+/// ones.
 fn load(bytes: &[u8]) -> (u64, Result<(), LoadError>, u64) {
     let allocated = thread::allocatedp::read().unwrap();
     let before = allocated.get();
@@ -41,7 +41,7 @@ fn load(bytes: &[u8]) -> (u64, Result<(), LoadError>, u64) {
     (items, result, allocated.get() - before)
 }
 
-/// A snapshot with every kind of record and of string that the loader reads.
+/// Returns a snapshot with every record type and string encoding that the loader supports.
 fn sample() -> Vec<u8> {
     let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
     writer.aux(b"redis-ver", StringRef::Bytes(b"7.2.4")).unwrap();
@@ -64,25 +64,25 @@ fn sample() -> Vec<u8> {
     writer.records(b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x04dddddddd\x00").unwrap();
     writer.records(b"\xf4\x41\x00\x02\x01").unwrap();
     for sample in samples() {
-        // The long ones would take most of the mutations.
+        // Long samples would absorb most of the mutations.
         if sample.value.len() < 400 && sample.version < 80 {
             let key = corpus::text(sample.name.as_bytes());
             writer.records(&[&[sample.kind], &key[..], &sample.value].concat()).unwrap();
         }
     }
-    // A hash by its template, and what modules know of a key that is never evicted.
+    // A hash that uses a template, and module metadata for a key that is never evicted.
     writer.records(b"\x20\x01h\x07\x01a\x01b").unwrap();
     writer.records(b"\xf1\xf3\x01abcd\x05\x01x\x00\x00\x01k\x01v").unwrap();
     writer.select(9, 1, 0).unwrap();
     writer.string(b"last", StringRef::Int(i64::MAX), &Attributes::default()).unwrap();
     let mut bytes = writer.finish().unwrap();
-    // What newer servers write is read under their versions alone.
+    // Newer record types are accepted only under a newer version.
     bytes.splice(..9, *b"REDIS0017");
     bytes
 }
 
 #[test]
-fn damaged_snapshots_neither_panic_nor_swell() {
+fn corrupt_snapshots_neither_panic_nor_overallocate() {
     let sample = sample();
     let (whole, result, _) = load(&sample);
     result.unwrap();
@@ -92,10 +92,10 @@ fn damaged_snapshots_neither_panic_nor_swell() {
     let rounds = times(MUTATIONS);
     for _ in 0..rounds {
         let mut bytes = sample.clone();
-        // The header stays, else little is read.
+        // Keep the header intact, or loading would stop immediately.
         mutate(&mut bytes, 9, &mut random);
         let (items, result, allocated) = load(&bytes);
-        let limit = PER_BYTE * bytes.len() as u64 + AT_ALL;
+        let limit = PER_BYTE * bytes.len() as u64 + FIXED_BUDGET;
         assert!(allocated <= limit, "{allocated} bytes allocated for {bytes:02x?}");
         refused += u64::from(result.is_err());
         partly += u64::from(result.is_err() && items > 2);
@@ -105,7 +105,7 @@ fn damaged_snapshots_neither_panic_nor_swell() {
 }
 
 #[test]
-fn pieces_hold_what_is_there_one_by_one() {
+fn chunked_reading_matches_sequential_reading() {
     let sample = sample();
     let mut random = Random::from_seed(3);
     for round in 0..times(MUTATIONS / 25) {
@@ -122,7 +122,7 @@ fn pieces_hold_what_is_there_one_by_one() {
 }
 
 #[test]
-fn what_is_promised_is_not_allocated() {
+fn declared_lengths_are_not_preallocated() {
     let promise = |len: u32| [&[0x80][..], &len.to_be_bytes()].concat();
     let many = promise(512 * 1024 * 1024);
     let rows = [
@@ -137,7 +137,7 @@ fn what_is_promised_is_not_allocated() {
     for row in rows {
         let (_, result, allocated) = load(&[b"REDIS0009", &row[..]].concat());
         assert!(result.is_err());
-        assert!(allocated <= AT_ALL, "{allocated} bytes allocated for {row:02x?}");
+        assert!(allocated <= FIXED_BUDGET, "{allocated} bytes allocated for {row:02x?}");
     }
 }
 
@@ -146,13 +146,16 @@ fn long_strings_cost_little_more_than_themselves() {
     let mut bytes = b"REDIS0009".to_vec();
     let noise: Vec<u8> = {
         let mut random = Random::from_seed(1);
-        (0..4 * AT_ALL / 8).flat_map(|_| random.next_u64().to_le_bytes()).collect()
+        (0..4 * FIXED_BUDGET / 8).flat_map(|_| random.next_u64().to_le_bytes()).collect()
     };
     let value = StringRef::Bytes(&noise);
     Encoder::new(true).encode_string_key(&mut bytes, b"k", value, &Attributes::default());
     let whole = bytes.len();
     for len in [whole, whole / 2] {
         let (_, _, allocated) = load(&bytes[..len]);
-        assert!(allocated <= 4 * len as u64 + AT_ALL, "{allocated} bytes allocated for {len}");
+        assert!(
+            allocated <= 4 * len as u64 + FIXED_BUDGET,
+            "{allocated} bytes allocated for {len}"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! `redoubt check-rdb` and `redoubt check-aof`: whether files are whole, with stock's lines and exit
-//! codes, so that scripts understand them, and a progress bar for people.
+//! `redoubt check-rdb` and `redoubt check-aof`: verify RDB and append-only files. The output and exit codes match those
+//! of Redis, so that existing scripts work. A terminal also shows a progress bar.
 
 mod aof;
 mod bar;

@@ -1,37 +1,37 @@
-//! Going into the background, and the pid file.
+//! Daemonization and the PID file.
 //!
-//! There is no fork: the program starts itself once more, detached, with a mark in its environment;
-//! the first process then ends. What it would have said on the terminal it has said before.
+//! The server does not fork. It starts a detached copy of itself with a marker in the environment, and the first
+//! process exits. Any output for the terminal has been written by then.
 
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Set in the process that is the daemon.
+/// The environment variable that marks the daemon process.
 const MARK: &str = "REDOUBT_DAEMON";
 
-/// Whether this process is the daemon already. Makes it the leader of a session of its own.
+/// Returns whether this process is the daemon, and if so makes it the leader of a new session.
 pub(crate) fn is_daemon() -> bool {
     let marked = std::env::var_os(MARK).is_some();
     if marked {
-        // It fails only for a process that leads a session already.
+        // This fails only if the process is already a session leader.
         let _ = rustix::process::setsid();
     }
     marked
 }
 
-/// Starts the daemon, which reads `input` if its configuration comes from standard input.
+/// Starts the daemon. `input` is its configuration, if that was read from standard input.
 ///
 /// # Errors
-/// Those of starting a process, and of handing it that.
+/// Returns an error if the process cannot be started or `input` cannot be written to it.
 pub(crate) fn spawn(input: Option<&str>) -> io::Result<()> {
-    let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_else(|| "redoubt".into());
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_else(|| "redoubt".into());
     let mut command = Command::new(std::env::current_exe()?);
     std::os::unix::process::CommandExt::arg0(&mut command, name);
     let mut daemon = command
-        .args(words)
+        .args(arguments)
         .env(MARK, "1")
         .stdin(if input.is_some() { Stdio::piped() } else { Stdio::null() })
         .stdout(Stdio::null())
@@ -43,15 +43,15 @@ pub(crate) fn spawn(input: Option<&str>) -> io::Result<()> {
     }
 }
 
-/// A pid file, removed when dropped.
+/// A PID file, which is removed when dropped.
 #[derive(Debug)]
 pub(crate) struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Writes this process's number into `path`.
+    /// Writes the process ID to `path`.
     ///
     /// # Errors
-    /// Those of writing the file.
+    /// Returns an error if the file cannot be written.
     pub(crate) fn create(path: &Path) -> io::Result<PidFile> {
         fs::write(path, format!("{}\n", std::process::id()))?;
         Ok(PidFile(path.to_owned()))
@@ -60,7 +60,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // Somebody may have removed it.
+        // The file may already have been removed.
         let _ = fs::remove_file(&self.0);
     }
 }

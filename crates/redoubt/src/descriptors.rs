@@ -1,65 +1,66 @@
-//! The limit of open files: raised as stock does, and shared out, so that no client can take the
-//! descriptor that a file, a replica or a sentinel's link needs.
+//! The open file limit. It is raised as in Redis, and divided so that clients cannot use up the descriptors needed for
+//! files, replicas and Sentinel links.
 //!
-//! A server that is its own sentinel shares the limit with it. Both get what they want where the system
-//! allows it; otherwise the sentinel gets an eighth, and the server's clients what is left.
+//! A server shares the limit with its embedded sentinel. Both get their full share if the system allows it. Otherwise
+//! the sentinel gets one eighth, and the server's clients get the rest.
 
 use conf::Settings;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Kept for files, replicas and listeners beside the clients' sockets.
-const KEPT: u64 = 32;
-/// Kept for a sentinel's links to instances.
+/// Descriptors reserved for files, replicas and listeners.
+const RESERVED: u64 = 32;
+/// Descriptors reserved for a sentinel's links to instances.
 const SENTINEL_LINKS: u64 = 1_000;
-/// As many for each group that it watches, if that is more. A group of three takes eight.
+/// Descriptors reserved per monitored group, if that gives a higher total. A group of 3 nodes uses 8.
 const GROUP_LINKS: u64 = 16;
-/// The clients of a sentinel that runs beside a server.
+/// Maximum number of clients of an embedded sentinel.
 pub(crate) const SENTINEL_CLIENTS: u64 = 10_000;
-/// Kept for the pages of a server with `metrics-port`: each takes one for who asks, and one for each node that is asked.
+/// Descriptors reserved for `metrics-port`. A request uses one for the HTTP client and one for each node that is
+/// queried.
 const PAGES: u64 = 128;
-/// The part of a limit that is too low which such a sentinel gets.
+/// If the limit is too low, an embedded sentinel gets the limit divided by this number.
 const SENTINEL_PART: u64 = 8;
 
-/// Who may have how many descriptors.
+/// The division of the file descriptors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
-    /// Clients that the server may have.
+    /// Maximum number of clients of the server.
     pub(crate) clients: u64,
     /// Descriptors for the clients and links of the sentinel.
     pub(crate) sentinel: u64,
 }
 
-/// Lets the process have a descriptor for each of `maxclients`, and for its sentinel if it runs beside
-/// the server, as far as the system allows it.
-pub(crate) fn beside_sentinel(settings: &Settings) -> Shares {
+/// Raises the limit to cover `maxclients` and the embedded sentinel, if any, as far as the system allows. Returns the
+/// shares.
+pub(crate) fn of_server(settings: &Settings) -> Shares {
     let has_sentinel = settings.sentinel_port.get() != 0;
     let sentinel = if has_sentinel { SENTINEL_CLIENTS + SENTINEL_LINKS } else { 0 };
     let clients = settings.maxclients.count();
     let pages = if settings.metrics_port.get() != 0 { PAGES } else { 0 };
-    let limit = raise(clients + sentinel + pages + KEPT);
+    let limit = raise(clients + sentinel + pages + RESERVED);
     share(clients, sentinel, limit.saturating_sub(pages))
 }
 
-/// The same for a sentinel alone that watches so many `groups`. Of its `clients` it may have as many as are left
-/// when each of its links has a descriptor.
+/// Raises the limit for a standalone sentinel that monitors `groups` groups, and returns the shares. Its `clients` are
+/// further limited to the descriptors that its links leave free.
 pub(crate) fn of_sentinel(settings: &Settings, groups: u64) -> Shares {
     let clients = settings.maxclients.count();
     let links = SENTINEL_LINKS.max(groups.saturating_mul(GROUP_LINKS));
-    let limit = raise(clients + links + KEPT);
-    let clients = clients.min(limit.saturating_sub(KEPT)).max(1);
-    Shares { clients, sentinel: limit.saturating_sub(KEPT) }
+    let limit = raise(clients + links + RESERVED);
+    let clients = clients.min(limit.saturating_sub(RESERVED)).max(1);
+    Shares { clients, sentinel: limit.saturating_sub(RESERVED) }
 }
 
 fn share(clients: u64, sentinel: u64, limit: u64) -> Shares {
-    if limit >= clients + sentinel + KEPT {
+    if limit >= clients + sentinel + RESERVED {
         return Shares { clients, sentinel };
     }
     let sentinel = sentinel.min(limit / SENTINEL_PART);
-    let left = limit.saturating_sub(sentinel + KEPT).max(1);
+    let left = limit.saturating_sub(sentinel + RESERVED).max(1);
     Shares { clients: clients.min(left), sentinel }
 }
 
-/// Raises the limit to `wanted`, or as far as it can be raised; gives what it is at least.
+/// Raises the limit to `wanted`, or as far as possible. Returns a lower bound of the resulting limit.
 fn raise(wanted: u64) -> u64 {
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|current| current >= wanted) {
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_links_of_many_groups_leave_room_for_clients() {
+    fn the_links_of_many_groups_leave_descriptors_for_clients() {
         let settings = Settings::default();
         settings.maxclients.set(100);
         for (groups, links) in [(1, 1_000), (200, 3_200)] {

@@ -1,15 +1,17 @@
-//! Who this node is, for life: a small file beside its data.
+//! The node's permanent identity, stored in a small file in the data directory.
 //!
-//!     node  <40 digits>     this node
-//!     group <40 digits>     the replica group it belongs to
-//!     epoch <number>        the highest epoch of a primary it has followed or been
+//! ```text
+//! node  <40 digits>     the ID of this node
+//! group <40 digits>     the ID of its replication group
+//! epoch <number>        the highest epoch of this node as a primary, or of any of its primaries
+//! ```
 //!
-//! Written durably (temporary file, fsync, rename, fsync of the directory) before it is used, and locked as
-//! long as the node runs. If no file can be created, as on a full disk, the existing one is overwritten, so that the
-//! node can still be promoted. Of several servers in one folder the first has `redoubt.id`, the others a file with
-//! their port in its name. Where nothing can be written a node is somebody new at each start.
+//! The file is written durably (temporary file, fsync, rename, fsync of the directory) before it is used, and is locked
+//! while the node runs. If no file can be created, as on a full disk, the existing one is overwritten, so that the node
+//! can still be promoted. If several servers share a directory, the first uses `redoubt.id` and the others use a file
+//! with their port in its name. If the directory is not writable, the node gets a new identity at each start.
 
-use crate::claims;
+use crate::file_locks;
 use base::RunId;
 use base::random::Random;
 use std::fs::{self, File};
@@ -17,37 +19,40 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file's name in its folder.
+/// The name of the identity file.
 const NAME: &str = "redoubt.id";
 
 /// A node's identity.
 #[derive(Debug)]
 pub(crate) struct Identity {
-    /// Where it is kept, if it is, and the lock on that file.
-    kept: Option<(PathBuf, File)>,
-    /// This node.
+    /// The path of the identity file and its lock, or `None` if the identity is not stored.
+    storage: Option<(PathBuf, File)>,
+    /// The node ID.
     pub(crate) node: RunId,
-    /// Its group.
+    /// The ID of the replication group.
     pub(crate) group: RunId,
     /// The highest epoch.
     pub(crate) epoch: u64,
 }
 
 impl Identity {
-    /// The identity kept in `dir` that no other living server has; a new one is made and kept if there is
-    /// none. `port` is that of this server.
+    /// Loads the identity in `dir` that no other running server uses, or creates and stores a new one. `port` is this
+    /// server's port.
     ///
     /// # Errors
-    /// Those of reading; `InvalidData` for a file that is not as drawn above.
+    /// Returns an error if the file cannot be read, and `InvalidData` if it does not have the format above.
     pub(crate) fn load_or_create(dir: &Path, port: i64) -> io::Result<Identity> {
         let own = dir.join(format!("redoubt-{port}.id"));
         let shared = (!own.exists()).then(|| dir.join(NAME));
         for path in shared.into_iter().chain([own]) {
-            match claims::take(&path) {
+            match file_locks::take(&path) {
                 Ok(Some(file)) => return Identity::read(path, file),
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!("This node is new at each start: {}: {error}", path.display());
+                    tracing::warn!(
+                        "Cannot open {}: {error}. This node will get a new identity at each start",
+                        path.display()
+                    );
                     break;
                 }
             }
@@ -55,11 +60,11 @@ impl Identity {
         Ok(Identity::generate(None))
     }
 
-    /// A random identity, stored in `kept` if that is given.
-    pub(crate) fn generate(kept: Option<(PathBuf, File)>) -> Identity {
+    /// Generates a random identity, whose file is `storage` if that is given.
+    pub(crate) fn generate(storage: Option<(PathBuf, File)>) -> Identity {
         let mut random = Random::from_system();
         let (node, group) = (RunId::generate(&mut random), RunId::generate(&mut random));
-        Identity { kept, node, group, epoch: 0 }
+        Identity { storage, node, group, epoch: 0 }
     }
 
     fn read(path: PathBuf, mut file: File) -> io::Result<Identity> {
@@ -73,11 +78,13 @@ impl Identity {
         }
         let mut identity = Identity::generate(Some((path, file)));
         let text = encode(identity.node, identity.group, identity.epoch);
-        if let Some((path, held)) = &mut identity.kept
+        if let Some((path, held)) = &mut identity.storage
             && let Err(error) = replace(path, held, &text)
         {
-            tracing::warn!("This node is new at each start: cannot keep its identity: {error}");
-            identity.kept = None;
+            tracing::warn!(
+                "Cannot save the node identity: {error}. This node will get a new identity at each start"
+            );
+            identity.storage = None;
         }
         Ok(identity)
     }
@@ -85,13 +92,13 @@ impl Identity {
     /// Makes a new group or a higher epoch durable. Within a group, the epoch never decreases.
     ///
     /// # Errors
-    /// A message that names the file and the cause. The identity is unchanged then.
+    /// Returns a message that names the file and the cause. The identity is then unchanged.
     pub(crate) fn advance(&mut self, group: RunId, epoch: u64) -> Result<(), String> {
         if group == self.group && epoch <= self.epoch {
             return Ok(());
         }
         let text = encode(self.node, group, epoch);
-        if let Some((path, held)) = &mut self.kept {
+        if let Some((path, held)) = &mut self.storage {
             let saved = replace(path, held, &text);
             saved.or_else(|error| overwrite(held, &text).map_err(|_| error)).map_err(|error| {
                 let (path, cause) = (path.display(), base::reason(&error));
@@ -120,8 +127,8 @@ fn overwrite(file: &File, text: &str) -> io::Result<()> {
 fn replace(path: &Path, held: &mut File, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("id.tmp");
     let mut file = File::create(&temporary)?;
-    // It must be held by the time that it has the name.
-    claims::lock(&file);
+    // The file must be locked before it is renamed.
+    file_locks::lock(&file);
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
@@ -130,7 +137,7 @@ fn replace(path: &Path, held: &mut File, text: &str) -> io::Result<()> {
     File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn parse(kept: (PathBuf, File), text: &str) -> Option<Identity> {
+fn parse(storage: (PathBuf, File), text: &str) -> Option<Identity> {
     let field = |name: &str| {
         text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ').map(str::trim))
     };
@@ -138,7 +145,7 @@ fn parse(kept: (PathBuf, File), text: &str) -> Option<Identity> {
         node: RunId::parse(field("node")?.as_bytes())?,
         group: RunId::parse(field("group")?.as_bytes())?,
         epoch: field("epoch")?.parse().ok()?,
-        kept: Some(kept),
+        storage: Some(storage),
     })
 }
 
@@ -147,25 +154,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_server_of_a_folder_is_itself_at_every_start() {
+    fn servers_in_one_directory_keep_their_identities_across_restarts() {
         let dir = tempfile::tempdir().unwrap();
         let begin = |port| Identity::load_or_create(dir.path(), port).unwrap();
         let (mut first, second) = (begin(1), begin(2));
         assert_ne!(first.node, second.node);
         first.advance(first.group, 7).unwrap();
         first.advance(first.group, 6).unwrap();
-        // Its lock goes with the new file.
+        // The lock moves to the new file.
         assert_ne!(begin(3).node, first.node);
         let nodes = (first.node, second.node);
         drop((first, second));
-        // Whoever comes first.
+        // The start order does not matter.
         let (second, first) = (begin(2), begin(1));
         assert_eq!((first.node, second.node), nodes);
         assert_eq!(first.epoch, 7);
     }
 
     #[test]
-    fn a_folder_that_cannot_be_written_stops_nobody() {
+    fn an_unwritable_directory_does_not_prevent_startup() {
         let dir = tempfile::tempdir().unwrap();
         let mut identity = Identity::load_or_create(&dir.path().join("absent"), 1).unwrap();
         identity.advance(identity.group, 1).unwrap();

@@ -1,9 +1,11 @@
-//! The log: lines as stock writes them, for people and tools that grep them.
+//! The server log, in the format of Redis so that existing tools can parse it.
 //!
-//!     PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message
+//! ```text
+//! PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message
+//! ```
 //!
-//! ROLE is M (primary), S (replica), X (sentinel); LEVEL is `.` debug, `-` verbose, `*` notice, `#`
-//! warning. The file is opened anew for each line, so that it can be rotated under the server.
+//! ROLE is M (primary), S (replica) or X (sentinel). LEVEL is `.` (debug), `-` (verbose), `*` (notice) or `#`
+//! (warning). The file is reopened for each line, so that it can be rotated while the server runs.
 //!
 //! `log-format` selects one of two structured formats instead, with the fields of Valkey 9.1:
 //!
@@ -28,15 +30,15 @@ use tracing::{Event, Level, Metadata, Subscriber, span};
 static ROLE: AtomicU8 = AtomicU8::new(b'M');
 static SETTINGS: OnceLock<Arc<Settings>> = OnceLock::new();
 
-/// Shows in every line what the process is: `M`, `S` or `X`.
+/// Sets the role shown in every line: `M`, `S` or `X`.
 pub(crate) fn set_role(role: u8) {
     ROLE.store(role, Ordering::Relaxed);
 }
 
-/// Begins to log as `settings` say. Once per process.
+/// Starts logging according to `settings`. Call it once per process.
 ///
 /// # Errors
-/// When the file cannot be opened: nobody would hear of anything.
+/// Returns an error if the log file cannot be opened, because all messages would be lost.
 pub(crate) fn start(settings: &Arc<Settings>) -> io::Result<()> {
     let path = settings.logfile.get();
     if !path.is_empty() {
@@ -45,7 +47,7 @@ pub(crate) fn start(settings: &Arc<Settings>) -> io::Result<()> {
     let _first_wins = SETTINGS.set(Arc::clone(settings));
     // A second start keeps the first subscriber.
     let _ = tracing::subscriber::set_global_default(Lines);
-    // Where a panic was is told to whoever reads the log, and not only to a terminal that nobody may look at.
+    // Write panics to the log as well, because the terminal may be unattended.
     let to_terminal = panic::take_hook();
     panic::set_hook(Box::new(move |bug| {
         tracing::error!("{}", bug.to_string().replace('\n', " "));
@@ -54,12 +56,12 @@ pub(crate) fn start(settings: &Arc<Settings>) -> io::Result<()> {
     Ok(())
 }
 
-/// The least that is logged, as `loglevel` says it.
+/// Returns the current `loglevel`.
 pub(crate) fn level() -> &'static str {
     SETTINGS.get().map_or("notice", |settings| settings.loglevel.get().as_str())
 }
 
-/// Changes that, for as long as the process runs.
+/// Sets `loglevel` until the process exits.
 pub(crate) fn set_level(word: &str) {
     use LogLevel::{Debug, Nothing, Notice, Verbose, Warning};
     let known = [Debug, Verbose, Notice, Warning, Nothing];
@@ -74,7 +76,7 @@ fn open(path: &[u8]) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).open(path)
 }
 
-/// Writes each event as a line. Spans have no place in stock's format, and are not kept.
+/// Writes each event as a line. Spans are ignored, because the Redis format has no field for them.
 struct Lines;
 
 impl Subscriber for Lines {

@@ -1,15 +1,15 @@
-//! The `redoubt` binary: one program under several names.
+//! The `redoubt` multi-call binary.
 //!
-//! Called as `redis-server`, `redis-sentinel`, `redis-cli` or `redis-benchmark` (or their `valkey-`
-//! names) it behaves as that program; called by its own name the first word says what it is to be.
+//! When invoked as `redis-server`, `redis-sentinel`, `redis-cli` or `redis-benchmark` (or their `valkey-` equivalents),
+//! it behaves like that program. When invoked as `redoubt`, the first argument selects the command.
 
 mod check;
-mod claims;
 mod cluster;
 mod companion;
 mod daemon;
+mod debugger;
 mod descriptors;
-mod follow;
+mod file_locks;
 mod forwarder;
 mod identity;
 mod logging;
@@ -32,35 +32,35 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Used by every thread; a server gives it threads of its own if `jemalloc-bg-thread` says so.
+/// The allocator of all threads. A server starts its background threads if `jemalloc-bg-thread` is enabled.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const USAGE: &str = "\
 Usage: redoubt COMMAND [arguments]
 
-  up           a highly available group on this machine: three nodes, each a server and a sentinel
-  server       one server: redoubt server [/path/to/redis.conf] [--option value ...] [-]
-  sentinel     a stand-alone sentinel: redoubt sentinel /path/to/sentinel.conf [--option value ...]
-  cli          the client: redoubt cli [options] [command ...]
-  benchmark    load for a server, and what it takes: redoubt benchmark [options] [command ...]
-  drill        planned failures in a live group, and what they cost: redoubt drill [options] [host:port]
-  doctor       what is wrong with a group or a cluster, and what mends it: redoubt doctor [host:port ...]
-  plan         how large the machines of a group have to be: redoubt plan [options] [host:port | snapshot]
-  backup       keeps a group's data and every change elsewhere: redoubt backup run|list|verify|restore FOLDER
-  exporter     metrics of any Redis server for Prometheus: redoubt exporter [options]
-  operator     keeps groups in Kubernetes as their manifests want them: redoubt operator run
-  check-rdb    whether a snapshot is whole: redoubt check-rdb FILE
-  check-aof    whether an append-only file is whole: redoubt check-aof [--fix] FILE
+  up           Run a local highly available group: three nodes, each with an embedded sentinel
+  server       Run a server: redoubt server [/path/to/redis.conf] [--option value ...] [-]
+  sentinel     Run a standalone sentinel: redoubt sentinel /path/to/sentinel.conf [--option value ...]
+  cli          Command-line client: redoubt cli [options] [command ...]
+  benchmark    Measure throughput and latency: redoubt benchmark [options] [command ...]
+  drill        Inject failures into a live group and measure their impact: redoubt drill [options] [host:port]
+  doctor       Diagnose a replication group or cluster and suggest fixes: redoubt doctor [host:port ...]
+  plan         Estimate the host size for a group: redoubt plan [options] [host:port | snapshot]
+  backup       Continuous backup and point-in-time restore: redoubt backup run|list|verify|restore DIR
+  exporter     Export Prometheus metrics for any Redis server: redoubt exporter [options]
+  operator     Run the Kubernetes operator: redoubt operator run
+  check-rdb    Verify an RDB file: redoubt check-rdb FILE
+  check-aof    Verify or repair an append-only file: redoubt check-aof [--fix] FILE
 
-  --version    print the version
-  --help       print this text
+  --version    Print the version
+  --help       Print this help
 
-Every command answers --help: redoubt up --help. Called as redis-server, redis-sentinel, redis-cli, redis-benchmark,
-redis-check-rdb or redis-check-aof, this program behaves as that one.
+Run 'redoubt COMMAND --help' for the options of a command. When invoked as redis-server, redis-sentinel, redis-cli,
+redis-benchmark, redis-check-rdb or redis-check-aof, this binary behaves like that program.
 ";
 
-/// What the program is to be.
+/// The command to run.
 #[derive(Debug, PartialEq, Eq)]
 enum Role {
     Server,
@@ -119,32 +119,32 @@ fn role_of(name: &str, first: Option<&str>) -> (Role, usize) {
 }
 
 fn main() -> ExitCode {
-    let mut words: Vec<OsString> = std::env::args_os().collect();
-    let program = words.first().map_or("redoubt".into(), |word| word.to_string_lossy());
+    let mut arguments: Vec<OsString> = std::env::args_os().collect();
+    let program = arguments.first().map_or("redoubt".into(), |word| word.to_string_lossy());
     let called_as = program.clone().into_owned();
     let name = Path::new(&*program)
         .file_name()
         .map_or_else(|| "redoubt".to_owned(), |name| name.to_string_lossy().into_owned());
-    let first = words.get(1).map(|word| word.to_string_lossy().into_owned());
+    let first = arguments.get(1).map(|word| word.to_string_lossy().into_owned());
     let (role, skip) = role_of(&name, first.as_deref());
     if matches!(role, Role::Server | Role::Sentinel) {
-        title::make_room(&mut words);
+        title::reserve_space(&mut arguments);
     } else {
         title::hide_passwords();
     }
-    let rest: Vec<OsString> = words.iter().skip(skip).cloned().collect();
+    let rest: Vec<OsString> = arguments.iter().skip(skip).cloned().collect();
     let texts: Vec<String> = rest.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    // As the user has to write it, `redoubt cli` or `redis-cli`.
+    // The command as the user types it: `redoubt cli` or `redis-cli`.
     let name = match &first {
         Some(first) if skip == 2 => format!("{name} {first}"),
         _ => name,
     };
     let option = texts.first().map(String::as_str);
-    if let Some(text) = usage::asked_for(&role, &name, option) {
-        return ExitCode::from(u8::from(say(&text) != 0));
+    if let Some(text) = usage::help_text(&role, &name, option) {
+        return ExitCode::from(u8::from(print_output(&text) != 0));
     }
     if let Some(text) = usage::unknown_option(&role, &name, option) {
-        complain(&text);
+        print_error(&text);
         return ExitCode::FAILURE;
     }
     let code = match role {
@@ -165,30 +165,32 @@ fn main() -> ExitCode {
         Role::Plan => plan::run(&name, &rest),
         Role::Backup => backup::run(&name, &rest),
         Role::Exporter => exporter::run(&name, &rest),
-        Role::Operator => complain(&companion::become_operator(&words[1..])),
+        Role::Operator => print_error(&companion::become_operator(&arguments[1..])),
         Role::Docs => print_docs(texts.first().map(String::as_str)),
-        Role::Version => say(&format!("redoubt {}\n", env!("CARGO_PKG_VERSION"))),
-        Role::Usage => say(USAGE),
-        Role::Unknown(word) => complain(&format!("redoubt: unknown command '{word}'\n\n{USAGE}")),
+        Role::Version => print_output(&format!("redoubt {}\n", env!("CARGO_PKG_VERSION"))),
+        Role::Usage => print_output(USAGE),
+        Role::Unknown(word) => {
+            print_error(&format!("redoubt: unknown command '{word}'\n\n{USAGE}"))
+        }
     };
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
 fn print_docs(which: Option<&str>) -> i32 {
     match which {
-        Some("settings") => say(&conf::markdown()),
-        Some("commands") => say(&commands::markdown()),
-        Some("redoubt.conf") => say(&conf::sample()),
-        _ => complain("redoubt: internal-docs takes 'settings', 'commands' or 'redoubt.conf'\n"),
+        Some("settings") => print_output(&conf::markdown()),
+        Some("commands") => print_output(&commands::markdown()),
+        Some("redoubt.conf") => print_output(&conf::sample()),
+        _ => print_error("redoubt: internal-docs takes 'settings', 'commands' or 'redoubt.conf'\n"),
     }
 }
 
-fn say(text: &str) -> i32 {
+fn print_output(text: &str) -> i32 {
     i32::from(std::io::stdout().write_all(text.as_bytes()).is_err())
 }
 
-fn complain(text: &str) -> i32 {
-    // Nobody can be told that standard error is closed.
+fn print_error(text: &str) -> i32 {
+    // A failure to write to standard error cannot be reported.
     let _ = std::io::stderr().write_all(text.as_bytes());
     1
 }
@@ -198,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_or_the_first_word_decides() {
+    fn binary_name_or_first_argument_selects_the_command() {
         for (name, first, role, skip) in [
             ("redis-server", Some("a.conf"), Role::Server, 1),
             ("valkey-sentinel", None, Role::Sentinel, 1),

@@ -1,16 +1,16 @@
-//! Sends migrating keys to other servers, on threads of its own.
+//! Sends keys to other servers for MIGRATE, on dedicated threads.
 //!
-//! A few threads ([`LANES_MAX`]), made when they are needed, each with its own connections, which it keeps
-//! for a while, and with a worker for the second half of MIGRATE. A migration goes to the lane with the
-//! fewest; so one target that hangs holds back only those that share its lane, by their timeouts.
+//! Up to [`LANES_MAX`] threads (lanes) are started on demand. Each has its own connection cache, and a worker for the
+//! second half of MIGRATE. A migration goes to the lane with the shortest queue, so an unresponsive target delays only
+//! the migrations in the same lane, until its timeout.
 //!
-//! AUTH and SELECT are answered before any key is sent: a key must not land in another database than the
-//! one that was asked for. So is INFO, if a key has another form for Valkey 9.
+//! The replies to AUTH and SELECT are awaited before any key is sent, so that a key never ends up in the wrong
+//! database. The same applies to INFO, if a key needs a different encoding for Valkey 9.
 
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis};
 use engine::Node;
-use engine::migration::{Delivery, Migration, Parcel};
+use engine::migration::{Delivery, Migration, SerializedKey};
 use engine::pipeline::Worker;
 use rdb::payload;
 use std::collections::HashMap;
@@ -22,16 +22,16 @@ use std::time::Duration;
 use wireclient::tls::Connector;
 use wireclient::{Address, Client, ClientError};
 
-/// Threads that send.
+/// Maximum number of sender threads.
 const LANES_MAX: usize = 4;
-/// How long an idle connection is kept.
-const KEPT: Duration = Duration::from_secs(10);
+/// How long an idle connection is cached.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const CONNECTING: &str = "IOERR error or timeout connecting to the client";
 const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
 
-/// The lanes of a server.
+/// The MIGRATE threads of a server.
 #[derive(Debug)]
 pub(crate) struct Migrator {
     node: Weak<Node>,
@@ -45,15 +45,15 @@ struct Lane {
 }
 
 impl Migrator {
-    /// Without lanes, for now.
+    /// Creates the migrator without starting any threads.
     pub(crate) fn new(node: &Arc<Node>) -> Migrator {
         Migrator { node: Arc::downgrade(node), lanes: Mutex::new(Rank::Leaf, Vec::new()) }
     }
 
-    /// Takes a migration on.
+    /// Queues a migration.
     ///
     /// # Errors
-    /// The migration, if there is no thread for it.
+    /// Returns the migration if no thread is available.
     pub(crate) fn begin(&self, migration: Box<Migration>) -> Result<(), Box<Migration>> {
         let mut lanes = self.lanes.lock();
         let is_idle = |lane: &Lane| lane.queued.load(Ordering::Acquire) == 0;
@@ -77,27 +77,30 @@ fn start(node: Arc<Node>, index: usize) -> Option<Lane> {
     let lane = Lane { sender, queued: Arc::clone(&queued) };
     let body = move || {
         let Some(mut worker) = Worker::new(&node) else {
-            return tracing::error!("no seat is left for a thread that migrates keys");
+            return tracing::error!(
+                "Cannot start a MIGRATE thread: all worker slots are in use. \
+                 This is a bug; please report it."
+            );
         };
         serve(&mut worker, &jobs, &queued);
     };
     let started = std::thread::Builder::new().name(format!("migrate-{index}")).spawn(body);
     if let Err(error) = &started {
-        tracing::warn!("cannot start a thread that migrates keys: {error}");
+        tracing::warn!("Cannot start a MIGRATE thread: {error}");
     }
     started.is_ok().then_some(lane)
 }
 
-/// Carries migrations out until there will be no more.
+/// Runs migrations until the channel is closed.
 fn serve(worker: &mut Worker<'_>, jobs: &Receiver<Box<Migration>>, queued: &AtomicUsize) {
-    let mut kept = Connections::default();
+    let mut cached = Connections::default();
     loop {
-        match jobs.recv_timeout(KEPT) {
+        match jobs.recv_timeout(IDLE_TIMEOUT) {
             Ok(migration) => {
                 let delivered =
-                    catch_unwind(AssertUnwindSafe(|| kept.deliver(worker.node(), &migration)));
+                    catch_unwind(AssertUnwindSafe(|| cached.deliver(worker.node(), &migration)));
                 let delivery = delivered.unwrap_or_else(|_| Delivery::failed(READING));
-                kept.publish(worker.node());
+                cached.publish(worker.node());
                 worker.enter();
                 worker.finish_migration(&migration, delivery);
                 worker.leave();
@@ -106,19 +109,19 @@ fn serve(worker: &mut Worker<'_>, jobs: &Receiver<Box<Migration>>, queued: &Atom
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
-        kept.forget_idle();
-        kept.publish(worker.node());
+        cached.forget_idle();
+        cached.publish(worker.node());
     }
 }
 
-/// A connection's peer: where, and as whom.
+/// The host, port and credentials of a connection.
 type Peer = (String, u16, Option<(Option<Vec<u8>>, Vec<u8>)>);
 
 #[derive(Debug)]
-struct Kept {
+struct CachedConnection {
     client: Client,
     db: i64,
-    /// Whether the target is Valkey 9 or later, once that mattered.
+    /// Whether the target is Valkey 9 or later; `None` until this is needed.
     is_valkey: Option<bool>,
     used_at: Millis,
 }
@@ -126,21 +129,21 @@ struct Kept {
 /// The connections of a lane.
 #[derive(Debug, Default)]
 struct Connections {
-    open: HashMap<Peer, Kept>,
-    /// How many of them the node counts.
+    open: HashMap<Peer, CachedConnection>,
+    /// The number of connections last reported to the node.
     published: usize,
 }
 
-/// What stops a delivery.
+/// An error that stops a delivery.
 #[derive(Debug, PartialEq, Eq)]
 enum Failure {
-    /// The connection is of no more use, for this reason; a fresh one may be.
+    /// The connection failed for this reason; a new connection may succeed.
     Lost(&'static str),
-    /// Another attempt would end the same way.
+    /// A retry would fail in the same way.
     Final(String),
 }
 
-fn target_said(text: &str) -> String {
+fn target_error(text: &str) -> String {
     format!("ERR Target instance replied with error: {text}")
 }
 
@@ -160,7 +163,7 @@ fn lost(error: &ClientError, text: &'static str) -> Failure {
 }
 
 impl Connections {
-    /// Lets the node count the connections.
+    /// Updates the node's count of cached connections.
     fn publish(&mut self, node: &Node) {
         let before = std::mem::replace(&mut self.published, self.open.len());
         node.migrate_sockets.fetch_add(self.published, Ordering::Relaxed);
@@ -169,11 +172,11 @@ impl Connections {
 
     fn forget_idle(&mut self) {
         let now = base::clock::monotonic();
-        let kept_ms = u64::try_from(KEPT.as_millis()).unwrap_or(u64::MAX);
-        self.open.retain(|_, kept| now.since(kept.used_at).0 < kept_ms);
+        let idle_timeout_ms = u64::try_from(IDLE_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
+        self.open.retain(|_, cached| now.since(cached.used_at).0 < idle_timeout_ms);
     }
 
-    /// Sends the keys; tells which of them the target has taken.
+    /// Sends the keys, and returns which of them the target accepted.
     fn deliver(&mut self, node: &Node, migration: &Migration) -> Delivery {
         let mut delivery = Delivery::default();
         let encryption = node.settings.tls_cluster.get().then(|| node.tls.connector()).transpose();
@@ -182,14 +185,15 @@ impl Connections {
         let named = HostPort::new(target.host.clone(), target.port);
         let port = node.slots.routes().migrate_ports.get(&named).copied().unwrap_or(target.port);
         let peer = (named.host, port, target.login.clone());
-        // The other node of a cluster does not own the slot yet.
+        // In a cluster, the target does not own the slot yet.
         let verb: &[u8] = if node.slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
         let known = self.open.remove(&peer);
-        let was_kept = known.is_some();
+        let was_cached = known.is_some();
         let mut result =
             self.attempt(encryption.as_ref(), &peer, known, (migration, verb), &mut delivery);
-        // A kept connection may have been closed by the target: nothing has come of it then.
-        if was_kept && matches!(result, Err(Failure::Lost(_))) && delivery == Delivery::default() {
+        // The target may have closed a cached connection. Retry if nothing was delivered.
+        if was_cached && matches!(result, Err(Failure::Lost(_))) && delivery == Delivery::default()
+        {
             result =
                 self.attempt(encryption.as_ref(), &peer, None, (migration, verb), &mut delivery);
         }
@@ -206,54 +210,54 @@ impl Connections {
         &mut self,
         encryption: Option<&Connector>,
         peer: &Peer,
-        kept: Option<Kept>,
+        cached: Option<CachedConnection>,
         (migration, verb): (&Migration, &[u8]),
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
         let target = &migration.target;
         let timeout = Some(Duration::from_millis(target.timeout.0));
-        let mut kept = match kept {
-            Some(kept) => kept,
+        let mut cached = match cached {
+            Some(cached) => cached,
             None => connect(peer, timeout, encryption)?,
         };
-        let client = &mut kept.client;
+        let client = &mut cached.client;
         client.set_timeout(timeout).map_err(|error| writing(&error))?;
-        // Each time anew: the password may not be the right one any more.
+        // Authenticate every time, because the password may no longer be valid.
         match &target.login {
-            Some((Some(user), password)) => ask(client, &[b"AUTH", user, password])?,
-            Some((None, password)) => ask(client, &[b"AUTH", password])?,
+            Some((Some(user), password)) => call_checked(client, &[b"AUTH", user, password])?,
+            Some((None, password)) => call_checked(client, &[b"AUTH", password])?,
             None => {}
         }
-        if kept.db != target.db {
-            ask(client, &[b"SELECT", target.db.to_string().as_bytes()])?;
-            kept.db = target.db;
+        if cached.db != target.db {
+            call_checked(client, &[b"SELECT", target.db.to_string().as_bytes()])?;
+            cached.db = target.db;
         }
-        let differs = |parcel: &Parcel| payload::differs_for_valkey(&parcel.payload);
-        if kept.is_valkey.is_none() && migration.parcels.iter().any(differs) {
-            kept.is_valkey = Some(is_valkey(client)?);
+        let differs = |parcel: &SerializedKey| payload::differs_for_valkey(&parcel.payload);
+        if cached.is_valkey.is_none() && migration.serialized_keys.iter().any(differs) {
+            cached.is_valkey = Some(is_valkey(client)?);
         }
-        for parcel in &migration.parcels {
+        for parcel in &migration.serialized_keys {
             let ttl = parcel.ttl_ms.to_string();
-            let is_theirs = kept.is_valkey == Some(true) && differs(parcel);
+            let is_theirs = cached.is_valkey == Some(true) && differs(parcel);
             let converted = is_theirs.then(|| payload::for_valkey(&parcel.payload)).flatten();
             let payload = converted.as_ref().unwrap_or(&parcel.payload);
-            let mut words = vec![verb, &*parcel.key, ttl.as_bytes(), payload];
-            words.extend(target.replace.then_some(&b"REPLACE"[..]));
-            client.send(&words).map_err(|error| writing(&error))?;
+            let mut arguments = vec![verb, &*parcel.key, ttl.as_bytes(), payload];
+            arguments.extend(target.replace.then_some(&b"REPLACE"[..]));
+            client.send(&arguments).map_err(|error| writing(&error))?;
         }
         client.flush().map_err(|error| writing(&error))?;
-        for parcel in &migration.parcels {
+        for parcel in &migration.serialized_keys {
             let reply = client.receive().map_err(|error| reading(&error))?;
             match reply.as_error() {
                 Some(text) if delivery.error.is_none() => {
-                    delivery.error = Some(target_said(&text));
+                    delivery.error = Some(target_error(&text));
                 }
                 Some(_) => {}
                 None => delivery.taken.push(parcel.key.clone()),
             }
         }
-        kept.used_at = base::clock::monotonic();
-        self.open.insert(peer.clone(), kept);
+        cached.used_at = base::clock::monotonic();
+        self.open.insert(peer.clone(), cached);
         Ok(())
     }
 }
@@ -262,11 +266,11 @@ fn connect(
     (host, port, _): &Peer,
     timeout: Option<Duration>,
     encryption: Option<&Connector>,
-) -> Result<Kept, Failure> {
+) -> Result<CachedConnection, Failure> {
     let address = Address::tcp(&**host, *port);
     let encryption = encryption.map(|connector| (connector, None));
     let client = Client::connect_over(&address, timeout, encryption).map_err(|error| {
-        // Without an error of the system, the name could not be resolved.
+        // An error without an OS error code means that the name could not be resolved.
         let reached_for = match &error {
             ClientError::Connect { source, .. } => {
                 source.raw_os_error().is_some() || source.kind() == std::io::ErrorKind::TimedOut
@@ -275,12 +279,12 @@ fn connect(
         };
         Failure::Final(if reached_for { WRITING } else { CONNECTING }.to_owned())
     })?;
-    Ok(Kept { client, db: 0, is_valkey: None, used_at: base::clock::monotonic() })
+    Ok(CachedConnection { client, db: 0, is_valkey: None, used_at: base::clock::monotonic() })
 }
 
-/// Whether the server is Valkey 9 or later. One that does not tell is taken for Redis.
+/// Returns whether the server is Valkey 9 or later. A server that reports no Valkey version is treated as Redis.
 fn is_valkey(client: &mut Client) -> Result<bool, Failure> {
-    /// The field that only Valkey has, and the first version with a form of its own.
+    /// The INFO field that only Valkey has, and the first version with its own encoding.
     const FIELD: &str = "valkey_version:";
     const VERSION_MIN: u32 = 9;
     client
@@ -293,12 +297,12 @@ fn is_valkey(client: &mut Client) -> Result<bool, Failure> {
     Ok(version.and_then(|version| version.parse::<u32>().ok()).is_some_and(|v| v >= VERSION_MIN))
 }
 
-/// A request that has to succeed before any key is sent.
-fn ask(client: &mut Client, words: &[&[u8]]) -> Result<(), Failure> {
-    client.send(words).and_then(|()| client.flush()).map_err(|error| writing(&error))?;
+/// Sends a request that must succeed before any key is sent.
+fn call_checked(client: &mut Client, arguments: &[&[u8]]) -> Result<(), Failure> {
+    client.send(arguments).and_then(|()| client.flush()).map_err(|error| writing(&error))?;
     let reply = client.receive().map_err(|error| reading(&error))?;
     match reply.as_error() {
-        Some(text) => Err(Failure::Final(target_said(&text))),
+        Some(text) => Err(Failure::Final(target_error(&text))),
         None => Ok(()),
     }
 }

@@ -1,8 +1,8 @@
-//! Host names are looked up on a thread of their own, because a lookup may take seconds and the
-//! sentinel or the cluster bus must go on. With numeric addresses, the default, the thread is never started.
+//! Resolves host names on a dedicated thread, because a lookup may take seconds and must not block the sentinel or the
+//! cluster bus. With IP addresses, the default, the thread is never started.
 //!
-//! Of several addresses of a name the one counts that a connection was made to. Until there is one, the one
-//! behind the last that failed is tried.
+//! If a name has several addresses, the one that accepted a connection is used. Until then, the address after the last
+//! failed one is tried.
 
 use base::{Millis, clock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,50 +11,57 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
-/// Lookups waiting at once; further ones fail and are tried again by the machine.
+/// Maximum number of queued lookups. Further lookups fail, and the state machine retries them.
 const LOOKUPS_MAX: usize = 1_024;
 
-/// How long a start waits for names: they are needed to connect, not to listen.
+/// How long startup waits for lookups. The names are needed only to connect, not to listen.
 const START_WAIT: Millis = Millis(2_000);
 
-type Question<W> = (String, Option<W>);
-type Found<W> = (String, Option<W>, Vec<IpAddr>);
+type LookupRequest<W> = (String, Option<W>);
+type LookupResult<W> = (String, Option<W>, Vec<IpAddr>);
 
-/// What a lookup has given.
+/// The result of a lookup.
 #[derive(Debug)]
-pub(crate) struct Answer<W> {
+pub(crate) struct Resolution<W> {
     pub(crate) host: String,
     pub(crate) number: Option<IpAddr>,
     pub(crate) waiting: Option<W>,
 }
 
-/// Which address of a name is used.
+/// The address selection for a name.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
-    /// The one behind this, which was tried in vain.
+    /// Use the address after this one, which failed.
     After(IpAddr),
     Works(IpAddr),
 }
 
-/// The lookups under way. `W` identifies what waits for a lookup, and is returned with its result.
+/// The lookups in progress. `W` identifies the waiter of a lookup, and is returned with its result.
 pub(crate) struct Resolver<W> {
     thread_name: &'static str,
     /// Wakes the owner's thread when a result is ready.
     wake: Arc<dyn Fn() + Send + Sync>,
-    questions: Option<SyncSender<Question<W>>>,
-    found: Receiver<Found<W>>,
-    find_for: Sender<Found<W>>,
+    questions: Option<SyncSender<LookupRequest<W>>>,
+    found: Receiver<LookupResult<W>>,
+    result_sender: Sender<LookupResult<W>>,
     choices: BTreeMap<String, Choice>,
 }
 
 impl<W: Send + 'static> Resolver<W> {
     pub(crate) fn new(thread_name: &'static str, wake: impl Fn() + Send + Sync + 'static) -> Self {
-        let (find_for, found) = channel();
+        let (result_sender, found) = channel();
         let wake = Arc::new(wake);
-        Resolver { thread_name, wake, questions: None, found, find_for, choices: BTreeMap::new() }
+        Resolver {
+            thread_name,
+            wake,
+            questions: None,
+            found,
+            result_sender,
+            choices: BTreeMap::new(),
+        }
     }
 
-    /// Begins to look up a host. False if that cannot be done now.
+    /// Starts resolving `host`. Returns false if the lookup cannot be queued.
     pub(crate) fn ask(&mut self, host: &str, waiting: Option<W>) -> bool {
         if self.questions.is_none() {
             self.questions = self.start();
@@ -63,12 +70,12 @@ impl<W: Send + 'static> Resolver<W> {
         questions.try_send((host.to_owned(), waiting)).is_ok()
     }
 
-    /// The next lookup that is done.
-    pub(crate) fn answer(&self) -> Option<Answer<W>> {
+    /// Returns the next completed lookup.
+    pub(crate) fn answer(&self) -> Option<Resolution<W>> {
         self.found.try_recv().ok().map(|found| self.choose(found))
     }
 
-    /// Looks up names before anything runs, for [`START_WAIT`] at most. Later answers come as usual.
+    /// Resolves `names` at startup, waiting at most [`START_WAIT`]. Later results are delivered as usual.
     pub(crate) fn look_up(&mut self, names: &BTreeSet<String>) -> Vec<(String, IpAddr)> {
         let deadline = clock::monotonic() + START_WAIT;
         let asked = names.iter().filter(|name| self.ask(name, None)).count();
@@ -76,26 +83,26 @@ impl<W: Send + 'static> Resolver<W> {
         for _ in 0..asked {
             let left = Duration::from_millis(deadline.since(clock::monotonic()).0);
             let Ok(found) = self.found.recv_timeout(left) else { break };
-            let Answer { host, number, .. } = self.choose(found);
+            let Resolution { host, number, .. } = self.choose(found);
             numbers.extend(number.map(|number| (host, number)));
         }
         numbers
     }
 
-    /// A connection to this address of a name was made.
+    /// Records a successful connection to this address of `host`.
     pub(crate) fn works(&mut self, host: &str, number: IpAddr) {
         self.choices.insert(host.to_owned(), Choice::Works(number));
     }
 
-    /// A connection to this address of a name could not be made. However many fail there, one step is taken:
-    /// an instance has two.
+    /// Records a failed connection to this address of `host`. Repeated failures advance the selection only once,
+    /// because an instance has two links.
     pub(crate) fn fails(&mut self, host: &str, number: IpAddr) {
         if !matches!(self.choices.get(host), Some(Choice::Works(_))) {
             self.choices.insert(host.to_owned(), Choice::After(number));
         }
     }
 
-    fn choose(&self, (host, waiting, numbers): Found<W>) -> Answer<W> {
+    fn choose(&self, (host, waiting, numbers): LookupResult<W>) -> Resolution<W> {
         let chosen = match self.choices.get(&host) {
             Some(Choice::Works(works)) => numbers.iter().find(|number| *number == works),
             // An address may be listed twice.
@@ -106,19 +113,19 @@ impl<W: Send + 'static> Resolver<W> {
             None => None,
         };
         let number = chosen.or(numbers.first()).copied();
-        Answer { host, number, waiting }
+        Resolution { host, number, waiting }
     }
 
-    fn start(&self) -> Option<SyncSender<Question<W>>> {
-        let (sender, questions) = sync_channel::<Question<W>>(LOOKUPS_MAX);
-        let (find_for, wake) = (self.find_for.clone(), Arc::clone(&self.wake));
+    fn start(&self) -> Option<SyncSender<LookupRequest<W>>> {
+        let (sender, questions) = sync_channel::<LookupRequest<W>>(LOOKUPS_MAX);
+        let (result_sender, wake) = (self.result_sender.clone(), Arc::clone(&self.wake));
         let thread = std::thread::Builder::new().name(self.thread_name.to_owned());
-        // The thread ends when the driver, and with it the sender, is gone.
+        // The thread exits when the driver drops the sender.
         let started = thread.spawn(move || {
             for (host, waiting) in questions {
                 let found = (host.as_str(), 0).to_socket_addrs();
                 let numbers = found.map(|found| found.map(|at| at.ip()).collect());
-                if find_for.send((host, waiting, numbers.unwrap_or_default())).is_err() {
+                if result_sender.send((host, waiting, numbers.unwrap_or_default())).is_err() {
                     return;
                 }
                 wake();
@@ -133,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_works_is_kept_and_one_that_does_not_is_passed_over() {
+    fn a_working_address_is_reused_and_a_failed_one_is_skipped() {
         let mut resolver = Resolver::new("dns", || ());
         let numbers: Vec<IpAddr> =
             ["::1", "127.0.0.1", "127.0.0.1", "127.0.0.2"].map(|text| text.parse().unwrap()).into();

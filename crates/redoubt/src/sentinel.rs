@@ -1,13 +1,13 @@
-//! The driver of the sentinel machine: one thread that owns its listener, its links and its file.
+//! The driver of the Sentinel state machine: one thread that owns the listener, the links and the state file.
 //!
-//! Embedded beside a server or alone, it is the same thread: it takes no keyspace lock, probes
-//! its own server over TCP like any other instance, and remembers what it learned in a file of its
-//! own. Embedded, that file is `sentinel-PORT.conf` in the data directory and goes before the `sentinel`
-//! lines of redis.conf, which has another writer, except for what was changed there since; alone, it is
-//! the configuration file itself, whose other lines stay as they are.
+//! Embedded and standalone sentinels use the same thread. It takes no keyspace lock, monitors its own server over TCP
+//! like any other instance, and persists its state in a file. For an embedded sentinel, that file is
+//! `sentinel-PORT.conf` in the data directory, because the server writes redis.conf. It overrides the `sentinel` lines
+//! of redis.conf, except for lines changed since it was written. A standalone sentinel uses its configuration file, and
+//! preserves the other lines in it.
 //!
-//! The machine's actions are performed in order (see the crate's README): a `Persist` that cannot be
-//! made durable is reported to the machine before anything behind it happens.
+//! The state machine's actions are performed in order (see the crate's README). A failed `Persist` is reported to the
+//! state machine before any later action is performed.
 
 mod client;
 mod configured;
@@ -30,7 +30,7 @@ use conf::TlsClientUser;
 pub(crate) use configured::configured;
 use driver::Driver;
 pub(crate) use encode::from_value;
-use engine::vigil::Vigil;
+use engine::stale_primary::StalePrimaryGuard;
 use net::Listener;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fs::{Access, access};
@@ -44,78 +44,79 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use thiserror::Error;
-use transport::tls::Keeper;
+use transport::tls::SharedTlsConfig;
 pub(crate) use users::{UserConfig, commands};
 
-/// How the thread ended.
+/// The reason that the thread exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// [`Handle::stop`] was called.
     Stopped,
     /// A client sent SHUTDOWN.
     Shutdown,
-    /// `SENTINEL SIMULATE-FAILURE` struck: the process is to end with status 99, at once.
+    /// `SENTINEL SIMULATE-FAILURE` was triggered. The process must exit immediately with status 99.
     Crash,
-    /// The thread could not go on; the log says why.
+    /// The thread failed, and has logged the cause.
     Failed,
 }
 
-/// What a sentinel is started with.
+/// The startup options of a sentinel.
 #[allow(clippy::struct_excessive_bools, reason = "each is one independent switch")]
 pub(crate) struct Options {
-    /// Addresses to listen on, as `bind` writes them (`-` before an address that may be missing,
-    /// `*` and `::*` for all). Empty for all.
+    /// Addresses to listen on, in the syntax of `bind`: `-` marks an optional address, and `*` and `::*` are wildcards.
+    /// If empty, the sentinel listens on all addresses.
     pub(crate) bind: Vec<String>,
-    /// The port; 0 lets the system choose.
+    /// The port to listen on; 0 lets the system choose.
     pub(crate) port: u16,
-    /// Whether TLS is spoken there.
+    /// Whether the port uses TLS.
     pub(crate) is_encrypted: bool,
-    /// What else it listens on: a unix socket, another port.
+    /// Additional listeners: a Unix socket or a second port.
     pub(crate) others: Vec<Listener>,
-    /// The certificates and rules of encrypted connections.
-    pub(crate) tls: Arc<Keeper>,
-    /// Whether its links to instances are encrypted.
+    /// The TLS certificates and configuration.
+    pub(crate) tls: Arc<SharedTlsConfig>,
+    /// Whether the links to instances use TLS.
     pub(crate) encrypts_links: bool,
-    /// What the user has configured.
+    /// The user's configuration.
     pub(crate) config: Config,
-    /// The file that remembers the state.
+    /// The path of the state file.
     pub(crate) state: PathBuf,
-    /// True if the state file is also what `config` was read from (a stand-alone sentinel).
+    /// Whether `config` was read from the state file, as in a standalone sentinel.
     pub(crate) state_is_configuration: bool,
-    /// Who may come in.
+    /// The ACL users.
     pub(crate) users: UserConfig,
     /// The field of a client's certificate that names its user.
     pub(crate) users_by: TlsClientUser,
-    /// Refuse clients from elsewhere while there is no password. An embedded sentinel uses its server's setting instead.
+    /// Rejects non-loopback clients while no password is set. An embedded sentinel uses its server's setting instead.
     pub(crate) protected_mode: bool,
-    /// Clients served at once, if each of the sentinel's own links has a descriptor besides.
+    /// Maximum number of clients, provided that enough descriptors remain for the sentinel's links.
     pub(crate) clients_max: usize,
     /// Descriptors for clients and links together.
     pub(crate) descriptors: usize,
-    /// Seconds after which an idle client is closed, unless it has subscribed; 0 for never.
+    /// Seconds after which an idle client without subscriptions is disconnected; 0 disables the timeout.
     pub(crate) timeout_s: u64,
-    /// The period of TCP keepalive probes to clients; 0 sends none.
+    /// Seconds between TCP keepalive probes to clients; 0 disables them.
     pub(crate) keepalive_s: u64,
-    /// Where its own connections come from, if this machine has one of these addresses.
+    /// Source addresses for outgoing connections, used if this host has one of them.
     pub(crate) sources: Vec<IpAddr>,
-    /// The service manager of the process, as INFO shows it.
+    /// The service manager of the process, as reported by INFO.
     pub(crate) supervised_by: &'static str,
-    /// Old and new names of commands; one whose new name is empty is not served.
+    /// Original and new command names. An empty new name disables the command.
     pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The server beside it is told in each turn whether the sentinel knows who the primary is.
-    pub(crate) vigil: Option<Arc<Vigil>>,
-    /// Called by the thread when it ends.
+    /// The embedding server's stale-primary guard, which each iteration notifies if the sentinel has confirmed the
+    /// primary.
+    pub(crate) primary_guard: Option<Arc<StalePrimaryGuard>>,
+    /// Called by the thread when it exits.
     pub(crate) on_exit: Option<Box<dyn FnOnce(Exit) + Send>>,
 }
 
 impl Options {
-    /// A sentinel inside a server: its state goes to `sentinel-PORT.conf` in `dir`.
+    /// Returns the options of an embedded sentinel, whose state file is `sentinel-PORT.conf` in `dir`.
     pub(crate) fn embedded(dir: &Path, port: u16, config: Config) -> Options {
         let state = dir.join(format!("sentinel-{port}.conf"));
         Options { state, state_is_configuration: false, ..Options::standalone(dir, port, config) }
     }
 
-    /// True if a client at `ip` is turned away by protected mode.
+    /// Returns whether protected mode rejects a client at `ip`.
     pub(crate) fn refuses(&self, ip: IpAddr) -> bool {
         let server = self.users.server.as_ref();
         server.map_or(self.protected_mode, ServerUsers::is_loopback_only)
@@ -123,7 +124,7 @@ impl Options {
             && !ip.to_canonical().is_loopback()
     }
 
-    /// A sentinel alone: its state is written to the configuration file at `path`.
+    /// Returns the options of a standalone sentinel, whose state is written to the configuration file at `path`.
     pub(crate) fn standalone(path: &Path, port: u16, config: Config) -> Options {
         Options {
             bind: Vec::new(),
@@ -145,48 +146,48 @@ impl Options {
             sources: Vec::new(),
             supervised_by: "no",
             renamed: Vec::new(),
-            vigil: None,
+            primary_guard: None,
             on_exit: None,
         }
     }
 }
 
-/// Why a sentinel did not start.
+/// An error that prevents a sentinel from starting.
 #[derive(Debug, Error)]
 pub(crate) enum StartError {
-    /// The users.
+    /// The ACL configuration is invalid.
     #[error("Aborting Redoubt startup because of ACL errors: {0}")]
     Users(String),
-    /// A line of the state file.
+    /// A line of the state file is invalid.
     #[error("{}, at line {line_number}: {error}", path.display())]
     State {
-        /// The file.
+        /// The path of the state file.
         path: PathBuf,
-        /// Which of its lines.
+        /// The number of the invalid line.
         line_number: usize,
-        /// Why.
+        /// The parse error.
         error: ConfigError,
     },
     /// The state file cannot be read or written.
     #[error("Sentinel config file {} is not writable: {}. Exiting...", path.display(), base::reason(error))]
     File {
-        /// The file.
+        /// The path of the state file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         error: std::io::Error,
     },
-    /// The address cannot be listened on.
+    /// Listening on an address failed.
     #[error("Failed listening on port {port} (sentinel), {address}: {error}")]
     Listen {
-        /// The address.
+        /// The bind address.
         address: String,
-        /// The port.
+        /// The TCP port.
         port: u16,
-        /// What the system says.
+        /// The I/O error.
         error: std::io::Error,
     },
-    /// The system gives no descriptors or no thread.
-    #[error("the sentinel's thread cannot start: {0}")]
+    /// A file descriptor or the thread cannot be created.
+    #[error("Cannot start the sentinel thread: {0}")]
     System(#[from] std::io::Error),
 }
 
@@ -195,18 +196,19 @@ pub(crate) enum StartError {
 pub(crate) struct Handle {
     thread: JoinHandle<Exit>,
     signal: Signal,
-    leaving: Sender<Leaving>,
+    switchover: Sender<SwitchoverRequest>,
     addresses: Vec<SocketAddr>,
 }
 
-/// A server's wish to hand its role over before it ends. Dropped when that has happened, or cannot.
+/// A server's request for a switchover before shutdown. It is dropped when the switchover has finished or is
+/// impossible.
 #[derive(Debug)]
-struct Leaving {
+struct SwitchoverRequest {
     server: RunId,
     _waits: Sender<()>,
 }
 
-/// How other threads reach the driver.
+/// A handle that lets other threads wake or stop the driver.
 #[derive(Clone, Debug)]
 pub(crate) struct Signal {
     wake: Arc<OwnedFd>,
@@ -219,13 +221,13 @@ impl Signal {
         Ok(Signal { wake: Arc::new(wake), stop: Arc::new(AtomicBool::new(false)) })
     }
 
-    /// Makes the driver look at its flags and channels.
+    /// Wakes the driver to check its flags and channels.
     pub(crate) fn wake(&self) {
         // A full counter means that a wake-up is pending already.
         let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
     }
 
-    /// Asks the driver to end.
+    /// Signals the driver to stop.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
         self.wake();
@@ -233,69 +235,69 @@ impl Signal {
 }
 
 impl Handle {
-    /// Where it listens.
+    /// Returns the listening addresses.
     pub(crate) fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// True once the thread has ended.
+    /// Returns whether the thread has exited.
     #[cfg(test)]
     pub(crate) fn is_finished(&self) -> bool {
         self.thread.is_finished()
     }
 
-    /// Has the server with this run id hand its role over, if it is a primary. What comes back is disconnected as soon
-    /// as there is nothing more to wait for.
+    /// Starts a switchover if the server with this run ID is a primary. The returned channel is disconnected as soon as
+    /// there is nothing more to wait for.
     pub(crate) fn hand_over(&self, server: RunId) -> Receiver<()> {
         let (waits, over) = channel();
-        // A thread that has ended drops it, too.
-        let _ = self.leaving.send(Leaving { server, _waits: waits });
+        // If the thread has exited, the request is dropped as well.
+        let _ = self.switchover.send(SwitchoverRequest { server, _waits: waits });
         self.signal.wake();
         over
     }
 
-    /// A way to stop the sentinel from another thread, while this handle waits.
+    /// Returns a handle that stops the sentinel from another thread while this handle is waiting.
     pub(crate) fn signal(&self) -> Signal {
         self.signal.clone()
     }
 
-    /// Ends the thread and waits for it.
+    /// Stops the thread and waits for it to exit.
     pub(crate) fn stop(self) -> Exit {
         self.signal.stop();
         self.wait()
     }
 
-    /// Waits until the thread ends.
+    /// Waits until the thread exits.
     pub(crate) fn wait(self) -> Exit {
         self.thread.join().unwrap_or(Exit::Failed)
     }
 }
 
-/// Starts a sentinel. When this returns it listens, and its identity is on disk.
+/// Starts a sentinel. On return, it is listening and its identity is on disk.
 ///
 /// # Errors
 /// See [`StartError`].
 pub(crate) fn start(options: Options) -> Result<Handle, StartError> {
     let (config, file) = with_state(&options)?;
     let signal = Signal::new()?;
-    let (leaving, asked) = channel();
-    if let Some(vigil) = &options.vigil {
+    let (switchover, requests) = channel();
+    if let Some(primary_guard) = &options.primary_guard {
         let signal = signal.clone();
-        vigil.set_nudge_of_sentinel(Box::new(move || signal.wake()));
+        primary_guard.set_sentinel_waker(Box::new(move || signal.wake()));
     }
-    let driver = Driver::new(options, config, file, (signal.clone(), asked))?;
+    let driver = Driver::new(options, config, file, (signal.clone(), requests))?;
     let addresses = driver.addresses();
     let thread = std::thread::Builder::new().name("sentinel".to_owned());
     let thread = thread.spawn(move || driver.run())?;
-    Ok(Handle { thread, signal, leaving, addresses })
+    Ok(Handle { thread, signal, switchover, addresses })
 }
 
-/// The configuration with the remembered state laid over it, and the file to remember in.
+/// Returns the configuration merged with the saved state, and the state file.
 fn with_state(options: &Options) -> Result<(Config, StateFile), StartError> {
     let (path, configured) = (&options.state, options.config.clone());
     let file_error = |error| StartError::File { path: path.clone(), error };
     if options.state_is_configuration {
-        // Replacing a file needs no right to write it; whoever withheld that did not want it changed.
+        // Replacing a file does not require write permission on it, but a read-only file is not meant to change.
         access(path, Access::WRITE_OK).map_err(|error| file_error(error.into()))?;
         return Ok((configured, StateFile::shared(path.clone())));
     }
@@ -304,11 +306,11 @@ fn with_state(options: &Options) -> Result<(Config, StateFile), StartError> {
     Ok((configured.overlay(state, then.as_ref()), file))
 }
 
-/// What the file at `path` holds, of a sentinel beside a server: the state, and what redis.conf said when
-/// it was written, if that is known.
+/// Reads the state file of an embedded sentinel. Returns the state, and the redis.conf configuration at the time of
+/// writing if the file records it.
 ///
 /// # Errors
-/// The file cannot be read, or one of its lines is refused.
+/// Returns an error if the file cannot be read or contains an invalid line.
 pub(crate) fn remembered(path: &Path) -> Result<(Config, Option<Config>), StartError> {
     let file_error = |error| StartError::File { path: path.to_owned(), error };
     let remembered = state::read(path).map_err(file_error)?;
@@ -318,15 +320,16 @@ pub(crate) fn remembered(path: &Path) -> Result<(Config, Option<Config>), StartE
         line_number: numbers.get(index).copied().unwrap_or_default(),
         error,
     })?;
-    // A note that cannot be read is as good as none.
+    // An invalid record of redis.conf is treated as absent.
     let then = remembered.configured.and_then(|lines| Config::parse_state(&lines).ok());
     Ok((state, then))
 }
 
-/// Writes that file while the sentinel rests: `state` is what it knows, `configured` what redis.conf says.
+/// Writes the state file of an embedded sentinel that is not running. `configured` is the configuration from
+/// redis.conf.
 ///
 /// # Errors
-/// What the system says.
+/// Returns an error if the file cannot be written.
 pub(crate) fn remember(path: &Path, configured: &Config, state: &Config) -> std::io::Result<()> {
     StateFile::own(path.to_owned(), configured).write(&state.to_state())
 }

@@ -1,8 +1,9 @@
-//! `redoubt server`: from the command line to the last byte saved.
+//! `redoubt server`: the server's lifecycle, from the command line to the final save.
 //!
-//! Order of a start: configuration, directory, log, the ports (bound, but deaf), the claim on the data's files,
-//! the sentinel if there is one, the question to the sentinels who may serve ([`guard`]), then the ports listen,
-//! loops (answering LOADING), data, replication, service. A stop goes back the same way, saving between.
+//! Startup order: load the configuration, enter the directory, open the log, bind the ports without listening, lock the
+//! data files, start the embedded sentinel if any, and query the sentinels for this node's role ([`guard`]). Then
+//! listen, start the event loops (which reply with LOADING), load the data, start replication and serve clients.
+//! Shutdown reverses these steps, and saves the data in between.
 
 mod banner;
 mod data;
@@ -28,12 +29,12 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Runs the program; gives its exit code.
+/// Runs the server, and returns its exit code.
 ///
-/// `name` is what it was called as.
+/// `name` is the name under which the binary was invoked.
 pub(crate) fn main(name: &str, arguments: &[String], sentinel: bool) -> i32 {
     match arguments.first().map(String::as_str) {
-        Some("-v" | "--version") => return crate::say(&banner::version_line()),
+        Some("-v" | "--version") => return crate::print_output(&banner::version_line()),
         Some("--check-config") => return check_config(&arguments[1..], sentinel),
         _ => {}
     }
@@ -46,33 +47,33 @@ pub(crate) fn main(name: &str, arguments: &[String], sentinel: bool) -> i32 {
         Ok(Some(ready)) if ready.loaded.sentinel_mode => sentinel_mode::run(&ready),
         Ok(Some(ready)) => start::run(&ready),
         Ok(None) => 0,
-        Err(text) => crate::complain(&format!("{text}\n")),
+        Err(text) => crate::print_error(&format!("{text}\n")),
     }
 }
 
-/// A configuration whose process is set up: directory, session, log.
-pub(crate) struct Ready {
+/// A configuration whose process is set up: working directory, session and log.
+pub(crate) struct PreparedConfig {
     pub(crate) settings: Arc<Settings>,
-    pub(crate) loaded: LoadedRest,
+    pub(crate) loaded: ConfigExtras,
     pub(crate) title: Arc<Title>,
     pub(crate) start: StartOptions,
     pub(crate) supervisor: Supervisor,
 }
 
-/// What a configuration says besides its settings.
-pub(crate) struct LoadedRest {
+/// The parts of a configuration other than its settings.
+pub(crate) struct ConfigExtras {
     pub(crate) path: Option<PathBuf>,
     pub(crate) sentinel_mode: bool,
     pub(crate) sentinel: sentinel::Config,
     pub(crate) users: Vec<UserLine>,
     pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
-    pub(crate) says_io_threads: bool,
+    pub(crate) has_io_threads: bool,
 }
 
-/// Goes to `dir`, whose absolute path that is from then on, as stock shows and writes it.
+/// Changes to `dir`, and replaces the setting with the absolute path, as Redis does.
 ///
 /// # Errors
-/// Those of the system.
+/// Returns an error if the working directory cannot be changed or read.
 fn enter_directory(settings: &Settings) -> io::Result<()> {
     let dir = settings.dir.string();
     if !dir.is_empty() {
@@ -83,16 +84,16 @@ fn enter_directory(settings: &Settings) -> io::Result<()> {
     Ok(())
 }
 
-/// A configuration with what other parts have read of it.
-struct Configured {
+/// A loaded configuration with its parsed `sentinel` and `user` lines.
+struct ParsedConfig {
     loaded: Loaded,
     sentinel: sentinel::Config,
     users: Vec<UserLine>,
-    /// What came from standard input, if it was asked for.
+    /// The configuration read from standard input, if requested.
     stdin: Option<String>,
 }
 
-fn load(arguments: &[String], sentinel: bool) -> Result<Configured, String> {
+fn load(arguments: &[String], sentinel: bool) -> Result<ParsedConfig, String> {
     let (mut request, wants_stdin) = LoadRequest::from_command_line(arguments);
     request.sentinel_mode |= sentinel;
     if wants_stdin {
@@ -104,14 +105,14 @@ fn load(arguments: &[String], sentinel: bool) -> Result<Configured, String> {
     let loaded = Settings::load(&request).map_err(|error| error.to_string())?;
     let sentinel = sentinel::configured(&loaded).map_err(|error| error.to_string())?;
     let users = users::lines(&loaded).map_err(|error| error.to_string())?;
-    Ok(Configured { loaded, sentinel, users, stdin: request.stdin })
+    Ok(ParsedConfig { loaded, sentinel, users, stdin: request.stdin })
 }
 
 fn read_stdin() -> io::Result<String> {
     let mut bytes = Vec::new();
     io::stdin().read_to_end(&mut bytes)?;
     let text = base::text::plain(&bytes).map_err(io::Error::other)?;
-    String::from_utf8(text).map_err(|_| io::Error::other("it is not UTF-8"))
+    String::from_utf8(text).map_err(|_| io::Error::other("the input is not valid UTF-8"))
 }
 
 fn check_config(arguments: &[String], sentinel: bool) -> i32 {
@@ -124,33 +125,31 @@ fn check_config(arguments: &[String], sentinel: bool) -> i32 {
                 .map(|warning| format!("WARNING: {warning}\n"))
                 .collect();
             let warnings = warnings.concat();
-            crate::say(&format!("{warnings}configuration is valid\n"))
+            crate::print_output(&format!("{warnings}configuration is valid\n"))
         }
-        Err(text) => crate::complain(&format!("{text}\n")),
+        Err(text) => crate::print_error(&format!("{text}\n")),
     }
 }
 
-/// Goes to the data directory and, if asked to, into the background. `None` if this process has
-/// handed over to the daemon.
+/// Daemonizes if configured, enters the data directory and starts logging. Returns `None` if this process has started
+/// the daemon and should exit.
 fn prepare(
     name: &str,
-    configured: Configured,
+    configured: ParsedConfig,
     start: StartOptions,
-) -> Result<Option<Ready>, String> {
-    let Configured { loaded, sentinel, users, stdin } = configured;
+) -> Result<Option<PreparedConfig>, String> {
+    let ParsedConfig { loaded, sentinel, users, stdin } = configured;
     let path = loaded.path.clone();
-    let says_io_threads = loaded.says("io-threads");
+    let has_io_threads = loaded.is_set("io-threads");
     let settings = Arc::new(loaded.settings);
     let supervisor = Supervisor::find(settings.supervised.get(), |name| std::env::var_os(name));
     if settings.daemonize.get() && !supervisor.is_there() && !daemon::is_daemon() {
-        // The daemon reads it once more.
+        // The daemon reads the configuration again.
         if path.as_ref().is_some_and(|path| !path.is_file()) {
-            return Err("daemonize needs a configuration that can be read twice".to_owned());
+            return Err("Cannot daemonize: the configuration is not a regular file".to_owned());
         }
         let spawned = daemon::spawn(stdin.as_deref());
-        return spawned
-            .map(|()| None)
-            .map_err(|error| format!("cannot go into the background: {error}"));
+        return spawned.map(|()| None).map_err(|error| format!("Cannot daemonize: {error}"));
     }
     enter_directory(&settings).map_err(|error| {
         format!("Can't chdir to '{}': {}", settings.dir.string(), base::reason(&error))
@@ -159,7 +158,7 @@ fn prepare(
         .map_err(|error| format!("Can't open the log file: {}", base::reason(&error)))?;
     signals::ignore_hangups().map_err(|error| format!("cannot ignore SIGHUP: {error}"))?;
     logging::set_role(if loaded.sentinel_mode { b'X' } else { b'M' });
-    supervisor.greet();
+    supervisor.announce();
     banner::announce(&settings, path.as_deref(), loaded.sentinel_mode);
     for warning in &loaded.warnings {
         tracing::warn!("WARNING: {warning}");
@@ -167,18 +166,18 @@ fn prepare(
     let mode = if loaded.sentinel_mode { "[sentinel]" } else { "" };
     let title = Title { name: name.to_owned(), config: path.clone(), mode };
     title.show(&settings);
-    let rest = LoadedRest {
+    let rest = ConfigExtras {
         path,
         sentinel_mode: loaded.sentinel_mode,
         sentinel,
         users,
         renamed: loaded.renamed,
-        says_io_threads,
+        has_io_threads,
     };
-    Ok(Some(Ready { settings, loaded: rest, title: Arc::new(title), start, supervisor }))
+    Ok(Some(PreparedConfig { settings, loaded: rest, title: Arc::new(title), start, supervisor }))
 }
 
-/// Where the number of the process is written, if anywhere.
+/// Returns the path of the PID file, if there is one.
 fn pid_path(settings: &Settings) -> Option<String> {
     match settings.pidfile.string() {
         path if !path.is_empty() => Some(path),
@@ -186,7 +185,7 @@ fn pid_path(settings: &Settings) -> Option<String> {
     }
 }
 
-/// Writes the process's number where the settings want it. Only once nothing can be another server's.
+/// Writes the PID file. Call it only after checking that no other server uses the same port or files.
 fn write_pid_file(settings: &Settings) -> Option<daemon::PidFile> {
     let path = pid_path(settings)?;
     daemon::PidFile::create(Path::new(&path))
@@ -194,14 +193,15 @@ fn write_pid_file(settings: &Settings) -> Option<daemon::PidFile> {
         .ok()
 }
 
-/// The words of `bind`.
+/// Returns the addresses in `bind`.
 pub(crate) fn addresses(settings: &Settings) -> Vec<String> {
     let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
     settings.bind.get().iter().map(text).collect()
 }
 
-/// Writes to standard error when there is no log yet; nobody can be told that it is closed.
-pub(crate) fn last_words(text: &str) {
+/// Reports a fatal error in the log, and on standard error in case there is no log yet. A write failure cannot be
+/// reported.
+pub(crate) fn report_fatal(text: &str) {
     tracing::error!("{text}");
     let _ = writeln!(std::io::stderr(), "{text}");
 }

@@ -1,12 +1,12 @@
-//! The service manager that has started this process, and what it is told.
+//! Notifies the service manager that started this process.
 //!
-//! systemd hands over a socket in `NOTIFY_SOCKET`, a path or `@` and an abstract name, and takes datagrams of
-//! `NAME=value` lines. upstart takes a process that stops itself for ready, and lets it go on. Under either of them
-//! the process stays in the foreground, whatever `daemonize` says.
+//! systemd passes a socket in `NOTIFY_SOCKET`, either a path or `@` and an abstract name, and receives datagrams of
+//! `NAME=value` lines. upstart considers a process ready when it stops itself, and then resumes it. Under either
+//! manager the process stays in the foreground, regardless of `daemonize`.
 //!
-//! A start or a stop may take longer than the unit allows: while one is under way, [`Busy`] asks for more time again
-//! and again. `STOPPING=1` is said only when nothing can come between any more: systemd ends a service that has said
-//! it and stays, and a stop whose last save fails does stay.
+//! Startup or shutdown may take longer than the unit allows, so [`TimeoutExtension`] repeatedly extends the timeout. `STOPPING=1`
+//! is sent only when the exit is certain. systemd kills a service that keeps running after sending it, and the server
+//! keeps running if its final save fails.
 //!
 //! Source: `sd_notify(3)`; upstart cookbook, "expect stop"; Redis documentation, "redis.conf".
 
@@ -22,32 +22,32 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// How often a manager hears that work goes on.
+/// Interval between timeout extensions.
 const EXTEND_EVERY: Duration = Duration::from_secs(10);
-/// How long it may be silent then, in microseconds.
+/// The length of each extension, in microseconds.
 const EXTEND_BY_US: u64 = 60_000_000;
-/// How long a manager may take to read what it must know.
+/// The timeout for sending a required notification.
 const SEND_MAX: Duration = Duration::from_secs(5);
 
-/// The name of nobody.
-const NOBODY: &str = "no";
+/// The name reported if the process is not supervised.
+const UNSUPERVISED: &str = "no";
 
-/// Who supervises this process.
+/// The service manager of this process.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Supervisor {
-    /// Nobody who wants to be told.
+    /// No service manager expects notifications.
     #[default]
-    Nobody,
-    /// The one that `supervised` names has left no sign of itself.
+    Unsupervised,
+    /// The manager that `supervised` specifies was not found. Contains the warning to log.
     Missing(&'static str),
     /// upstart.
     Upstart,
-    /// systemd, which listens here.
+    /// systemd, with its notification socket.
     Systemd(Arc<UnixDatagram>),
 }
 
 impl Supervisor {
-    /// The one that `supervised` names, if the environment knows of it.
+    /// Detects the manager that `supervised` specifies, using the environment.
     pub(crate) fn find(
         supervised: Supervised,
         variable: impl Fn(&str) -> Option<OsString>,
@@ -72,49 +72,49 @@ impl Supervisor {
             (Supervised::Systemd, _, None) => {
                 Supervisor::Missing("systemd supervision error: NOTIFY_SOCKET not found!")
             }
-            _ => Supervisor::Nobody,
+            _ => Supervisor::Unsupervised,
         }
     }
 
-    /// Whether the process must stay in the foreground.
+    /// Returns whether the process is supervised, and must therefore stay in the foreground.
     pub(crate) fn is_there(&self) -> bool {
-        self.name() != NOBODY
+        self.name() != UNSUPERVISED
     }
 
-    /// What INFO says of it.
+    /// Returns the manager's name, as reported by INFO.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Supervisor::Nobody | Supervisor::Missing(_) => NOBODY,
+            Supervisor::Unsupervised | Supervisor::Missing(_) => UNSUPERVISED,
             Supervisor::Upstart => "upstart",
             Supervisor::Systemd(_) => "systemd",
         }
     }
 
-    /// Says in the log what is wrong with it; stops this process for upstart, until that lets it go on.
-    pub(crate) fn greet(&self) {
+    /// Logs a warning if the manager is missing. Under upstart, stops this process until upstart resumes it.
+    pub(crate) fn announce(&self) {
         match self {
             Supervisor::Missing(text) => tracing::warn!("{text}"),
             Supervisor::Upstart => {
                 tracing::info!("supervised by upstart, will stop to signal readiness.");
                 if let Err(error) = signal_hook::low_level::raise(signal_hook::consts::SIGSTOP) {
-                    tracing::warn!("Cannot tell upstart: {error}");
+                    tracing::warn!("Cannot signal readiness to upstart: {error}");
                 }
             }
-            Supervisor::Nobody | Supervisor::Systemd(_) => {}
+            Supervisor::Unsupervised | Supervisor::Systemd(_) => {}
         }
     }
 
-    /// The service can be used.
+    /// Reports that the service is ready.
     pub(crate) fn ready(&self, status: &str) {
-        self.tell(&format!("READY=1\nSTATUS={status}\n"));
+        self.notify(&format!("READY=1\nSTATUS={status}\n"));
     }
 
-    /// The service ends; nothing keeps it from that any more.
+    /// Reports that the service is certain to exit.
     pub(crate) fn stopping(&self) {
-        self.tell("STOPPING=1\n");
+        self.notify("STOPPING=1\n");
     }
 
-    /// What people are shown. It may get lost.
+    /// Sets the status text shown to users. Delivery is not guaranteed.
     pub(crate) fn status(&self, status: &str) {
         if let Supervisor::Systemd(socket) = self {
             let text = format!("STATUS={status}\n");
@@ -123,26 +123,26 @@ impl Supervisor {
         }
     }
 
-    /// Asks for time, and shows `status`, until what this gives is dropped.
-    pub(crate) fn busy(&self, status: &'static str) -> Busy {
+    /// Shows `status` and extends the manager's timeout until the result is dropped.
+    pub(crate) fn busy(&self, status: &'static str) -> TimeoutExtension {
         if !matches!(self, Supervisor::Systemd(_)) {
-            return Busy(None);
+            return TimeoutExtension(None);
         }
         let (sender, ended) = channel();
         let supervisor = self.clone();
         let text = format!("EXTEND_TIMEOUT_USEC={EXTEND_BY_US}\nSTATUS={status}\n");
         let body = move || {
-            supervisor.tell(&text);
+            supervisor.notify(&text);
             while ended.recv_timeout(EXTEND_EVERY) == Err(RecvTimeoutError::Timeout) {
-                supervisor.tell(&text);
+                supervisor.notify(&text);
             }
         };
-        // Without the thread there is the time that the unit gives.
+        // Without the thread, the unit's own timeout applies.
         let thread = thread::Builder::new().name("supervisor".into()).spawn(body).ok();
-        Busy(thread.map(|thread| (sender, thread)))
+        TimeoutExtension(thread.map(|thread| (sender, thread)))
     }
 
-    fn tell(&self, text: &str) {
+    fn notify(&self, text: &str) {
         if let Supervisor::Systemd(socket) = self
             && let Err(error) = socket.send(text.as_bytes())
         {
@@ -151,15 +151,15 @@ impl Supervisor {
     }
 }
 
-/// Work that a manager must have patience with.
+/// A guard that extends the manager's timeout while it exists.
 #[derive(Debug)]
-pub(crate) struct Busy(Option<(Sender<()>, JoinHandle<()>)>);
+pub(crate) struct TimeoutExtension(Option<(Sender<()>, JoinHandle<()>)>);
 
-impl Drop for Busy {
+impl Drop for TimeoutExtension {
     fn drop(&mut self) {
         if let Some((ended, thread)) = self.0.take() {
             drop(ended);
-            // What is said next must not be followed by what is no longer so.
+            // Wait for the thread, so that a stale status cannot follow the next notification.
             let _ = thread.join();
         }
     }
@@ -186,22 +186,22 @@ mod tests {
         })
     }
 
-    fn heard(socket: &UnixDatagram) -> String {
+    fn received(socket: &UnixDatagram) -> String {
         let mut bytes = [0; 1024];
         let len = socket.recv(&mut bytes).unwrap();
         String::from_utf8_lossy(&bytes[..len]).into_owned()
     }
 
     #[test]
-    fn the_environment_says_who_it_is() {
+    fn the_manager_is_detected_from_the_environment() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let _manager = UnixDatagram::bind(&path).unwrap();
         let systemd = ("NOTIFY_SOCKET", path.to_str().unwrap());
         let upstart = ("UPSTART_JOB", "redis");
         for (supervised, variables, expected) in [
-            (Supervised::No, &[systemd, upstart][..], "Nobody"),
-            (Supervised::Auto, &[], "Nobody"),
+            (Supervised::No, &[systemd, upstart][..], "Unsupervised"),
+            (Supervised::Auto, &[], "Unsupervised"),
             (Supervised::Auto, &[systemd, upstart], "Upstart"),
             (Supervised::Auto, &[systemd], "Systemd"),
             (Supervised::Systemd, &[systemd, upstart], "Systemd"),
@@ -218,20 +218,20 @@ mod tests {
     }
 
     #[test]
-    fn systemd_hears_of_everything_in_order() {
+    fn systemd_receives_notifications_in_order() {
         let name = format!("redoubt-supervisor-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let manager = UnixDatagram::bind_addr(&address).unwrap();
         manager.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let supervisor = found(Supervised::Auto, &[("NOTIFY_SOCKET", &format!("@{name}"))]);
         let busy = supervisor.busy("Loading");
-        assert_eq!(heard(&manager), "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=Loading\n");
+        assert_eq!(received(&manager), "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=Loading\n");
         drop(busy);
         supervisor.ready("Serving");
         supervisor.status("Serving well");
         supervisor.stopping();
         for expected in ["READY=1\nSTATUS=Serving\n", "STATUS=Serving well\n", "STOPPING=1\n"] {
-            assert_eq!(heard(&manager), expected);
+            assert_eq!(received(&manager), expected);
         }
     }
 }

@@ -1,6 +1,8 @@
-//! The system's log: each line a datagram to `/dev/log`, as syslog(3) sends it.
+//! Sends each log line as a datagram to `/dev/log`, as syslog(3) does.
 //!
-//!     <PRIORITY>Mon DD HH:MM:SS IDENT[PID]: message
+//! ```text
+//! <PRIORITY>Mon DD HH:MM:SS IDENT[PID]: message
+//! ```
 //!
 //! Source: RFC 3164, section 4.1; the facilities and levels of syslog(3).
 
@@ -9,10 +11,10 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use tracing::Level;
 
-/// Where the system takes lines.
+/// The path of the syslog socket.
 const SOCKET: &str = "/dev/log";
 
-/// Sends `message` there. A system without a log loses it.
+/// Sends `message` to syslog. The message is lost if no syslog daemon is running.
 pub(crate) fn write(settings: &Settings, level: Level, message: &str) {
     let line = line(settings, level, message);
     send(Path::new(SOCKET), line.as_bytes());
@@ -21,7 +23,7 @@ pub(crate) fn write(settings: &Settings, level: Level, message: &str) {
 fn send(socket: &Path, line: &[u8]) {
     // A log that cannot be written must not stop the server.
     let _ = UnixDatagram::unbound().and_then(|sender| {
-        // Nor may one that is full.
+        // A full socket must not block the server either.
         sender.set_nonblocking(true)?;
         sender.send_to(line, socket)
     });
@@ -59,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_how_grave_it_is_and_whose() {
+    fn a_line_contains_the_priority_and_the_ident() {
         let settings = Settings::default();
         settings.syslog_ident.set(b"cache"[..].into());
         let dir = tempfile::tempdir().unwrap();

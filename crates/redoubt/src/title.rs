@@ -1,10 +1,9 @@
-//! The title of the process, which `ps` shows in place of its command line (`proc-title-template`).
+//! The process title, which `ps` shows instead of the command line (`proc-title-template`).
 //!
-//! Linux shows the memory in which it has put the words of the command line, whatever is there now. A
-//! server that may change its title starts itself over at once, as the same process, with one blank
-//! word more, so that there is room for a title longer than the command line; then the title is
-//! written over all words, and zeros behind it. Nobody reads the words after the start. Where `/proc`
-//! is not there, or may not be written, the title stays as it is.
+//! Linux shows the current contents of the memory that held the command-line arguments. To make space for a title that
+//! is longer than the command line, the server immediately re-executes itself with an extra blank argument. The title
+//! then overwrites all arguments, padded with zeros. The arguments are not read after startup. If `/proc` is missing or
+//! not writable, the title is unchanged.
 //!
 //! Source: proc(5), `/proc/pid/cmdline`, `stat` (`arg_start`, `arg_end`) and `mem`.
 
@@ -17,48 +16,49 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Bytes of the blank word.
-const ROOM: usize = 512;
-/// Where `arg_start` stands in `/proc/self/stat`, behind the name of the program and its bracket.
+/// The length of the blank argument, in bytes.
+const PADDING_BYTES: usize = 512;
+/// The index of `arg_start` in `/proc/self/stat`, counted after the parenthesized process name.
 const START_FIELD: usize = 45;
 
-/// Sees to it that there is room for a title behind `words`, the command line; takes the blank word
-/// out that makes it. Comes back all the same if the program cannot be started over.
-pub(crate) fn make_room(words: &mut Vec<OsString>) {
-    let blank = OsString::from(" ".repeat(ROOM));
-    if words.len() > 1 && words.last() == Some(&blank) {
-        words.pop();
+/// Reserves space for the title by re-executing the process with a blank argument, or removes that argument from
+/// `arguments` if it is present. Also returns if the process cannot be re-executed.
+pub(crate) fn reserve_space(arguments: &mut Vec<OsString>) {
+    let blank = OsString::from(" ".repeat(PADDING_BYTES));
+    if arguments.len() > 1 && arguments.last() == Some(&blank) {
+        arguments.pop();
         return;
     }
-    let (Ok(program), Some((name, rest))) = (std::env::current_exe(), words.split_first()) else {
+    let (Ok(program), Some((name, rest))) = (std::env::current_exe(), arguments.split_first())
+    else {
         return;
     };
-    // It comes back only with an error; then the title has the room that there is.
+    // `exec` returns only on failure. The title is then limited to the existing space.
     let _error = Command::new(program).arg0(name).args(rest).arg(blank).exec();
 }
 
-/// What a title says besides settings.
+/// The parts of the title that do not come from settings.
 #[derive(Debug)]
 pub(crate) struct Title {
-    /// What the program was called as.
+    /// The name under which the binary was invoked.
     pub(crate) name: String,
-    /// The file of its configuration.
+    /// The path of the configuration file.
     pub(crate) config: Option<PathBuf>,
-    /// `[sentinel]`, or nothing.
+    /// `[sentinel]`, or an empty string.
     pub(crate) mode: &'static str,
 }
 
 impl Title {
-    /// Writes the title that the settings want, if they want one.
+    /// Sets the process title if `set-proc-title` is enabled.
     pub(crate) fn show(&self, settings: &Settings) {
         if settings.set_proc_title.get()
             && let Err(error) = write(self.text(settings).as_bytes())
         {
-            tracing::debug!("The process keeps its title: {error}");
+            tracing::debug!("Cannot set the process title: {error}");
         }
     }
 
-    /// The title. What stands in braces is known: the setting takes nothing else.
+    /// Expands the title template. The setting accepts only known variables in braces.
     fn text(&self, settings: &Settings) -> String {
         let template = settings.proc_title_template.string();
         let mut text = String::new();
@@ -98,14 +98,16 @@ impl Title {
     }
 }
 
-/// Puts `title`, as much of it as there is room for, over the words of the command line.
+/// Overwrites the command-line arguments with `title`, truncated to fit.
 fn write(title: &[u8]) -> io::Result<()> {
-    let (begin, end) = words_at(&fs::read_to_string("/proc/self/stat")?)
-        .ok_or_else(|| io::Error::other("/proc/self/stat does not tell where the words are"))?;
-    let room = usize::try_from(end - begin).unwrap_or(0);
-    // The last byte must stay zero: otherwise what is shown goes on in the environment.
-    let mut bytes = title[..title.len().min(room.saturating_sub(1))].to_vec();
-    bytes.resize(room, 0);
+    let (begin, end) =
+        argument_range(&fs::read_to_string("/proc/self/stat")?).ok_or_else(|| {
+            io::Error::other("/proc/self/stat does not contain the address of the arguments")
+        })?;
+    let capacity = usize::try_from(end - begin).unwrap_or(0);
+    // The last byte must stay zero, or the displayed title continues into the environment.
+    let mut bytes = title[..title.len().min(capacity.saturating_sub(1))].to_vec();
+    bytes.resize(capacity, 0);
     OpenOptions::new().write(true).open("/proc/self/mem")?.write_all_at(&bytes, begin)
 }
 
@@ -119,19 +121,19 @@ pub(crate) fn hide_passwords() {
             return Ok(());
         }
         let stat = fs::read_to_string("/proc/self/stat")?;
-        let (begin, end) = words_at(&stat).ok_or(io::ErrorKind::NotFound)?;
+        let (begin, end) = argument_range(&stat).ok_or(io::ErrorKind::NotFound)?;
         if masked.len() as u64 > end - begin {
             return Err(io::ErrorKind::InvalidData.into());
         }
         OpenOptions::new().write(true).open("/proc/self/mem")?.write_all_at(&masked, begin)
     };
     if let Err(error) = hidden() {
-        tracing::debug!("The command line stays as it is: {error}");
+        tracing::debug!("Cannot mask passwords in the command line: {error}");
     }
 }
 
-/// Where the words of the command line begin and end in memory, as `/proc/self/stat` says it.
-fn words_at(stat: &str) -> Option<(u64, u64)> {
+/// Returns the start and end addresses of the command-line arguments from the contents of `/proc/self/stat`.
+fn argument_range(stat: &str) -> Option<(u64, u64)> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ').skip(START_FIELD);
     let (begin, end) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
@@ -161,10 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_the_words_is_found_behind_any_name() {
+    fn the_argument_range_is_found_after_any_process_name() {
         let fields: Vec<String> = (3..=52).map(|number| number.to_string()).collect();
         let stat = format!("1 (a) b) {}\n", fields.join(" "));
-        assert_eq!(words_at(&stat), Some((48, 49)));
-        assert_eq!(words_at("1 (a) S 1 2"), None);
+        assert_eq!(argument_range(&stat), Some((48, 49)));
+        assert_eq!(argument_range("1 (a) S 1 2"), None);
     }
 }

@@ -1,7 +1,7 @@
-//! The TLS of a server or sentinel: what its settings say, as rules, and its files, which are looked at now and then.
+//! Builds the TLS configuration of a server or sentinel from its settings, and periodically checks its files for
+//! changes.
 //!
-//! Rules change whole or not at all. While they are made anew nobody else does so, so that what was read last is what
-//! holds.
+//! The configuration is replaced atomically. Reloads run one at a time, so the files that were read last take effect.
 
 use base::lock::{Mutex, Rank};
 use conf::{Settings, Text, TlsAuthClients};
@@ -12,69 +12,69 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use transport::tls::{
-    Acceptor, Authorities, ClientRules, Connector, Keeper, Pair, ServerRules, Sides, Speech,
-    Strangers,
+    Acceptor, Authorities, ClientAuth, ClientTlsOptions, Connector, Pair, ProtocolConfig,
+    ServerTlsOptions, SharedTlsConfig, TlsContexts,
 };
 
-/// How often it is seen whether files are to be looked at, where they are not.
+/// How often to check whether automatic reloading has been enabled, while it is disabled.
 const IDLE: Duration = Duration::from_secs(1);
 
-const NO_AUTHORITY: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
+const NO_CA_CERTIFICATE: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
                             tls-replication or tls-auth-clients are enabled!";
 
-/// What there is of a file: changed if it is written or replaced, also behind a link.
-type Mark = Option<(u64, u64, u64, i64, i64)>;
+/// A file's fingerprint. It changes when the file is written or replaced, including through a symbolic link.
+type Fingerprint = Option<(u64, u64, u64, i64, i64)>;
 
-/// The TLS of this process.
+/// The TLS state of this process.
 #[derive(Debug)]
 pub(crate) struct Tls {
     settings: Arc<Settings>,
-    keeper: Arc<Keeper>,
-    /// The files as they were when the rules were made from them.
-    marks: Mutex<Vec<Mark>>,
+    keeper: Arc<SharedTlsConfig>,
+    /// The fingerprints of the files when the configuration was last loaded.
+    fingerprints: Mutex<Vec<Fingerprint>>,
 }
 
 impl Tls {
-    /// Makes the rules that `settings` ask for, and looks after their files from here on.
+    /// Loads the TLS configuration, and starts the thread that watches its files.
     ///
     /// # Errors
-    /// A line for the log.
+    /// Returns a message for the log.
     pub(crate) fn start(settings: &Arc<Settings>) -> Result<Arc<Tls>, String> {
         let (settings, keeper) = (Arc::clone(settings), Arc::default());
-        let marks = Mutex::new(Rank::Certificates, Vec::new());
-        let tls = Arc::new(Tls { settings, keeper, marks });
-        tls.follow()?;
+        let fingerprints = Mutex::new(Rank::Certificates, Vec::new());
+        let tls = Arc::new(Tls { settings, keeper, fingerprints });
+        tls.reload()?;
         let watched = Arc::downgrade(&tls);
         let body = move || {
             while let Some(tls) = watched.upgrade() {
-                let pause = tls.look();
+                let pause = tls.check_files();
                 drop(tls);
                 thread::sleep(pause);
             }
         };
         let spawned = thread::Builder::new().name("tls-files".into()).spawn(body);
-        spawned.map_err(|error| format!("cannot look after certificates: {error}"))?;
+        spawned.map_err(|error| format!("Cannot start the certificate reload thread: {error}"))?;
         Ok(tls)
     }
 
-    /// What encrypts connections under these rules.
-    pub(crate) fn keeper(&self) -> &Arc<Keeper> {
+    /// Returns the shared TLS context that encrypts connections.
+    pub(crate) fn keeper(&self) -> &Arc<SharedTlsConfig> {
         &self.keeper
     }
 
-    /// Does as the settings say now.
+    /// Reloads the TLS configuration from the current settings.
     ///
     /// # Errors
-    /// A line for the log; the old rules hold then.
-    pub(crate) fn follow(&self) -> Result<(), String> {
-        let mut marks = self.marks.lock();
-        let now = files(&self.settings).iter().map(|path| mark(path)).collect();
+    /// Returns a message for the log. The previous configuration stays in effect.
+    pub(crate) fn reload(&self) -> Result<(), String> {
+        let mut fingerprints = self.fingerprints.lock();
+        let now = files(&self.settings).iter().map(|path| fingerprint(path)).collect();
         self.keeper.replace(if is_on(&self.settings) {
             Some(sides(&self.settings)?)
         } else {
             None
         });
-        *marks = now;
+        *fingerprints = now;
         let now_s = base::clock::unix().0 / 1000;
         let [server, client, _] = self.keeper.certificates();
         let own =
@@ -94,21 +94,22 @@ impl Tls {
         Ok(())
     }
 
-    /// Makes the rules anew if a file has changed; gives the time until the next look.
-    fn look(&self) -> Duration {
+    /// Reloads the configuration if a file has changed. Returns the time until the next check.
+    fn check_files(&self) -> Duration {
         let seconds = self.settings.tls_auto_reload_interval.count();
         if seconds == 0 || !is_on(&self.settings) {
             return IDLE;
         }
-        let now: Vec<Mark> = files(&self.settings).iter().map(|path| mark(path)).collect();
-        if *self.marks.lock() != now {
-            match self.follow() {
-                Ok(()) => tracing::info!("TLS materials have changed and were read anew"),
+        let now: Vec<Fingerprint> =
+            files(&self.settings).iter().map(|path| fingerprint(path)).collect();
+        if *self.fingerprints.lock() != now {
+            match self.reload() {
+                Ok(()) => tracing::info!("Reloaded the changed TLS certificates and keys"),
                 Err(text) => {
                     tracing::warn!(
-                        "TLS materials have changed and cannot be used, the old ones stay: {text}"
+                        "Failed to reload the changed TLS certificates and keys; still using the previous ones: {text}"
                     );
-                    *self.marks.lock() = now;
+                    *self.fingerprints.lock() = now;
                 }
             }
         }
@@ -124,7 +125,7 @@ fn path(text: &Text) -> Option<PathBuf> {
     Some(text.string()).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// The files that the rules are made from, and those in the directory of authorities.
+/// Returns the configured certificate and key files, and the files in the CA directory.
 fn files(settings: &Settings) -> Vec<PathBuf> {
     let named = [
         &settings.tls_cert_file,
@@ -143,13 +144,13 @@ fn files(settings: &Settings) -> Vec<PathBuf> {
     files
 }
 
-fn mark(path: &Path) -> Mark {
+fn fingerprint(path: &Path) -> Fingerprint {
     let found = fs::metadata(path).ok()?;
     Some((found.dev(), found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
 }
 
-/// What the settings ask for.
-fn sides(settings: &Settings) -> Result<Sides, String> {
+/// Builds the acceptor and the connector from the settings.
+fn sides(settings: &Settings) -> Result<TlsContexts, String> {
     let pair = |certificate: &Text, key: &Text, password: &Text| {
         let (certificate, key) = path(certificate).zip(path(key))?;
         Some(Pair { certificate, key, password: password.get().to_vec() })
@@ -159,7 +160,7 @@ fn sides(settings: &Settings) -> Result<Sides, String> {
     }
     let own = pair(&settings.tls_cert_file, &settings.tls_key_file, &settings.tls_key_file_pass);
     let own = own.ok_or("No tls-key-file configured!")?;
-    let shown = pair(
+    let client_pair = pair(
         &settings.tls_client_cert_file,
         &settings.tls_client_key_file,
         &settings.tls_client_key_file_pass,
@@ -168,28 +169,28 @@ fn sides(settings: &Settings) -> Result<Sides, String> {
         file: path(&settings.tls_ca_cert_file),
         directory: path(&settings.tls_ca_cert_dir),
     };
-    let strangers = match settings.tls_auth_clients.get() {
-        TlsAuthClients::No => Strangers::Unasked,
-        TlsAuthClients::Optional => Strangers::Welcome,
-        TlsAuthClients::Yes => Strangers::Refused,
+    let client_auth = match settings.tls_auth_clients.get() {
+        TlsAuthClients::No => ClientAuth::Disabled,
+        TlsAuthClients::Optional => ClientAuth::Optional,
+        TlsAuthClients::Yes => ClientAuth::Required,
     };
-    let trusts_somebody = authorities != Authorities::default();
+    let has_ca = authorities != Authorities::default();
     let must_trust = settings.tls_replication.get() || settings.tls_cluster.get();
-    if !trusts_somebody && (must_trust || strangers != Strangers::Unasked) {
-        return Err(NO_AUTHORITY.to_owned());
+    if !has_ca && (must_trust || client_auth != ClientAuth::Disabled) {
+        return Err(NO_CA_CERTIFICATE.to_owned());
     }
-    let speech = Speech {
+    let protocol_config = ProtocolConfig {
         protocols: settings.tls_protocols.string(),
         ciphers: settings.tls_ciphers.string(),
         ciphersuites: settings.tls_ciphersuites.string(),
     };
     let count = usize::try_from(settings.tls_session_cache_size.count()).unwrap_or(usize::MAX);
     let sessions = (count, settings.tls_session_cache_timeout.count());
-    let acceptor = Acceptor::new(&ServerRules {
+    let acceptor = Acceptor::new(&ServerTlsOptions {
         pair: own.clone(),
         authorities: authorities.clone(),
-        strangers,
-        speech: speech.clone(),
+        client_auth,
+        protocol_config: protocol_config.clone(),
         prefers_own_ciphers: settings.tls_prefer_server_ciphers.get(),
         sessions: settings.tls_session_caching.get().then_some(sessions),
     });
@@ -197,8 +198,8 @@ fn sides(settings: &Settings) -> Result<Sides, String> {
     for warning in acceptor.warnings() {
         tracing::warn!("{warning}");
     }
-    let pair = Some(shown.unwrap_or(own));
-    let rules = ClientRules { pair, authorities: Some(authorities), speech };
-    let connector = trusts_somebody.then(|| Connector::new(&rules)).transpose();
-    Ok(Sides { acceptor, connector: connector.map_err(|error| error.to_string())? })
+    let pair = Some(client_pair.unwrap_or(own));
+    let rules = ClientTlsOptions { pair, authorities: Some(authorities), protocol_config };
+    let connector = has_ca.then(|| Connector::new(&rules)).transpose();
+    Ok(TlsContexts { acceptor, connector: connector.map_err(|error| error.to_string())? })
 }

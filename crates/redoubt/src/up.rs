@@ -1,45 +1,45 @@
-//! `redoubt up`: a highly available group or a cluster on this machine, in one command.
+//! `redoubt up`: runs a highly available replication group or a cluster on the local host with one command.
 //!
-//! N processes, each a server and its own sentinel, run from ordinary configuration files that can
-//! also be run by hand. The supervisor starts them, shows them, restarts those that die, and stops
-//! them in an order that loses nothing. It decides nothing about roles: that is the sentinels' work.
+//! Each node of a group is a server process with an embedded sentinel. Nodes use ordinary configuration files, so they
+//! can also be started manually. The supervisor starts the nodes, shows their status, restarts those that exit, and
+//! stops them in an order that loses no data. It does not assign roles; the sentinels do.
 
+mod certificates;
 mod cluster;
-mod crew;
+mod existing;
 mod files;
-mod found;
 mod group;
 mod observe;
 mod options;
-mod papers;
 mod plan;
 mod process;
+mod process_set;
 mod rejections;
 mod roll;
 mod screen;
 mod shared;
-mod story;
 mod supervise;
 mod table;
+mod tracker;
 mod welcome;
 
-use options::{Asked, Options};
+use options::{Options, ParsedArgs};
 use std::ffi::OsString;
 
-/// Exit code for a command line that cannot be used.
-const UNUSABLE_STATUS: i32 = 2;
+/// The exit code for an invalid command line.
+const USAGE_EXIT_CODE: i32 = 2;
 
-/// Runs a group; gives the exit code.
-pub(crate) fn main(words: &[OsString]) -> i32 {
-    let options = match options::parse(words) {
-        Ok(Asked::Group(options)) => options,
-        Ok(Asked::Help) => return crate::say(options::HELP),
-        Ok(Asked::Version) => {
-            return crate::say(&format!("redoubt up {}\n", env!("CARGO_PKG_VERSION")));
+/// Runs `redoubt up` and returns the exit code.
+pub(crate) fn main(args: &[OsString]) -> i32 {
+    let options = match options::parse(args) {
+        Ok(ParsedArgs::Group(options)) => options,
+        Ok(ParsedArgs::Help) => return crate::print_output(options::HELP),
+        Ok(ParsedArgs::Version) => {
+            return crate::print_output(&format!("redoubt up {}\n", env!("CARGO_PKG_VERSION")));
         }
         Err(text) => {
-            crate::complain(&format!("redoubt up: {text}; see redoubt up --help\n"));
-            return UNUSABLE_STATUS;
+            crate::print_error(&format!("redoubt up: {text}; see redoubt up --help\n"));
+            return USAGE_EXIT_CODE;
         }
     };
     let result = if options.roll {
@@ -55,6 +55,6 @@ pub(crate) fn main(words: &[OsString]) -> i32 {
     };
     match result {
         Ok(()) => 0,
-        Err(text) => crate::complain(&format!("redoubt up: {text}\n")),
+        Err(text) => crate::print_error(&format!("redoubt up: {text}\n")),
     }
 }

@@ -1,4 +1,4 @@
-//! What each program says when it is asked for help. `{}` stands for the name it was called by.
+//! The help texts of the commands. `{}` is replaced with the name under which the command was invoked.
 
 use crate::Role;
 use std::path::Path;
@@ -9,7 +9,7 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} -v or --version
        {} -h or --help
        {} --check-config /path/to/redis.conf
-       {} ... --allow-empty-start (start without data that cannot be understood)
+       {} ... --allow-empty-start (start empty if the existing data is unreadable)
        {} ... --restore-to SECONDS (load the append-only file up to that Unix time)
 
 Examples:
@@ -30,8 +30,8 @@ Usage: {} /path/to/sentinel.conf [options]
        {} -h or --help
        {} --check-config /path/to/sentinel.conf
 
-The file must be writable: the sentinel keeps in it what it learns. A sentinel.conf of stock works, and a
-short one is enough:
+The file must be writable, because the sentinel saves its state in it. A Redis sentinel.conf works unchanged.
+A minimal configuration:
 
        port 26379
        sentinel monitor mymaster 127.0.0.1 6379 2
@@ -45,7 +45,7 @@ Usage: {} <rdb-file-name>
        {} -v or --version
        {} -h or --help
 
-Reads a snapshot to its end, and tells where it is damaged. Exit code 0: it is whole.
+Verifies an RDB file and reports the location of any corruption. Exits with 0 if the file is valid.
 ";
 
 const CHECK_AOF: &str = "\
@@ -53,16 +53,16 @@ Usage: {} [--fix|--truncate-to-timestamp $timestamp] <file.manifest|file.aof>
        {} -v or --version
        {} -h or --help
 
-Reads an append-only file, all parts that a manifest names, and tells where it is damaged. Exit code 0: it
-is whole.
+Verifies an append-only file, or all files listed in a manifest, and reports the location of any corruption.
+Exits with 0 if the files are valid.
 
-  --fix                               cut off the damaged end, after asking
-  --truncate-to-timestamp $timestamp  cut off what was written after that Unix time, in seconds
+  --fix                               Truncate the corrupted tail, after confirmation
+  --truncate-to-timestamp $timestamp  Remove the writes made after this Unix time, in seconds
 ";
 
-/// The help of `role`, which was called as `name`, if `word` asks for it. The other programs answer
+/// Returns the help text of `role`, invoked as `name`, if `word` is a help option. The other commands handle `--help`
 /// themselves.
-pub(crate) fn asked_for(role: &Role, name: &str, word: Option<&str>) -> Option<String> {
+pub(crate) fn help_text(role: &Role, name: &str, word: Option<&str>) -> Option<String> {
     let text = match role {
         Role::Server => SERVER,
         Role::Sentinel => SENTINEL,
@@ -73,8 +73,8 @@ pub(crate) fn asked_for(role: &Role, name: &str, word: Option<&str>) -> Option<S
     matches!(word, Some("-h" | "--help")).then(|| text.replace("{}", name))
 }
 
-/// What to say of an option that a program which only takes files does not know. A file may be called like
-/// an option.
+/// Returns the error for an unknown option of a command that takes a file. An existing file may have a name that looks
+/// like an option.
 pub(crate) fn unknown_option(role: &Role, name: &str, word: Option<&str>) -> Option<String> {
     let known: &[&str] = match role {
         Role::CheckRdb => &["-v", "--version"],

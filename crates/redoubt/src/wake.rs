@@ -1,4 +1,4 @@
-//! Waiting: an eventfd that ends another thread's sleep, and poll over a few descriptors.
+//! An eventfd that wakes another thread, and a poll over a small set of descriptors.
 
 use base::Millis;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -7,7 +7,7 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Ends a sleep in [`wait`].
+/// Wakes a thread that is blocked in [`wait`].
 pub(crate) struct Wake(OwnedFd);
 
 impl Wake {
@@ -16,23 +16,23 @@ impl Wake {
     }
 
     pub(crate) fn wake(&self) {
-        // A full counter means that the thread is awake already.
+        // A full counter means that a wake-up is already pending.
         let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
     }
 
-    /// Whether somebody has ended the next sleep; it is to be ended anew.
+    /// Consumes a pending wake-up. Returns whether there was one.
     #[cfg(test)]
     pub(crate) fn take(&self) -> bool {
         rustix::io::read(&self.0, &mut [0; 8]).is_ok()
     }
 
     fn clear(&self) {
-        // Nothing to be read means that nobody has woken us.
+        // A failed read means that no wake-up is pending.
         let _ = rustix::io::read(&self.0, &mut [0; 8]);
     }
 }
 
-/// What a descriptor is ready for.
+/// The readiness of a descriptor.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ready {
     pub(crate) readable: bool,
@@ -47,8 +47,8 @@ pub(crate) struct Watch<'a> {
     pub(crate) write: bool,
 }
 
-/// Waits until one of `watches` is ready, somebody wakes this thread, or the time is up. A descriptor
-/// of which nothing is wanted is left out, errors and all.
+/// Waits until one of `watches` is ready, another thread wakes this one, or the timeout expires. A descriptor with no
+/// requested events is ignored, including its errors.
 pub(crate) fn wait(wake: Option<&Wake>, watches: &[Watch<'_>], timeout: Millis) -> Vec<Ready> {
     let mut fds = Vec::with_capacity(watches.len() + 1);
     let mut places = Vec::with_capacity(watches.len());

@@ -1,5 +1,5 @@
-//! One loop in this process, with commands of the tests' own between those of the product: what happens between two
-//! requests of one window, without a second thread that would have to come at the right moment.
+//! Runs one event loop in this process, with test commands in addition to the real ones. This tests what happens
+//! between two requests of one batch without depending on the timing of a second thread.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use base::disk::Disk;
@@ -21,22 +21,22 @@ use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Nothing here takes longer unless it fails.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for every wait; only a failing test reaches it.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where a loop and its test meet, twice.
+/// The barrier at which the event loop and its test synchronize, twice.
 static STALL: Barrier = Barrier::new(2);
 
-/// Keeps the loop busy from one meeting to the next.
-static STALLS: Command = own("stall", |cx, _| {
+/// Stalls the event loop between two waits on the barrier.
+static STALLS: Command = test_command("stall", |cx, _| {
     STALL.wait();
     STALL.wait();
     cx.reply.ok();
     Ok(())
 });
 
-/// Waits for copies that are there before the loop knows of the wait.
-static WAITS: Command = own("waits", |cx, _| {
+/// Waits for replica acknowledgements that have arrived before the event loop registers the wait.
+static WAITS: Command = test_command("waits", |cx, _| {
     cx.session.blocked = Some(Blocked::Replicas {
         copies: Copies::Held(0),
         offset: base::Offset(0),
@@ -46,14 +46,14 @@ static WAITS: Command = own("waits", |cx, _| {
     Ok(())
 });
 
-const fn own(
+const fn test_command(
     name: &'static str,
     run: fn(&mut Context<'_>, &mut Args<'_>) -> CommandResult,
 ) -> Command {
     Command { spec: CommandSpec { name, ..CommandSpec::EMPTY }, run, subcommands: &[] }
 }
 
-/// A server of one loop, whose program offers no services.
+/// A server with one event loop and no background services.
 struct Server {
     node: Arc<Node>,
     handle: Arc<LoopHandle>,
@@ -66,7 +66,7 @@ impl Server {
         Server::with(Settings::default(), &MemoryDisk::default())
     }
 
-    /// One that keeps an append-only file on `disk`.
+    /// Starts a server with an append-only file on `disk`.
     fn with_file(policy: AppendFsync, disk: &MemoryDisk) -> Server {
         let settings = Settings::default();
         settings.appendonly.set(true);
@@ -97,7 +97,7 @@ impl Server {
         Server { node, handle: Arc::clone(&handles[0]), thread: Some(thread), dir }
     }
 
-    /// Waits until writes are refused since the disk takes none.
+    /// Waits until writes are rejected because of the disk failure.
     fn wait_for_refusal(&self) {
         while self.node.shut_gates() & engine::gates::FILE == 0 {
             std::thread::yield_now();
@@ -106,7 +106,7 @@ impl Server {
 
     fn connect(&self) -> UnixStream {
         let stream = UnixStream::connect(path(&self.dir)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     }
 }
@@ -123,23 +123,23 @@ fn path(dir: &tempfile::TempDir) -> std::path::PathBuf {
     dir.path().join("socket")
 }
 
-/// Sends lines and reads what they are answered.
+/// Sends inline commands and checks their replies.
 #[track_caller]
 fn expect(stream: &mut UnixStream, lines: &str, expected: &str) {
     stream.write_all(lines.as_bytes()).unwrap();
-    answers(stream, expected);
+    expect_replies(stream, expected);
 }
 
 #[track_caller]
-fn answers(stream: &mut UnixStream, expected: &str) {
+fn expect_replies(stream: &mut UnixStream, expected: &str) {
     let mut found = vec![0; expected.len()];
     let got = stream.read_exact(&mut found);
     assert_eq!((String::from_utf8_lossy(&found), got.is_ok()), (expected.into(), true));
 }
 
-/// The program refuses a migration at once, so that the wait for it ends within the window that began it.
+/// This server rejects a migration immediately, so the wait ends within the request batch that started it.
 #[test]
-fn what_follows_a_wait_that_ends_at_once_runs_once() {
+fn a_request_after_a_wait_that_ends_immediately_runs_once() {
     let server = Server::start();
     let mut client = server.connect();
     expect(&mut client, "client tracking on\r\nset k v\r\n", "+OK\r\n+OK\r\n");
@@ -150,7 +150,7 @@ fn what_follows_a_wait_that_ends_at_once_runs_once() {
 }
 
 #[test]
-fn nothing_of_a_client_runs_once_its_kill_was_answered() {
+fn a_killed_client_runs_no_request_after_the_kill_reply() {
     let server = Server::start();
     let [mut stalls, mut kills, mut killed] = [(); 3].map(|()| server.connect());
     killed.write_all(b"client id\r\n").unwrap();
@@ -159,18 +159,18 @@ fn nothing_of_a_client_runs_once_its_kill_was_answered() {
     let id = String::from_utf8_lossy(&id).trim().trim_start_matches(':').to_owned();
     stalls.write_all(b"stall\r\n").unwrap();
     STALL.wait();
-    // Both are there when the loop looks again, in this order.
+    // Both requests are pending, in this order, at the event loop's next iteration.
     kills.write_all(format!("client kill id {id}\r\nget n\r\n").as_bytes()).unwrap();
     killed.write_all(b"incr n\r\nincr n\r\n").unwrap();
     STALL.wait();
-    answers(&mut stalls, "+OK\r\n");
-    answers(&mut kills, ":1\r\n$-1\r\n");
-    assert!(!matches!(killed.read(&mut [0]), Ok(1)), "an answer of one that was killed");
+    expect_replies(&mut stalls, "+OK\r\n");
+    expect_replies(&mut kills, ":1\r\n$-1\r\n");
+    assert!(!matches!(killed.read(&mut [0]), Ok(1)), "a killed client received a reply");
     expect(&mut kills, "get n\r\n", "$-1\r\n");
 }
 
 #[test]
-fn clients_hear_that_a_slot_has_gone_to_another_node() {
+fn clients_are_notified_when_a_slot_moves_to_another_node() {
     let server = Server::start();
     server.node.enter_cluster();
     let other = Endpoint { host: "127.0.0.1".into(), port: 7002, tls_port: 0 };
@@ -184,22 +184,22 @@ fn clients_hear_that_a_slot_has_gone_to_another_node() {
     while !server.node.waiters.any() {
         std::thread::yield_now();
     }
-    // Of `foo`, as the documentation of CLUSTER KEYSLOT has it.
+    // The slot of `foo`, according to the documentation of CLUSTER KEYSLOT.
     routes.owners[12182] = Owner::Other(0);
     server.node.set_routes(routes);
-    answers(&mut waits, "-MOVED 12182 127.0.0.1:7002\r\n");
-    answers(&mut listens, "*3\r\n$12\r\nsunsubscribe\r\n$3\r\nfoo\r\n:0\r\n");
+    expect_replies(&mut waits, "-MOVED 12182 127.0.0.1:7002\r\n");
+    expect_replies(&mut listens, "*3\r\n$12\r\nsunsubscribe\r\n$3\r\nfoo\r\n:0\r\n");
     expect(&mut listens, "get foo\r\n", "-MOVED 12182 127.0.0.1:7002\r\n");
 }
 
 #[test]
-fn copies_that_came_before_the_wait_began_end_it() {
+fn earlier_acknowledgements_end_a_wait() {
     let server = Server::start();
     expect(&mut server.connect(), "waits\r\n", ":0\r\n");
 }
 
 #[test]
-fn what_is_held_back_is_not_sent_as_the_loop_ends() {
+fn held_replies_are_not_sent_when_the_event_loop_stops() {
     let server = Server::start();
     server.node.barrier.publish(Watermark::Appended, Some(Offset(0)));
     let (mut writes, mut reads) = (server.connect(), server.connect());
@@ -214,7 +214,7 @@ fn what_is_held_back_is_not_sent_as_the_loop_ends() {
     assert_eq!(writes.read(&mut [0; 8]).unwrap(), 0, "nothing but the end");
 }
 
-/// What a command is answered.
+/// Sends a command and returns its reply.
 fn ask(server: &Server, line: &str) -> String {
     let (mut stream, mut reply) = (server.connect(), Vec::new());
     stream.write_all(format!("{line}\r\nquit\r\n").as_bytes()).unwrap();
@@ -223,10 +223,10 @@ fn ask(server: &Server, line: &str) -> String {
 }
 
 #[test]
-fn a_disk_that_takes_no_more_stops_writes_alone() {
+fn a_full_disk_stops_only_writes() {
     const POLICIES: [AppendFsync; 3] =
         [AppendFsync::Always, AppendFsync::Everysec, AppendFsync::No];
-    // That nothing can be cut off or synced any more costs the file.
+    // If truncation and fsync fail as well, the file becomes unusable.
     for fault in [Fault::Full, Fault::From(1, std::io::ErrorKind::StorageFull)] {
         for policy in POLICIES {
             let what = format!("{policy:?}, {fault:?}");
@@ -242,7 +242,7 @@ fn a_disk_that_takes_no_more_stops_writes_alone() {
             assert!(ask(&server, "ping").starts_with("-MISCONF"), "{what}");
             assert!(ask(&server, "set k x").starts_with("-MISCONF"), "{what}");
             disk.set_fault(None);
-            answers(&mut writes, "+OK\r\n$1\r\nw\r\n");
+            expect_replies(&mut writes, "+OK\r\n$1\r\nw\r\n");
             while ask(&server, "set k x") != "+OK\r\n" {}
             append_only::stop(&server.node).unwrap();
         }
@@ -250,7 +250,7 @@ fn a_disk_that_takes_no_more_stops_writes_alone() {
 }
 
 #[test]
-fn a_write_that_the_disk_never_takes_is_not_answered_but_its_connection_is_closed() {
+fn a_write_that_never_reaches_the_disk_closes_its_connection_without_a_reply() {
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
     disk.set_fault(Some(Fault::Full));
@@ -268,7 +268,7 @@ fn a_write_that_the_disk_never_takes_is_not_answered_but_its_connection_is_close
 }
 
 #[test]
-fn a_disk_that_does_not_answer_stops_writes_alone() {
+fn a_hung_disk_stops_only_writes() {
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
     let (mut reads, mut writes) = (server.connect(), server.connect());
@@ -282,6 +282,6 @@ fn a_disk_that_does_not_answer_stops_writes_alone() {
     expect(&mut reads, "get k\r\n", "$1\r\nw\r\n");
     assert_eq!(ask(&server, "ping"), "+PONG\r\n");
     disk.hold_syncs(None);
-    answers(&mut writes, "+OK\r\n");
+    expect_replies(&mut writes, "+OK\r\n");
     append_only::stop(&server.node).unwrap();
 }

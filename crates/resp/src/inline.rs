@@ -1,25 +1,25 @@
-//! Splits a typed line into arguments, and quotes them, with the quoting of inline commands, redis.conf and the client.
+//! Splits a line into arguments and quotes arguments, with the rules of inline commands, redis.conf and the CLI.
 //!
-//! Blanks separate arguments. `"..."` understands `\xHH \n \r \t \b \a` and takes any other escaped
-//! byte as itself; `'...'` understands only `\'`. A quote may open inside an argument (`a"b c"` is
-//! `ab c`) but after a closing quote a blank or the end must follow. A NUL byte ends the line.
+//! Whitespace separates arguments. `"..."` supports `\xHH \n \r \t \b \a` and treats any other escaped byte literally;
+//! `'...'` supports only `\'`. A quote may open inside an argument (`a"b c"` is `ab c`), but a closing quote must be
+//! followed by whitespace or the end of the line. A NUL byte ends the line.
 //!
-//! Source: Redis documentation, "Redis configuration"; behaviour observed with Redis 7.0.15.
+//! Source: Redis documentation, "Redis configuration"; behavior observed with Redis 7.0.15.
 
 use thiserror::Error;
 
-/// Why a line cannot be split.
+/// The reason why a line cannot be split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SplitError {
-    /// A quote is not closed, or something other than a blank follows a closing quote.
+    /// A quote is not closed, or a closing quote is not followed by whitespace.
     #[error("unbalanced quotes")]
     UnbalancedQuotes,
 }
 
-/// Splits `line` into its arguments. O(bytes).
+/// Splits `line` into its arguments. Runs in O(bytes) time.
 ///
 /// # Errors
-/// `UnbalancedQuotes` if a quote stays open or is closed in the middle of an argument.
+/// Returns `UnbalancedQuotes` if a quote is not closed, or is closed in the middle of an argument.
 pub fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, SplitError> {
     let mut arguments = Vec::new();
     let mut bytes = Vec::new();
@@ -31,15 +31,15 @@ pub fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, SplitError> {
     Ok(arguments)
 }
 
-/// Splits `line`, appending the unquoted arguments to `bytes`; `ended` is called with all of `bytes`
-/// whenever an argument is complete. Allocates nothing but what `bytes` needs.
+/// Splits `line` and appends the unquoted arguments to `bytes`. Calls `on_argument` with all of `bytes` after each
+/// complete argument. Allocates only to grow `bytes`.
 ///
 /// # Errors
-/// As [`split`]; `bytes` then holds the arguments before the fault and part of the faulty one.
+/// Fails like [`split`]. `bytes` then holds the preceding arguments and part of the invalid one.
 pub fn split_into(
     line: &[u8],
     bytes: &mut Vec<u8>,
-    ended: &mut dyn FnMut(&[u8]),
+    on_argument: &mut dyn FnMut(&[u8]),
 ) -> Result<(), SplitError> {
     let end = memchr::memchr(0, line).unwrap_or(line.len());
     let mut rest = line.get(..end).unwrap_or(line);
@@ -49,11 +49,11 @@ pub fn split_into(
             return Ok(());
         }
         rest = argument(rest, bytes)?;
-        ended(bytes);
+        on_argument(bytes);
     }
 }
 
-/// Appends `bytes` in double quotes, everything that is not printable ASCII escaped: [`split`] gives them back.
+/// Appends `bytes` in double quotes, escaping everything except printable ASCII. [`split`] reverses this.
 pub fn quote(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
@@ -71,7 +71,7 @@ pub fn quote(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-/// Whether C's `isspace` holds for `byte`.
+/// Returns whether `byte` is whitespace according to C's `isspace`.
 pub fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | 0x0b | 0x0c | b'\r')
 }
@@ -168,7 +168,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn splits_as_stock() {
+    fn splits_like_redis() {
         type Row = (&'static [u8], Option<&'static [&'static [u8]]>);
         let rows: &[Row] = &[
             (b"", Some(&[])),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_as_stock() {
+    fn quotes_like_redis() {
         for (word, expected) in [
             (&b"a b"[..], "\"a b\""),
             (b"\"\\", "\"\\\"\\\\\""),
@@ -217,7 +217,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quoted_bytes_come_back(arguments in proptest::collection::vec(
+        fn quoted_bytes_round_trip(arguments in proptest::collection::vec(
             proptest::collection::vec(any::<u8>(), 0..20), 0..6)
         ) {
             let mut line = Vec::new();

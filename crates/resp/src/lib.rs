@@ -1,16 +1,16 @@
 //! RESP2 and RESP3, the two wire protocols of Redis, without I/O.
 //!
-//! - [`request`] finds complete client requests in a read buffer, in place (the server's hot path);
-//! - [`reply`] writes replies in the protocol a session has chosen;
-//! - [`value`] decodes replies into owned values (clients, sentinels, replicas);
-//! - [`command()`] encodes a request; [`inline`] splits a typed line into arguments;
-//! - [`asks_for_none`] knows the answer to a password that nobody asks for.
+//! - [`request`] parses client requests in place in a read buffer (the server's hot path).
+//! - [`reply`] writes replies in the protocol version of a session.
+//! - [`value`] decodes replies into owned values, for clients, sentinels and replicas.
+//! - [`command()`] encodes a request, and [`inline`] splits a line into arguments.
+//! - [`is_no_password_error`] recognizes the reply to AUTH from a server without a password.
 //!
-//! Invariants: no input makes this crate panic, no count read from the wire makes it allocate more
-//! than the bytes that arrived justify, and nothing here is scanned twice when input comes in pieces.
+//! Invariants: no input causes a panic, allocations are bounded by the bytes received and not by announced counts, and
+//! input that arrives in pieces is not scanned twice.
 //!
-//! Source: the Redis serialization protocol specification (RESP2, RESP3); limits and error texts as
-//! observed with Redis 7.0.15.
+//! Source: the Redis serialization protocol specification (RESP2, RESP3); limits and error messages observed with Redis
+//! 7.0.15.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
@@ -24,7 +24,7 @@ mod command;
 mod login;
 
 pub use command::{command, command_into};
-pub use login::asks_for_none;
+pub use login::is_no_password_error;
 pub use reply::{Protocol, Writer};
 pub use request::{Arguments, Limits, Parser, Progress, ProtocolError};
 pub use value::{DecodeError, Decoder, Value, decode};

@@ -1,9 +1,11 @@
-//! What a server answers to a password that it does not ask for.
+//! Recognizes the reply to AUTH from a server that has no password configured.
 
-/// How that is said since Redis 6, and before.
-const ASKED_FOR_NONE: [&[u8]; 2] = [b"without any password configured", b"but no password is set"];
+/// The error text since Redis 6, and the text in earlier versions.
+const NO_PASSWORD_ERRORS: [&[u8]; 2] =
+    [b"without any password configured", b"but no password is set"];
 
-/// Whether `error` says that the server asks for no password. Whoever has one can go on without.
-pub fn asks_for_none(error: &[u8]) -> bool {
-    ASKED_FOR_NONE.iter().any(|text| error.windows(text.len()).any(|part| part == *text))
+/// Returns whether `error` reports that the server requires no password. A client can then continue without
+/// authenticating.
+pub fn is_no_password_error(error: &[u8]) -> bool {
+    NO_PASSWORD_ERRORS.iter().any(|text| error.windows(text.len()).any(|part| part == *text))
 }

@@ -1,15 +1,15 @@
-//! Decimal integers as the protocol writes them: an optional minus, no plus, no leading zeros, no
-//! blanks, 64 bits.
+//! Decimal integers in protocol format: 64 bits, with an optional minus sign and no plus sign, leading zeros or
+//! whitespace.
 //!
-//! The same strictness decides whether a string value counts as an integer, so the rule is exact:
-//! every accepted text is the one and only text of its number.
+//! The same rule decides whether a string value is an integer, so it is strict: every number has exactly one accepted
+//! representation.
 //!
-//! Source: behaviour observed with Redis 7.0.15 (`*03`, `*+3` and `*-0` are refused).
+//! Source: behavior observed with Redis 7.0.15, which rejects `*03`, `*+3` and `*-0`.
 
 /// The longest text of a 64-bit integer, `-9223372036854775808`, in bytes.
 pub const INTEGER_TEXT_BYTES_MAX: usize = 20;
 
-/// Reads the canonical decimal text of an `i64`; `None` for every other text.
+/// Parses a canonical decimal `i64`. Returns `None` for any other text.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text.split_first()? {
         (b'-', rest) => (true, rest),
@@ -23,7 +23,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// Reads the canonical decimal text of a `u64`; `None` for every other text.
+/// Parses a canonical decimal `u64`. Returns `None` for any other text.
 pub fn parse_u64(digits: &[u8]) -> Option<u64> {
     if digits.len() > INTEGER_TEXT_BYTES_MAX || (digits.len() > 1 && digits.first() == Some(&b'0'))
     {
@@ -42,7 +42,7 @@ pub fn write_i64(out: &mut Vec<u8>, number: i64) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Appends `marker`, the decimal text of `number`, and a line end.
+/// Appends `marker`, the decimal text of `number`, and CR LF.
 #[inline]
 pub fn write_header(out: &mut Vec<u8>, marker: u8, number: usize) {
     let digit = |number: usize| b'0' + u8::try_from(number % 10).unwrap_or(0);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_what_it_reads() {
+    fn integers_round_trip() {
         for number in [0, 1, -1, 10, i64::MAX, i64::MIN] {
             let mut out = Vec::new();
             write_i64(&mut out, number);

@@ -1,13 +1,13 @@
-//! Writes replies in the protocol a session has chosen with HELLO.
+//! Writes replies in the protocol version that a session selected with HELLO.
 //!
-//! Types that RESP2 lacks are written as the types stock falls back to: a map becomes an array of twice
-//! the length, a set or push an array, a double, big number or verbatim string a bulk string, a boolean
-//! an integer. Lines (`+` and `-`) can never contain a line end: CR and LF are written as blanks.
+//! In RESP2, the RESP3-only types fall back as in Redis: a map becomes an array of twice the length, a set or push
+//! becomes an array, a double, big number or verbatim string becomes a bulk string, and a boolean becomes an integer.
+//! Simple strings and errors (`+` and `-`) cannot contain line endings, so CR and LF are written as spaces.
 //!
-//! The caller writes exactly as many elements as it announced; [`Writer::deferred`] is for counts known
-//! only afterwards.
+//! The caller must write exactly as many elements as it announced. Use [`Writer::deferred`] if the count is known only
+//! afterward.
 //!
-//! Source: the RESP2 and RESP3 specifications; fall-backs as observed with Redis 7.0.15.
+//! Source: the RESP2 and RESP3 specifications; fallbacks observed with Redis 7.0.15.
 
 use crate::number::{write_header, write_i64};
 use crate::value::Value;
@@ -15,14 +15,14 @@ use crate::value::Value;
 /// The protocol version of a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// What every connection begins with.
+    /// The initial protocol of every connection.
     #[default]
     Resp2,
-    /// After `HELLO 3`.
+    /// Selected with `HELLO 3`.
     Resp3,
 }
 
-/// The place of an aggregate whose length is not known yet. See [`Writer::deferred`].
+/// The position of an aggregate whose length is not known yet. See [`Writer::deferred`].
 #[must_use = "an aggregate without its length breaks the stream"]
 #[derive(Debug)]
 pub struct Deferred {
@@ -37,57 +37,57 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// A writer that appends to `out`.
+    /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Writer<'a> {
         Writer { out, protocol }
     }
 
-    /// The protocol written.
+    /// Returns the protocol version.
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
 
-    /// Whether RESP3 is written.
+    /// Returns whether the protocol is RESP3.
     pub fn is_resp3(&self) -> bool {
         self.protocol == Protocol::Resp3
     }
 
-    /// Changes the protocol for what follows (HELLO answers in the new one).
+    /// Changes the protocol of subsequent output. HELLO replies in the new protocol.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
     }
 
-    /// Bytes in the buffer, including what was there before this writer.
+    /// Returns the length of the buffer, including bytes written before this writer was created.
     pub fn position(&self) -> usize {
         self.out.len()
     }
 
-    /// Takes back everything written after `position`.
+    /// Discards everything written after `position`.
     pub fn truncate(&mut self, position: usize) {
         self.out.truncate(position);
     }
 
-    /// Appends bytes that are already a reply.
+    /// Appends an already encoded reply.
     pub fn raw(&mut self, reply: &[u8]) {
         self.out.extend_from_slice(reply);
     }
 
-    /// `+OK`.
+    /// Writes `+OK`.
     pub fn ok(&mut self) {
         self.out.extend_from_slice(b"+OK\r\n");
     }
 
-    /// A status line.
+    /// Writes a simple string.
     pub fn simple(&mut self, text: impl AsRef<[u8]>) {
         self.line(b'+', text.as_ref());
     }
 
-    /// An error line. `text` begins with its code: `ERR syntax error`.
+    /// Writes an error. `text` starts with the error code, as in `ERR syntax error`.
     pub fn error(&mut self, text: impl AsRef<[u8]>) {
         self.line(b'-', text.as_ref());
     }
 
-    /// An integer.
+    /// Writes an integer.
     pub fn integer(&mut self, number: i64) {
         match number {
             0 => self.out.extend_from_slice(b":0\r\n"),
@@ -100,7 +100,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A bulk string.
+    /// Writes a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
@@ -109,12 +109,12 @@ impl<'a> Writer<'a> {
         self.end();
     }
 
-    /// The bulk string that is the text of `number`.
+    /// Writes `number` as a bulk string.
     pub fn bulk_integer(&mut self, number: i64) {
         self.bulk(itoa::Buffer::new().format(number));
     }
 
-    /// The null of a missing string.
+    /// Writes a null bulk string.
     pub fn null(&mut self) {
         self.out.extend_from_slice(match self.protocol {
             Protocol::Resp2 => b"$-1\r\n",
@@ -122,7 +122,7 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// The null of a missing array.
+    /// Writes a null array.
     pub fn null_array(&mut self) {
         self.out.extend_from_slice(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
@@ -130,12 +130,12 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// The head of an array; `len` replies follow.
+    /// Writes an array header, which `len` replies must follow.
     pub fn array(&mut self, len: usize) {
         self.header(b'*', len);
     }
 
-    /// The head of a map; `len` pairs of replies follow.
+    /// Writes a map header, which `len` pairs of replies must follow.
     pub fn map(&mut self, len: usize) {
         match self.protocol {
             Protocol::Resp2 => self.header(b'*', len.saturating_mul(2)),
@@ -143,18 +143,18 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The head of a set; `len` replies follow.
+    /// Writes a set header, which `len` replies must follow.
     pub fn set(&mut self, len: usize) {
         self.header(if self.is_resp3() { b'~' } else { b'*' }, len);
     }
 
-    /// The head of a message that answers no request; `len` replies follow.
+    /// Writes the header of an out-of-band push message, which `len` replies must follow.
     pub fn push(&mut self, len: usize) {
         self.header(if self.is_resp3() { b'>' } else { b'*' }, len);
     }
 
-    /// The head of out-of-band attributes of the reply after them. False, writing nothing, if the
-    /// protocol has no attributes: then the `len` pairs must not be written.
+    /// Writes the header of the attributes for the next reply. In RESP2, which has no attributes, writes nothing and
+    /// returns false; the caller must then omit the `len` pairs.
     #[must_use = "the pairs must be left out where attributes do not exist"]
     pub fn attribute(&mut self, len: usize) -> bool {
         if self.is_resp3() {
@@ -163,14 +163,14 @@ impl<'a> Writer<'a> {
         self.is_resp3()
     }
 
-    /// A floating-point number.
+    /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
         let mut text = Vec::with_capacity(32);
         base::double::write(&mut text, number);
-        self.out_of_resp2(b',', &text);
+        self.line_or_bulk(b',', &text);
     }
 
-    /// A boolean.
+    /// Writes a boolean.
     pub fn boolean(&mut self, holds: bool) {
         self.out.extend_from_slice(match (self.protocol, holds) {
             (Protocol::Resp2, true) => b":1\r\n",
@@ -180,12 +180,12 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// An integer of any size, given as its decimal text.
+    /// Writes an integer of any size, given as decimal text.
     pub fn big_number(&mut self, digits: impl AsRef<[u8]>) {
-        self.out_of_resp2(b'(', digits.as_ref());
+        self.line_or_bulk(b'(', digits.as_ref());
     }
 
-    /// Text for people: `kind` is `txt` or `mkd`.
+    /// Writes a verbatim string of human-readable text. `kind` is `txt` or `mkd`.
     pub fn verbatim(&mut self, kind: [u8; 3], text: impl AsRef<[u8]>) {
         let text = text.as_ref();
         match self.protocol {
@@ -200,7 +200,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A whole reply.
+    /// Writes a complete reply.
     pub fn value(&mut self, value: &Value) {
         match value {
             Value::Simple(text) => self.simple(text),
@@ -250,37 +250,37 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Leaves room for the head of an aggregate whose length is given to [`Writer::finish_array`],
-    /// [`Writer::finish_map`] or [`Writer::finish_set`] when its elements are written. They move what
-    /// was written since: O(bytes of the elements). Nested ones are finished from the inside out.
+    /// Marks the position of an aggregate header. After writing the elements, pass the length to
+    /// [`Writer::finish_array`], [`Writer::finish_map`] or [`Writer::finish_set`]. These move the elements, in O(bytes
+    /// of the elements) time. Finish nested aggregates from the inside out.
     pub fn deferred(&mut self) -> Deferred {
         Deferred { at: self.out.len() }
     }
 
-    /// Puts the head of an array of `len` replies at `place`.
-    pub fn finish_array(&mut self, place: Deferred, len: usize) {
-        self.finish(place, |writer| writer.array(len));
+    /// Inserts the header of an array of `len` replies at `position`.
+    pub fn finish_array(&mut self, position: Deferred, len: usize) {
+        self.finish(position, |writer| writer.array(len));
     }
 
-    /// Puts the head of a map of `len` pairs at `place`.
-    pub fn finish_map(&mut self, place: Deferred, len: usize) {
-        self.finish(place, |writer| writer.map(len));
+    /// Inserts the header of a map of `len` pairs at `position`.
+    pub fn finish_map(&mut self, position: Deferred, len: usize) {
+        self.finish(position, |writer| writer.map(len));
     }
 
-    /// Puts the head of a set of `len` replies at `place`.
-    pub fn finish_set(&mut self, place: Deferred, len: usize) {
-        self.finish(place, |writer| writer.set(len));
+    /// Inserts the header of a set of `len` replies at `position`.
+    pub fn finish_set(&mut self, position: Deferred, len: usize) {
+        self.finish(position, |writer| writer.set(len));
     }
 
-    #[allow(clippy::needless_pass_by_value, reason = "a place is used once")]
-    fn finish(&mut self, place: Deferred, head: impl FnOnce(&mut Writer<'_>)) {
+    #[allow(clippy::needless_pass_by_value, reason = "each position must be used only once")]
+    fn finish(&mut self, position: Deferred, head: impl FnOnce(&mut Writer<'_>)) {
         let mut bytes = Vec::with_capacity(24);
         head(&mut Writer::new(&mut bytes, self.protocol));
-        let at = place.at.min(self.out.len());
+        let at = position.at.min(self.out.len());
         self.out.splice(at..at, bytes);
     }
 
-    fn out_of_resp2(&mut self, marker: u8, text: &[u8]) {
+    fn line_or_bulk(&mut self, marker: u8, text: &[u8]) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text),
             Protocol::Resp3 => self.line(marker, text),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn deferred_lengths_land_in_front() {
+    fn deferred_lengths_precede_their_elements() {
         let texts = both(|writer| {
             writer.integer(7);
             let outer = writer.deferred();

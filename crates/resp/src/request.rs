@@ -1,27 +1,25 @@
-//! Finds complete client requests in a read buffer, in place: the first thing the server does with
-//! every byte, so it neither copies nor allocates for a request that has arrived whole.
+//! Parses client requests in place in a read buffer. Every received byte passes through this parser, so it neither
+//! copies nor allocates for a complete request.
 //!
-//! Two forms, told apart by the first byte:
+//! The first byte distinguishes two forms:
 //!
 //! ```text
 //!     *2\r\n$3\r\nGET\r\n$1\r\nk\r\n     multibulk: count, then length and bytes of each argument
-//!     GET "k"\r\n                       inline: a typed line, see crate::inline
+//!     GET "k"\r\n                       inline: a line of text, see crate::inline
 //! ```
 //!
-//! The parser is small and per connection. Between calls it remembers how far it came inside a
-//! request that is still incomplete, counted from the front of the unconsumed buffer; the buffer may
-//! be moved or reallocated between calls, but its front must not be consumed before `Complete` or
-//! `Empty` says so. Nothing is looked at twice: a large bulk waits by arithmetic, a long line by
-//! remembering where the search for its end stopped.
+//! Each connection has its own small parser. Between calls, it stores its position in an incomplete request as an
+//! offset from the start of the unconsumed buffer. The buffer may be moved or reallocated between calls, but must not
+//! be consumed until the parser returns `Complete` or `Empty`. No byte is scanned twice: a large bulk string is awaited
+//! by its length, and the search for the end of a long line resumes where it stopped.
 //!
-//! Invariants: `Arguments` holds only ranges that lie inside the buffer given to the same call (or
-//! inside its own bytes, for inline requests). Memory used grows with the bytes that arrived, never
-//! with a count that was announced. As in stock, what stands between `\r` and the next header is
-//! skipped: two bytes end a header or a bulk, whatever the second is. A request in which they are CR LF throughout is
-//! *canonical*: its bytes are those that [`crate::command_into`] writes of its arguments, and may be passed on as they are.
+//! Invariants: `Arguments` holds only ranges within the buffer passed to the same call (or within its own bytes, for
+//! inline requests). Memory usage grows with the bytes received, never with an announced count. As in Redis, the byte
+//! after `\r` is skipped without validation: two bytes terminate a header or bulk string, regardless of the second. A
+//! request whose terminators are all CR LF is *canonical*: its bytes equal the output of [`crate::command_into`] for
+//! its arguments, and can be forwarded unchanged.
 //!
-//! Source: the Redis protocol specification; limits, order of checks and texts as observed with Redis
-//! 7.0.15.
+//! Source: the Redis protocol specification; limits, order of checks and error messages observed with Redis 7.0.15.
 
 use crate::inline;
 use crate::number::parse_i64;
@@ -29,30 +27,30 @@ use memchr::memchr;
 use std::mem;
 use thiserror::Error;
 
-/// The longest header or inline request, in bytes, that is waited for.
+/// Maximum length of a header or inline request, in bytes.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
-/// The most arguments one request may announce.
+/// Maximum number of arguments in a request.
 pub const ARGUMENTS_MAX: i64 = i32::MAX as i64;
-/// The most arguments a connection may send before it has authenticated.
+/// Maximum number of arguments in a request before authentication.
 pub const UNAUTHENTICATED_ARGUMENTS_MAX: i64 = 10;
-/// The longest argument, in bytes, that a connection may send before it has authenticated.
+/// Maximum length of an argument before authentication, in bytes.
 pub const UNAUTHENTICATED_BULK_BYTES_MAX: i64 = 16 * 1024;
 /// The default of `proto-max-bulk-len`, in bytes.
 pub const BULK_BYTES_MAX_DEFAULT: usize = 512 * 1024 * 1024;
-/// `Arguments` that grew beyond this many gives its memory back before the next request.
-const KEPT_RANGES_MAX: usize = 1024;
-/// An inline side buffer that grew beyond this many bytes is given back before the next request.
-const KEPT_INLINE_BYTES_MAX: usize = 16 * 1024;
-/// A header whose number has more digits than this is read by the general path.
+/// `Arguments` releases its memory before the next request if its capacity exceeds this many ranges.
+const RETAINED_RANGES_MAX: usize = 1024;
+/// The buffer for inline arguments shrinks to this many bytes before the next request.
+const RETAINED_INLINE_BYTES_MAX: usize = 16 * 1024;
+/// A header whose number has more digits than this is parsed by the slow path.
 const FAST_DIGITS_MAX: usize = 10;
 
-/// What a connection may send at the moment.
+/// The request limits that currently apply to a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// False while the connection still has to authenticate.
     pub authenticated: bool,
-    /// `proto-max-bulk-len`: the longest argument, in bytes; one of less than a hundred always passes. `usize::MAX` for a
-    /// link to a primary.
+    /// Maximum length of an argument in bytes (`proto-max-bulk-len`), or `usize::MAX` for a link to a primary.
+    /// Arguments shorter than 100 bytes are always accepted.
     pub bulk_bytes_max: usize,
 }
 
@@ -62,10 +60,10 @@ impl Default for Limits {
     }
 }
 
-/// How far a call came.
+/// The result of a call to the parser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// A request with at least one argument; it takes the first `consumed` bytes of the buffer.
+    /// A request with at least one argument, which occupies the first `consumed` bytes of the buffer.
     Complete {
         /// Bytes to remove from the front before the next call.
         consumed: usize,
@@ -75,14 +73,14 @@ pub enum Progress {
         /// Bytes to remove from the front before the next call.
         consumed: usize,
     },
-    /// The request at the front is not whole; call again with the same front and more behind it.
+    /// The request is incomplete. Append more input to the buffer and call the parser again.
     Incomplete {
-        /// At least so many more bytes are needed; never zero.
+        /// The minimum number of additional bytes needed. Never 0.
         needed_hint: usize,
     },
 }
 
-/// A violation of the protocol. The connection is told [`ProtocolError::message`] and closed.
+/// A protocol violation. The server replies with [`ProtocolError::message`] and closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProtocolError {
     /// The count after `*` is not a number, or too large.
@@ -91,13 +89,13 @@ pub enum ProtocolError {
     /// The length after `$` is not a number, negative, or above `proto-max-bulk-len`.
     #[error("Protocol error: invalid bulk length")]
     InvalidBulkLength,
-    /// An argument does not begin with `$` but with this byte.
+    /// An argument starts with this byte instead of `$`.
     #[error("Protocol error: expected '$', got '{}'", char::from(*.0))]
     ExpectedBulk(u8),
-    /// The line of a count does not end within [`LINE_BYTES_MAX`].
+    /// The count header does not end within [`LINE_BYTES_MAX`].
     #[error("Protocol error: too big mbulk count string")]
     TooBigMultibulkCount,
-    /// The line of a length does not end within [`LINE_BYTES_MAX`].
+    /// A length header does not end within [`LINE_BYTES_MAX`].
     #[error("Protocol error: too big bulk count string")]
     TooBigBulkCount,
     /// An inline request does not end within [`LINE_BYTES_MAX`].
@@ -109,17 +107,17 @@ pub enum ProtocolError {
     /// Too many arguments before authentication.
     #[error("Protocol error: unauthenticated multibulk length")]
     UnauthenticatedMultibulk,
-    /// Too long an argument before authentication.
+    /// An argument is too long for an unauthenticated connection.
     #[error("Protocol error: unauthenticated bulk length")]
     UnauthenticatedBulk,
-    /// All arguments together take 4 GiB or more.
+    /// The arguments total 4 GiB or more.
     #[error("Protocol error: too big request")]
     TooBigRequest,
 }
 
 impl ProtocolError {
-    /// The text of the error reply, without the leading `-ERR ` and without CR LF. Bytes, because the
-    /// offending byte is quoted as it came (line ends and NUL as blanks).
+    /// Returns the error reply without the leading `-ERR ` and the CR LF. The result is raw bytes, because it quotes
+    /// the offending byte unchanged (except for CR, LF and NUL, which become spaces).
     pub fn message(&self) -> Vec<u8> {
         if let ProtocolError::ExpectedBulk(byte) = self {
             let shown = if matches!(byte, b'\r' | b'\n' | 0) { b' ' } else { *byte };
@@ -131,11 +129,11 @@ impl ProtocolError {
     }
 }
 
-/// Where an argument begins and ends.
+/// The start and end offsets of an argument.
 pub type Span = (u32, u32);
 
-/// The arguments of the request last found: ranges into the read buffer, or, for an inline request,
-/// into bytes of its own. Reused from request to request; one may serve many connections.
+/// The arguments of the most recently parsed request, as ranges in the read buffer or, for an inline request, in an
+/// internal buffer. One value can be reused across requests and connections.
 #[derive(Debug, Default)]
 pub struct Arguments {
     ranges: Vec<Span>,
@@ -145,38 +143,38 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// No arguments; allocates nothing.
+    /// Creates an empty list without allocating.
     pub fn new() -> Arguments {
         Arguments::default()
     }
 
-    /// How many there are.
+    /// Returns the number of arguments.
     pub fn len(&self) -> usize {
         self.ranges.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no arguments.
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
 
-    /// Whether they came as a typed line.
+    /// Returns whether the request was an inline command.
     pub fn is_inline(&self) -> bool {
         self.is_inline
     }
 
-    /// Whether the request is canonical. See the head of this file.
+    /// Returns whether the request is canonical, as defined in the module documentation.
     pub fn is_canonical(&self) -> bool {
         self.is_canonical
     }
 
-    /// The argument at `index`. `buffer` is the slice the request was found in, at its front.
+    /// Returns the argument at `index`. `buffer` must be the slice from which the request was parsed.
     pub fn get<'a>(&'a self, buffer: &'a [u8], index: usize) -> Option<&'a [u8]> {
         word(self.bytes(buffer), *self.ranges.get(index)?)
     }
 
-    /// All arguments in order. `buffer` is the slice the request was found in, at its front; an
-    /// argument whose range lies outside another buffer reads as empty.
+    /// Returns all arguments in order. `buffer` must be the slice from which the request was parsed; an argument whose
+    /// range is outside of `buffer` is returned as empty.
     pub fn iter<'a>(
         &'a self,
         buffer: &'a [u8],
@@ -185,27 +183,27 @@ impl Arguments {
         self.ranges.iter().map(move |span| word(bytes, *span).unwrap_or_default())
     }
 
-    /// The bytes the ranges point into.
+    /// Returns the bytes that the ranges refer to.
     pub fn bytes<'a>(&'a self, buffer: &'a [u8]) -> &'a [u8] {
         if self.is_inline { &self.inline_bytes } else { buffer }
     }
 
-    /// The ranges of the arguments in [`Arguments::bytes`].
+    /// Returns the ranges of the arguments in [`Arguments::bytes`].
     pub fn ranges(&self) -> &[Span] {
         &self.ranges
     }
 
-    /// Forgets the arguments, keeping a bounded amount of memory for the next.
+    /// Removes the arguments, retaining a bounded amount of memory for the next request.
     pub fn clear(&mut self) {
         self.ranges.clear();
         self.is_canonical = false;
-        if self.ranges.capacity() > KEPT_RANGES_MAX {
+        if self.ranges.capacity() > RETAINED_RANGES_MAX {
             self.ranges = Vec::new();
         }
         if self.is_inline {
             self.is_inline = false;
             self.inline_bytes.clear();
-            self.inline_bytes.shrink_to(KEPT_INLINE_BYTES_MAX);
+            self.inline_bytes.shrink_to(RETAINED_INLINE_BYTES_MAX);
         }
     }
 }
@@ -214,24 +212,24 @@ fn word(bytes: &[u8], (begin, end): Span) -> Option<&[u8]> {
     bytes.get(begin as usize..end as usize)
 }
 
-/// Where a connection stands inside an incomplete request. See the head of this file.
+/// The parser state of one connection. See the module documentation.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// Arguments still to come of a multibulk request; zero between requests.
+    /// The number of arguments still expected in a multibulk request, or 0 between requests.
     remaining: u32,
-    /// The length announced for the argument whose bytes begin at `at`.
+    /// The announced length of the argument that starts at `at`.
     bulk: Option<usize>,
-    /// Where the next header, or the bytes of `bulk`, begin.
+    /// The offset of the next header, or of the bytes of `bulk`.
     at: usize,
-    /// No line end lies between `at` and here.
+    /// There is no line ending between `at` and this offset.
     scanned: usize,
-    /// The arguments found so far of an incomplete request.
+    /// The arguments of an incomplete request that have been parsed so far.
     partial: Vec<Span>,
-    /// Something else than CR LF has ended a header or a bulk of this request.
+    /// Whether a header or bulk string of this request has a terminator other than CR LF.
     has_odd_end: bool,
 }
 
-/// The line of a count or a length.
+/// The result of parsing a count or length header.
 enum Header {
     Number { number: i64, next: usize },
     NotANumber,
@@ -242,14 +240,14 @@ fn span(begin: usize, end: usize) -> Option<Span> {
     Some((u32::try_from(begin).ok()?, u32::try_from(end).ok()?))
 }
 
-/// Whether CR LF stands at `at`.
+/// Returns whether `buffer` has CR LF at offset `at`.
 #[inline]
 fn is_line_end(buffer: &[u8], at: usize) -> bool {
     matches!(buffer.get(at..), Some([b'\r', b'\n', ..]))
 }
 
-/// Reads arguments from `at` on while they are whole and canonical and their lengths have one digit or two, as nearly all
-/// have. Where the next one begins, and how many of `remaining` are left.
+/// Fast path: parses arguments from `at` while they are complete and canonical and have a length of 1 or 2 digits,
+/// which is the common case. Returns the offset of the next argument and the number of arguments remaining.
 #[inline]
 fn short_arguments(
     buffer: &[u8],
@@ -275,34 +273,34 @@ fn short_arguments(
 }
 
 impl Parser {
-    /// A parser at the start of a connection.
+    /// Creates a parser for a new connection.
     pub fn new() -> Parser {
         Parser::default()
     }
 
-    /// Whether no part of a multibulk request has been taken in.
+    /// Returns whether no multibulk request is partially parsed.
     pub fn is_between_requests(&self) -> bool {
         self.remaining == 0
     }
 
-    /// Where the argument that is not whole yet begins, behind the front of the buffer, and how long it
-    /// is said to become.
+    /// Returns the buffer offset and announced length of the incomplete argument, if there is one.
     pub fn awaited(&self) -> Option<(usize, usize)> {
         self.bulk.map(|length| (self.at, length))
     }
 
-    /// Forgets an incomplete request, for a connection whose buffer is thrown away.
+    /// Discards an incomplete request. Call this when the connection's buffer is discarded.
     pub fn reset(&mut self) {
         *self = Parser::default();
     }
 
-    /// Looks for the next request at the front of `buffer`. O(bytes not seen before), no allocation
-    /// for a multibulk request that is whole.
+    /// Parses the next request at the start of `buffer`. Runs in O(new bytes) time, and does not allocate for a
+    /// complete multibulk request.
     ///
-    /// `out` holds its arguments after `Complete` and is empty after anything else.
+    /// `out` holds the arguments after `Complete`, and is empty otherwise.
     ///
     /// # Errors
-    /// A [`ProtocolError`]; the parser is of no use afterwards, as the connection is to be closed.
+    /// Returns a [`ProtocolError`] for invalid input. The parser cannot be used afterward, and the connection must be
+    /// closed.
     pub fn parse(
         &mut self,
         buffer: &[u8],
@@ -355,7 +353,7 @@ impl Parser {
         }
     }
 
-    /// Goes on with a request of which some arguments were found before.
+    /// Resumes a partially parsed request.
     #[cold]
     fn resume(
         &mut self,
@@ -421,7 +419,7 @@ impl Parser {
         Ok(Progress::Complete { consumed: at })
     }
 
-    /// Keeps the place and the arguments found so far.
+    /// Saves the position and the arguments parsed so far.
     fn suspend(&mut self, at: usize, remaining: u32, ranges: &mut Vec<Span>) {
         self.at = at;
         self.remaining = remaining;
@@ -429,7 +427,8 @@ impl Parser {
         ranges.clear();
     }
 
-    /// The length line of an argument: its length and where its bytes begin; `None` if not whole.
+    /// Parses the header of an argument. Returns its length and the offset of its bytes, or `None` if the header is
+    /// incomplete.
     #[inline]
     fn bulk_header(
         &mut self,
@@ -462,7 +461,7 @@ impl Parser {
         Ok(Some((length, next)))
     }
 
-    /// The line that begins at `at`, whose first byte is a marker.
+    /// Parses the header at `at`, whose first byte is a type marker.
     fn header(&mut self, buffer: &[u8], at: usize) -> Header {
         let line = buffer.get(at.saturating_add(1)..).unwrap_or_default();
         let mut number = 0;
@@ -482,7 +481,7 @@ impl Parser {
         self.unusual_header(buffer, at)
     }
 
-    /// As `header`, for lines that are incomplete, negative, long, oddly ended or wrong.
+    /// The slow path of `header`, for lines that are incomplete, negative, long, invalid or not terminated by CR LF.
     #[cold]
     fn unusual_header(&mut self, buffer: &[u8], at: usize) -> Header {
         let from = self.scanned.max(at);
@@ -502,7 +501,7 @@ impl Parser {
         }
     }
 
-    /// Whether the search for a line end stopped at one, at the very end of `buffer`.
+    /// Returns whether the search for a line ending stopped at a CR at the very end of `buffer`.
     fn line_end_seen(&self, buffer: &[u8]) -> bool {
         self.scanned < buffer.len()
     }

@@ -1,24 +1,23 @@
-//! Replies decoded into owned values, for whoever stands at the client's end of a connection.
+//! Decodes replies into owned values, for the client side of a connection.
 //!
-//! Decoding has two steps. The first walks over the bytes, building nothing, until a whole reply is
-//! there; it remembers its place, so that a reply that comes in a thousand pieces is walked over once.
-//! The second builds the value from bytes known to be complete, so every announced length and count is
-//! backed by bytes that arrived.
+//! Decoding has two steps. The first scans the bytes until a reply is complete, without building anything. It saves its
+//! position, so a reply that arrives in many pieces is scanned only once. The second builds the value from the complete
+//! bytes, so every announced length and count is backed by received data.
 //!
-//! Invariants: no input panics; nesting ends at [`DEPTH_MAX`], which bounds the recursion of building,
-//! printing and dropping; attributes in a row are merged and add no depth of their own.
+//! Invariants: no input causes a panic. Nesting is limited to [`DEPTH_MAX`], which bounds the recursion when building,
+//! printing and dropping values. Consecutive attributes are merged and add no depth.
 //!
-//! Source: the RESP2 and RESP3 specifications (streamed strings and aggregates are not part of what
-//! Redis sends, and are refused).
+//! Source: the RESP2 and RESP3 specifications. Streamed strings and aggregates are rejected, because Redis does not
+//! send them.
 
 use crate::number::parse_i64;
 use memchr::memchr;
 use std::borrow::Cow;
 use thiserror::Error;
 
-/// The deepest nesting of aggregates.
+/// Maximum nesting depth of aggregates.
 pub const DEPTH_MAX: usize = 128;
-/// The default for the longest reply, in bytes.
+/// The default maximum length of a reply, in bytes.
 pub const FRAME_BYTES_MAX_DEFAULT: usize = 4 << 30;
 
 /// A reply.
@@ -40,20 +39,20 @@ pub enum Value {
     Map(Vec<(Value, Value)>),
     /// `~`
     Set(Vec<Value>),
-    /// `>`: a message that answers no request.
+    /// `>`: an out-of-band push message.
     Push(Vec<Value>),
     /// `,`: the number and the text it was sent as.
     Double {
         /// The number.
         number: f64,
-        /// Its text.
+        /// The number as it was sent.
         text: String,
     },
     /// `#`
     Boolean(bool),
     /// `(`: the decimal text of an integer of any size.
     BigNumber(String),
-    /// `=`: text for people.
+    /// `=`: human-readable text.
     Verbatim {
         /// `txt` or `mkd`.
         kind: [u8; 3],
@@ -70,7 +69,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The bytes of a status line, bulk or verbatim string.
+    /// Returns the bytes of a simple, bulk or verbatim string.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self.plain() {
             Value::Simple(bytes) | Value::Bulk(bytes) | Value::Verbatim { text: bytes, .. } => {
@@ -80,12 +79,12 @@ impl Value {
         }
     }
 
-    /// The text of a status line, bulk or verbatim string; bytes that are not UTF-8 are replaced.
+    /// Returns the text of a simple, bulk or verbatim string, with invalid UTF-8 replaced.
     pub fn as_text(&self) -> Option<Cow<'_, str>> {
         self.as_bytes().map(String::from_utf8_lossy)
     }
 
-    /// The number of an integer reply, or of a string that is the text of an integer.
+    /// Returns the value of an integer, a boolean, or a string that contains an integer.
     pub fn as_integer(&self) -> Option<i64> {
         match self.plain() {
             Value::Integer(number) => Some(*number),
@@ -94,7 +93,7 @@ impl Value {
         }
     }
 
-    /// The elements of an array, set or push.
+    /// Returns the elements of an array, set or push.
     pub fn as_array(&self) -> Option<&[Value]> {
         match self.plain() {
             Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => Some(elements),
@@ -102,7 +101,7 @@ impl Value {
         }
     }
 
-    /// The pairs of a map, or of an array read as one (RESP2).
+    /// Returns the pairs of a map, or of an array that represents a map in RESP2.
     pub fn as_pairs(&self) -> Option<Vec<(&Value, &Value)>> {
         match self.plain() {
             Value::Map(pairs) => Some(pairs.iter().map(|(key, value)| (key, value)).collect()),
@@ -116,7 +115,7 @@ impl Value {
         }
     }
 
-    /// The text of an error reply.
+    /// Returns the text of an error reply.
     pub fn as_error(&self) -> Option<Cow<'_, str>> {
         match self.plain() {
             Value::Error(text) => Some(String::from_utf8_lossy(text)),
@@ -124,22 +123,22 @@ impl Value {
         }
     }
 
-    /// Whether this is an error reply.
+    /// Returns whether this is an error reply.
     pub fn is_error(&self) -> bool {
         matches!(self.plain(), Value::Error(_))
     }
 
-    /// Whether this is a null.
+    /// Returns whether this is a null reply.
     pub fn is_null(&self) -> bool {
         matches!(self.plain(), Value::Null)
     }
 
-    /// Whether this is the status line `text`.
+    /// Returns whether this is the simple string `text`.
     pub fn is_status(&self, text: &str) -> bool {
         matches!(self.plain(), Value::Simple(line) if line == text.as_bytes())
     }
 
-    /// The reply without its attributes.
+    /// Returns the reply without its attributes.
     pub fn plain(&self) -> &Value {
         match self {
             Value::Attributed { value, .. } => value,
@@ -147,7 +146,7 @@ impl Value {
         }
     }
 
-    /// The reply without its attributes.
+    /// Consumes the reply and returns it without its attributes.
     pub fn into_plain(self) -> Value {
         match self {
             Value::Attributed { value, .. } => *value,
@@ -156,16 +155,16 @@ impl Value {
     }
 }
 
-/// Why bytes are not a reply. The connection they came from is of no more use.
+/// The reason why input is not a valid reply. The connection cannot be used afterward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// A reply begins with this byte, which marks no type.
+    /// A reply starts with this byte, which is not a type marker.
     #[error("protocol error: got {:?} as reply type byte", char::from(*.0))]
     UnknownType(u8),
-    /// A length or count is not a number, or a negative one.
+    /// A length or count is not a number, or is negative.
     #[error("protocol error: invalid length")]
     InvalidLength,
-    /// The text of a number, boolean, null or verbatim string is not one.
+    /// A number, boolean, null or verbatim string is malformed.
     #[error("protocol error: invalid value")]
     InvalidValue,
     /// A line or bulk does not end with CR LF.
@@ -179,11 +178,11 @@ pub enum DecodeError {
     TooLong,
 }
 
-/// Decodes the reply at the front of `bytes`, and says how many bytes it took; `None` if it is not
-/// whole. For replies that arrive in pieces use [`Decoder`], which does not begin again each time.
+/// Decodes the reply at the start of `bytes`, and returns it with its length in bytes, or `None` if it is incomplete.
+/// For replies that arrive in pieces, use [`Decoder`], which does not rescan its input.
 ///
 /// # Errors
-/// A [`DecodeError`] if `bytes` cannot become a reply.
+/// Returns a [`DecodeError`] if `bytes` is not the start of a valid reply.
 pub fn decode(bytes: &[u8]) -> Result<Option<(Value, usize)>, DecodeError> {
     Decoder::new().decode(bytes)
 }
@@ -191,23 +190,23 @@ pub fn decode(bytes: &[u8]) -> Result<Option<(Value, usize)>, DecodeError> {
 /// Decodes replies from the front of a growing buffer.
 #[derive(Debug)]
 pub struct Decoder {
-    /// The aggregates that are open, the outermost first; the first stands for the reply itself.
-    open: Vec<Open>,
-    /// Where the next type byte, or the one whose element is incomplete, is.
+    /// The open aggregates, outermost first. The first entry represents the reply itself.
+    open: Vec<OpenAggregate>,
+    /// The offset of the type byte of the next or incomplete element.
     position: usize,
-    /// No line end lies between `position` and here.
+    /// There is no line ending between `position` and this offset.
     scanned: usize,
     frame_bytes_max: usize,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenAggregate {
     remaining: u64,
     /// Attributes precede an element and are not counted as one.
     is_attribute: bool,
 }
 
-/// What the line at the front of an element says.
+/// The parsed first line of an element.
 struct Line<'a> {
     marker: u8,
     text: &'a [u8],
@@ -221,22 +220,23 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// A decoder at the start of a connection.
+    /// Creates a decoder for a new connection.
     pub fn new() -> Decoder {
         Decoder::with_frame_bytes_max(FRAME_BYTES_MAX_DEFAULT)
     }
 
-    /// A decoder that refuses replies longer than `frame_bytes_max` as soon as that is certain.
+    /// Creates a decoder that rejects a reply as soon as it is known to exceed `frame_bytes_max` bytes.
     pub fn with_frame_bytes_max(frame_bytes_max: usize) -> Decoder {
         Decoder { open: Vec::new(), position: 0, scanned: 0, frame_bytes_max }
     }
 
-    /// Decodes the reply at the front of `buffer`, and says how many bytes it took; `None` if it is
-    /// not whole. Then call again with the same front and more behind it. O(bytes not seen before),
-    /// and O(bytes) once to build.
+    /// Decodes the reply at the start of `buffer`, and returns it with its length in bytes. Returns `None` if it is
+    /// incomplete; append more input and call this again. Scans in O(new bytes) time, and builds the value once in
+    /// O(bytes) time.
     ///
     /// # Errors
-    /// A [`DecodeError`]; the decoder is of no use afterwards, as the connection is to be closed.
+    /// Returns a [`DecodeError`] for invalid input. The decoder cannot be used afterward, and the connection must be
+    /// closed.
     pub fn decode(&mut self, buffer: &[u8]) -> Result<Option<(Value, usize)>, DecodeError> {
         let Some(end) = self.frame_end(buffer)? else {
             return Ok(None);
@@ -248,15 +248,15 @@ impl Decoder {
         Ok(Some((reader.value()?, end)))
     }
 
-    /// Walks on to the end of the reply.
+    /// Continues scanning, and returns the end offset of the reply once it is complete.
     fn frame_end(&mut self, buffer: &[u8]) -> Result<Option<usize>, DecodeError> {
         if self.open.is_empty() {
-            self.open.push(Open { remaining: 1, is_attribute: false });
+            self.open.push(OpenAggregate { remaining: 1, is_attribute: false });
         }
         while !self.open.is_empty() {
             let Some(next) = self.element(buffer)? else {
-                let lacks = self.position.max(buffer.len());
-                return if lacks > self.frame_bytes_max {
+                let received = self.position.max(buffer.len());
+                return if received > self.frame_bytes_max {
                     Err(DecodeError::TooLong)
                 } else {
                     Ok(None)
@@ -271,7 +271,7 @@ impl Decoder {
         Ok(Some(self.position))
     }
 
-    /// Walks over one element, or over the head of an aggregate; returns where the next begins.
+    /// Scans one element or aggregate header, and returns the offset of the next one.
     fn element(&mut self, buffer: &[u8]) -> Result<Option<usize>, DecodeError> {
         let Some(line) = self.line(buffer)? else {
             return Ok(None);
@@ -314,7 +314,7 @@ impl Decoder {
         Ok(Some(line.next))
     }
 
-    /// The line at `position`; `None` if it is not whole.
+    /// Returns the line at `position`, or `None` if it is incomplete.
     fn line<'a>(&mut self, buffer: &'a [u8]) -> Result<Option<Line<'a>>, DecodeError> {
         let Some(marker) = buffer.get(self.position) else {
             return Ok(None);
@@ -340,15 +340,15 @@ impl Decoder {
     }
 
     fn open(&mut self, remaining: u64, is_attribute: bool) -> Result<(), DecodeError> {
-        // The first one is the reply itself.
+        // The first entry is the reply itself.
         if self.open.len() > DEPTH_MAX {
             return Err(DecodeError::TooDeep);
         }
-        self.open.push(Open { remaining, is_attribute });
+        self.open.push(OpenAggregate { remaining, is_attribute });
         Ok(())
     }
 
-    /// An element is complete; so may be the aggregates around it.
+    /// Counts a complete element, and closes the enclosing aggregates that it completes.
     fn count_element(&mut self) {
         while let Some(innermost) = self.open.last_mut() {
             innermost.remaining = innermost.remaining.saturating_sub(1);
@@ -364,7 +364,7 @@ impl Decoder {
     }
 }
 
-/// The length or count of a line; `None` is the null of RESP2.
+/// Parses the length or count in a header. Returns `None` for a RESP2 null.
 fn length(marker: u8, text: &[u8]) -> Result<Option<u64>, DecodeError> {
     match parse_i64(text) {
         Some(-1) if matches!(marker, b'$' | b'*') => Ok(None),
@@ -373,13 +373,13 @@ fn length(marker: u8, text: &[u8]) -> Result<Option<u64>, DecodeError> {
     }
 }
 
-/// Builds values from bytes that hold a whole reply.
+/// Builds values from the bytes of a complete reply.
 struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// Recursion ends at [`DEPTH_MAX`], which the walk has checked.
+    /// Builds one value. Recursion is bounded by [`DEPTH_MAX`], which the scan has checked.
     fn value(&mut self) -> Result<Value, DecodeError> {
         let mut attributes = Vec::new();
         loop {
@@ -447,7 +447,7 @@ impl<'a> Reader<'a> {
     }
 
     fn elements(&mut self, count: u64) -> Result<Vec<Value>, DecodeError> {
-        let mut elements = Vec::with_capacity(self.room_for(count));
+        let mut elements = Vec::with_capacity(self.capacity_for(count));
         for _ in 0..count {
             elements.push(self.value()?);
         }
@@ -456,15 +456,15 @@ impl<'a> Reader<'a> {
 
     fn pairs(&mut self, text: &[u8], out: &mut Vec<(Value, Value)>) -> Result<(), DecodeError> {
         let count = length(b'%', text)?.unwrap_or(0);
-        out.reserve(self.room_for(count));
+        out.reserve(self.capacity_for(count));
         for _ in 0..count {
             out.push((self.value()?, self.value()?));
         }
         Ok(())
     }
 
-    /// `count`, or less if the bytes left cannot hold so many: the shortest element has three.
-    fn room_for(&self, count: u64) -> usize {
+    /// Returns `count`, limited to the number of elements that the remaining bytes can hold, at 3 bytes or more each.
+    fn capacity_for(&self, count: u64) -> usize {
         usize::try_from(count).unwrap_or(usize::MAX).min(self.rest.len() / 3)
     }
 }

@@ -1,10 +1,10 @@
-//! Measures what scripts cost beside their commands: `cargo bench -p scripting`.
+//! Measures the overhead of scripts, excluding their commands: `cargo bench -p scripting`.
 //!
-//! The host answers `+OK` or a short string at once. Nanoseconds of CPU are those of the best of twenty passes.
+//! The host replies immediately with `+OK` or a short string. The CPU time shown is that of the best of 20 passes.
 
 use base::clock;
 use resp::Writer;
-use scripting::{Host, Level, Options, Scripts, Targets, Words};
+use scripting::{CommandArgs, Host, Level, Options, Scripts, Targets};
 use std::io::{Write, stdout};
 
 #[global_allocator]
@@ -15,8 +15,8 @@ const PASSES: u32 = 20;
 struct Null;
 
 impl Host for Null {
-    fn call(&mut self, words: Words<'_>, reply: &mut Writer<'_>) -> bool {
-        if words.ranges.len() == 2 {
+    fn call(&mut self, arguments: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
+        if arguments.ranges.len() == 2 {
             reply.bulk("value");
         } else {
             reply.ok();
@@ -24,7 +24,7 @@ impl Host for Null {
         true
     }
 
-    fn may_call(&mut self, _: Words<'_>) -> Option<bool> {
+    fn may_call(&mut self, _: CommandArgs<'_>) -> Option<bool> {
         Some(true)
     }
 
@@ -37,7 +37,7 @@ impl Host for Null {
     }
 }
 
-/// Runs `script` again and again, and shows what one of the `count` steps of a run takes.
+/// Runs `script` `runs` times per pass, and prints the time per step. One run has `count` steps.
 fn show(what: &str, script: &str, count: u32, runs: u32) {
     let mut scripts = Scripts::new(Options { memory_bytes: 1 << 30, seed: 1, version: "7.0.15" })
         .expect("memory");

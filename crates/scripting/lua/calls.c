@@ -1,27 +1,27 @@
 /*
-** What passes between programs and Rust by the thousand, in as few steps as there are: the words of a command, its
-** reply, and the words that a program is called with.
+** The fast path between scripts and Rust: the arguments of a command, its reply, and the keys and arguments of a
+** script.
 **
-** Words go to Rust as one string, which it copies: their number, the end of each, then the bytes of all; numbers are
-** those of the machine, in 32 bits, and ends count from the first byte of the string. If it is short, it is none of
-** Lua's own strings but is written anew for each command, in the same place: nobody else sees it.
+** Arguments are passed to Rust as one string, which Rust copies: their number, the end offset of each, and then their
+** bytes. Numbers are native-endian 32-bit integers, and offsets count from the first byte of the string. A short
+** string is not interned by Lua; it is rewritten for each command in a scratch buffer that no other code sees.
 **
-** Bytes come from Rust as a pointer, a light userdata. What it points to stays for as long as anybody reads it:
+** Rust passes bytes as a pointer in a light userdata. The memory stays valid while it is read:
 **
-** 1. The words of a program are those of its `Machine', which is borrowed, and leaves them alone, until the program
-**    has ended. They are read before it begins.
-** 2. A reply is in a buffer that only the next command touches. `redoubt_command' reads it before it returns. No
-**    command can come in between, since only instructions of Lua call one, and none run there: what is built are
-**    strings and tables without metatables; the hook is silent while memory has no limit; and what the collector
-**    finalizes are values of Rust, for programs have no `newproxy'. So coroutines do not matter either.
-** 3. A host calls no program, and cannot: it would have to borrow the `Machine' once more.
-** 4. An error, a kill or a panic in Rust passes `lua_call' by, and no pointer has come. One that is raised while a
-**    reply is read leaves the reader, and with it the only one who knows the pointer.
-** 5. Programs never see one. The function that is passed the words is ours, nobody can look into its variables
-**    without the library `debug', and bytecode, which could read what a stack has left over, is not loaded.
+** 1. The arguments of a script belong to its `Runtime', which is borrowed and does not modify them until the script
+**    has ended. They are read before the script starts.
+** 2. A reply is in a buffer that only the next command modifies, and `redoubt_command' reads it before returning. No
+**    command can run in between, because only Lua instructions call commands and none run there: only strings and
+**    tables without metatables are built, the hook is disabled while the memory limit is off, and the collector
+**    finalizes only Rust values, because scripts have no `newproxy'. Coroutines therefore do not matter either.
+** 3. A host cannot call a script, because it would have to borrow the `Runtime' again.
+** 4. An error, a kill or a panic in Rust unwinds past `lua_call' before a pointer is returned. An error raised while a
+**    reply is being read exits the reader, which is the only holder of the pointer.
+** 5. Scripts never see a pointer. The function that receives the arguments is internal, its variables cannot be
+**    inspected without the `debug' library, and bytecode, which could read stale stack slots, is never loaded.
 **
-** How far they may be read is told by Rust: of a reply by its length, beyond which nothing here looks, whatever the
-** reply says; of the words of a program by their own lengths, which `pack' in machine.rs writes for this file alone.
+** Rust provides the bounds. A reply is never read beyond its length, whatever it contains. The arguments of a script
+** carry their own lengths, which `pack' in runtime.rs writes for this file only.
 */
 
 #define LUA_CORE
@@ -42,26 +42,26 @@
 #include "ltable.h"
 #include "lzio.h"
 
-/* A buffer of more bytes than this is given back at once. */
+/* A buffer larger than this many bytes is freed immediately. */
 #define KEPT_MAX (1 << 20)
-/* Bytes that the text of a number takes at most. */
+/* The maximum length of a formatted number. */
 #define NUMBER_SIZE 32
-/* Replies in each other. More than any command nests. */
+/* The maximum nesting depth of a reply, which no command reaches. */
 #define DEPTH_MAX 100
 
-/* What is wrong with the words of a command, as `api.rs' knows it. */
+/* The error codes for command arguments, which `api.rs' decodes. */
 enum { FINE, NO_WORDS, NO_TEXT, TOO_LONG };
 
-/* Bytes of a string that has its place already. */
+/* The capacity of the scratch string, in bytes. */
 #define SCRATCH_SIZE 512
 
-/* A string that Lua's table of strings does not know: it has no hash, and goes with the userdata that it stands in. */
+/* A string that is not interned: it has no hash, and is freed with the userdata that contains it. */
 typedef struct Scratch {
   TString head;
   char text[SCRATCH_SIZE];
 } Scratch;
 
-/* The one of this state, which stands third in the table that is the first upvalue. */
+/* Returns the scratch string of this state, at index 3 of the table in the first upvalue. */
 static Scratch *getscratch (lua_State *L) {
   Scratch *scratch;
   lua_rawgeti(L, lua_upvalueindex(1), 3);
@@ -76,7 +76,7 @@ static Scratch *getscratch (lua_State *L) {
   return scratch;
 }
 
-/* Writes a number as C's `%.17g' does; gives the length. */
+/* Formats a number like C's `%.17g' and returns the length. */
 static size_t writenumber (char *out, lua_Number number) {
   char digits[NUMBER_SIZE];
   char *at = digits + NUMBER_SIZE;
@@ -93,7 +93,7 @@ static size_t writenumber (char *out, lua_Number number) {
   return len;
 }
 
-/* Pushes the arguments as the words of a command, or nil; says what is wrong with them. */
+/* Pushes the packed arguments of a command, or nil, and returns the error code. */
 static int pushwords (lua_State *L) {
   int count = lua_gettop(L), i;
   size_t head = sizeof(uint32_t) * ((size_t)count + 1), size = head;
@@ -130,14 +130,14 @@ static int pushwords (lua_State *L) {
     setsvalue2s(L, L->top - 1, &scratch->head);
     return FINE;
   }
-  /* Not by `lua_pushlstring': it may collect garbage first, and the collector moves the buffer. */
+  /* Avoid `lua_pushlstring': it may collect garbage first, and the collector moves the buffer. */
   setsvalue2s(L, L->top - 1, luaS_newlstr(L, start, (size_t)(at - start)));
   if (size > KEPT_MAX) luaZ_freebuffer(L, &G(L)->buff);
   luaC_checkGC(L);
   return FINE;
 }
 
-/* What is left of a reply. */
+/* The unread part of a reply. */
 typedef struct Reply {
   const char *at;
   const char *end;
@@ -145,14 +145,14 @@ typedef struct Reply {
 
 static int pushvalue (lua_State *L, Reply *reply, int depth);
 
-/* Pushes a table that has the value on the top as its only field. */
+/* Replaces the top value with a table that has the value as its only field. */
 static void wrap (lua_State *L, const char *name) {
   lua_createtable(L, 0, 1);
   lua_insert(L, -2);
   lua_setfield(L, -2, name);
 }
 
-/* Reads the integer that a line is; 0 if it is none. */
+/* Parses a line as an integer. Returns 0 if it is invalid. */
 static int readinteger (const char *at, const char *stop, long *number) {
   int isnegative = *at == '-';
   unsigned long sum = 0;
@@ -186,7 +186,7 @@ static int pusharray (lua_State *L, Reply *reply, long count, int depth) {
 
 /* Pushes a table of keys with their values, or of members with `true'. */
 static int pushkeyed (lua_State *L, Reply *reply, long count, int depth, int isset) {
-  /* It grows as in stock, since programs see the order of its fields. */
+  /* The table must grow as in Redis, because scripts can observe the order of its fields. */
   lua_newtable(L);
   while (count-- > 0) {
     if (!pushvalue(L, reply, depth)) return 0;
@@ -198,7 +198,7 @@ static int pushkeyed (lua_State *L, Reply *reply, long count, int depth, int iss
   return 1;
 }
 
-/* Pushes a reply as Lua sees it; 0 if it is none, with anything pushed. */
+/* Pushes a reply as a Lua value. Returns 0 if it is malformed, and may then leave values on the stack. */
 static int pushvalue (lua_State *L, Reply *reply, int depth) {
   const char *text = reply->at + 1, *stop;
   char kind;
@@ -215,7 +215,7 @@ static int pushvalue (lua_State *L, Reply *reply, int depth) {
     case '-': lua_pushlstring(L, text, len); wrap(L, "err"); return 1;
     case '(': lua_pushlstring(L, text, len); wrap(L, "big_number"); return 1;
     case ',':
-      if (*text <= ' ') return 0;  /* `strtod' would pass over the end of the line */
+      if (*text <= ' ') return 0;  /* `strtod' would skip past the end of the line */
       lua_pushnumber(L, strtod(text, NULL));
       wrap(L, "double");
       return 1;
@@ -250,14 +250,15 @@ static int pushvalue (lua_State *L, Reply *reply, int depth) {
 }
 
 /*
-** Passes its arguments as the words of a command, with the number of a request, to what stands fourth in the table
-** that is the first upvalue. Gets a reply and its length, or nil behind a value or FAILED; see `call' in sandbox.c.
+** Packs its arguments as a command and passes them, with the request number, to the function at index 4 of the table
+** in the first upvalue. That function returns a reply and its length, or else a value or FAILED followed by nil; see
+** `call' in sandbox.c.
 */
 int redoubt_command (lua_State *L) {
   int waslimited = G(L)->islimited, iswhole = 1, hasfailed = 0, wrong;
   G(L)->islimited = 0;
   wrong = pushwords(L);
-  /* There may be so many arguments that no room is left for the reply. */
+  /* The arguments may have left no stack space for the reply. */
   if (lua_gettop(L) > 1) lua_replace(L, 1);
   lua_settop(L, 1);
   lua_pushinteger(L, wrong + 65536 * lua_tointeger(L, lua_upvalueindex(2)));
@@ -281,7 +282,7 @@ int redoubt_command (lua_State *L) {
   return hasfailed ? lua_error(L) : 1;
 }
 
-/* Puts as many words into the array on the top; gives what follows them. */
+/* Stores `count' arguments in the array on top of the stack, and returns the position after them. */
 static const char *filllist (lua_State *L, const char *at, size_t count) {
   size_t i, len;
   for (i = 1; i <= count; i++) {
@@ -294,15 +295,15 @@ static const char *filllist (lua_State *L, const char *at, size_t count) {
   return at;
 }
 
-/* Whether a table is but for its elements as `lua_createtable' makes it for so many. */
+/* Returns whether a table has the shape that `lua_createtable' gives it for `count' elements. */
 static int isplain (const Table *t, size_t count) {
   return t->sizearray == (int)count && t->lsizenode == 0 && ttisnil(gkey(gnode(t, 0))) &&
          t->metatable == NULL;
 }
 
 /*
-** Puts words into the global array whose name is argument `name'. That of the last script is taken again if it has not
-** changed its shape: no script can keep one, since none may write to what outlives it.
+** Stores arguments in the global array named by argument `name'. The array of the previous script is reused if its
+** shape is unchanged. A script cannot retain it, because scripts cannot write to anything that outlives them.
 */
 static const char *setlist (lua_State *L, int name, const char *at, size_t count) {
   lua_pushvalue(L, name);

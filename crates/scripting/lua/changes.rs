@@ -1,13 +1,13 @@
-//! What Redoubt changes in Lua 5.1.5: tables that nobody may write, errors that nobody may catch, limits of memory
-//! and time, and the known faults of a language that has had no release since 2012.
+//! Redoubt's patches to Lua 5.1.5: read-only tables, uncatchable errors, memory and time limits, and fixes for known
+//! bugs. Lua 5.1 has had no release since 2012.
 
-/// One replacement, wherever the text is in its file.
+/// A patch that replaces every occurrence of a text in one file.
 pub struct Change {
-    /// Where.
+    /// The name of the source file.
     pub file: &'static str,
-    /// What is there.
+    /// The text to replace.
     pub old: &'static str,
-    /// What it becomes.
+    /// The replacement.
     pub new: &'static str,
 }
 
@@ -15,9 +15,9 @@ const fn change(file: &'static str, old: &'static str, new: &'static str) -> Cha
     Change { file, old, new }
 }
 
-/// All of them.
+/// All patches, in the order in which they are applied.
 pub const CHANGES: &[Change] = &[
-    // Read-only tables: a flag, looked at by all that writes to a table or gives it a metatable.
+    // Read-only tables: a flag that is checked by everything that writes to a table or sets its metatable.
     change(
         "lobject.h",
         "  lu_byte lsizenode;",
@@ -51,8 +51,8 @@ pub const CHANGES: &[Change] = &[
         "      hvalue(obj)->metatable = mt;",
         "      checkwritable(L, hvalue(obj));\n      hvalue(obj)->metatable = mt;",
     ),
-    // Memory has a limit while a program runs, and none while Rust does, through whose frames no error of Lua
-    // may pass.
+    // The memory limit applies while a script runs, but not while Rust code runs, because a Lua error must not unwind
+    // through Rust frames.
     change(
         "lstate.h",
         "  lu_mem totalbytes;",
@@ -76,13 +76,14 @@ pub const CHANGES: &[Change] = &[
         "    (*hook)(L, &ar);",
         "    G(L)->islimited = 0;\n    (*hook)(L, &ar);\n    G(L)->islimited = 1;",
     ),
-    // The hook asks for programs, and the limit holds when one runs.
+    // Call the hook only while a script runs, which is when the limit applies.
     change(
         "ldo.c",
         "  if (hook && L->allowhook) {",
         "  if (hook && L->allowhook && G(L)->islimited) {",
     ),
-    // Whoever catches an error has the limit that held before: it may come from where there was none.
+    // Catching an error restores the previous state of the limit, because the error may have been raised while it was
+    // off.
     change(
         "ldo.c",
         "  lu_byte old_allowhooks = L->allowhook;\n",
@@ -104,7 +105,7 @@ pub const CHANGES: &[Change] = &[
         "    L->status = cast_byte(status);  /* mark thread as `dead' */\n    \
              G(L)->islimited = islimited;\n",
     ),
-    // A long string counts as many instructions, so that the hook is asked in time.
+    // A large allocation counts as many instructions, so that the hook is called in time.
     change(
         "lmem.c",
         "  lua_assert((osize == 0) == (block == NULL));",
@@ -113,7 +114,7 @@ pub const CHANGES: &[Change] = &[
              L->hookcount = (instructions < (size_t)L->hookcount) ? L->hookcount - (int)instructions : 1;\n  \
            }",
     ),
-    // Texts of a few digits, which limits and counters are, become numbers without `strtod'.
+    // Convert short digit strings, such as limits and counters, without `strtod`.
     change(
         "lobject.c",
         "  char *endptr;\n  *result = lua_str2number(s, &endptr);\n",
@@ -127,8 +128,8 @@ pub const CHANGES: &[Change] = &[
            }\n  \
            *result = lua_str2number(s, &endptr);\n",
     ),
-    // Garbage is collected before it fills what is left, but not for less than a megabyte: most of what a small
-    // state holds are the globals, which every round looks at.
+    // Collect garbage before it fills the remaining memory, but not for less than 1 MB: a small state consists mostly
+    // of the globals, which every cycle traverses.
     change(
         "lgc.c",
         "#define setthreshold(g)  (g->GCthreshold = (g->estimate/100) * g->gcpause)",
@@ -138,8 +139,8 @@ pub const CHANGES: &[Change] = &[
            if (g->GCthreshold < g->estimate + (1 << 20)) g->GCthreshold = g->estimate + (1 << 20); \\\n  \
            if (g->limit != 0 && g->GCthreshold > halfway) g->GCthreshold = halfway; }",
     ),
-    // Errors of the host (a kill, no memory for a reply) are userdata, which scripts cannot make. They pass
-    // through every handler and every protected call.
+    // Host errors (a kill, no memory for a reply) are userdata, which scripts cannot create. They bypass every error
+    // handler and protected call.
     change(
         "ldebug.c",
         "  if (L->errfunc != 0) {",
@@ -151,7 +152,7 @@ pub const CHANGES: &[Change] = &[
         "#include \"lualib.h\"\n#include \"sandbox.h\"\n\
          #define passon(L) if (lua_type(L, -1) == LUA_TUSERDATA) lua_error(L)\n",
     ),
-    // As in stock, `pcall` gives the text of an error that is a table.
+    // As in Redis, `pcall` returns the text of an error table.
     change(
         "lbaselib.c",
         "  status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);\n",
@@ -185,7 +186,7 @@ pub const CHANGES: &[Change] = &[
            {\"follow\", redoubt_follow},\n  \
            {\"locals\", redoubt_locals},\n",
     ),
-    // No script may change how garbage is collected for those after it.
+    // A script must not change the garbage collector's settings for later scripts.
     change(
         "lbaselib.c",
         "  int res = lua_gc(L, optsnum[o], ex);\n",
@@ -194,16 +195,16 @@ pub const CHANGES: &[Change] = &[
                optsnum[o] != LUA_GCSETPAUSE && optsnum[o] != LUA_GCSETSTEPMUL)\n    \
              res = lua_gc(L, optsnum[o], ex);\n",
     ),
-    // The range of `unpack` is counted without overflow.
+    // Compute the range of `unpack` without overflow.
     change(
         "lbaselib.c",
         "  n = e - i + 1;  /* number of elements */\n  if (n <= 0 || !lua_checkstack(L, n))",
         "  if ((unsigned int)e - (unsigned int)i >= LUAI_MAXCSTACK ||\n      \
                !lua_checkstack(L, (n = e - i + 1)))",
     ),
-    // No bytecode: it is not checked, and can do anything.
+    // Never load bytecode: it is not verified and can escape the sandbox.
     change("ldo.c", "(c == LUA_SIGNATURE[0]) ? luaU_undump : luaY_parser", "(void)c, luaY_parser"),
-    // The name of a chunk stays on the stack while the chunk is parsed, out of the collector's reach.
+    // Keep the name of a chunk on the stack during parsing, so that it is not collected.
     change(
         "lparser.c",
         "  luaX_setinput(L, &lexstate, z, luaS_new(L, name));\n",
@@ -217,8 +218,8 @@ pub const CHANGES: &[Change] = &[
         "  lua_assert(lexstate.fs == NULL);\n  return funcstate.f;",
         "  lua_assert(lexstate.fs == NULL);\n  L->top--;\n  return funcstate.f;",
     ),
-    // Every character of a string counts for its hash, so that nobody can make many alike. Short strings have Lua's, since
-    // programs see the order of a table's fields; of long ones Lua leaves characters out.
+    // Hash every byte of a string to prevent hash flooding; Lua's hash skips bytes of long strings. Short strings keep
+    // Lua's hash, because scripts can observe the order of a table's fields.
     change("lstring.c", "  size_t step = (l>>5)+1;", "  size_t step = 1;"),
     change(
         "lstring.c",
@@ -233,9 +234,9 @@ pub const CHANGES: &[Change] = &[
     ),
     // `[[` inside a long string or comment is ordinary text, as in Redis and in Lua 5.2.
     change("luaconf.h", "#define LUA_COMPAT_LSTR\t\t1\n", ""),
-    // Two hundred nested calls with a buffer each fit the stack of a thread.
+    // Use smaller buffers, so that 200 nested calls with one buffer each fit on a thread's stack.
     change("luaconf.h", "#define LUAL_BUFFERSIZE\t\tBUFSIZ", "#define LUAL_BUFFERSIZE\t\t1024"),
-    // Patterns: nesting has a limit, and a long match asks the hook as instructions do.
+    // Patterns: limit the recursion depth, and call the hook during a long match.
     change(
         "lstrlib.c",
         "  int level;  /* total number of captures (finished or unfinished) */\n",
@@ -273,13 +274,13 @@ pub const CHANGES: &[Change] = &[
         "  countsteps(ms, (size_t)i);\n  /* keeps trying to match with the maximum repetitions */\n",
     ),
     change("lstrlib.c", "ms.L = L;", "ms.L = L; ms.depth = 0; ms.steps = 0;"),
-    // Finding a text takes time in proportion to both, whatever they are.
+    // Search for substrings in linear time for any input.
     change(
         "lstrlib.c",
         "static void push_onecapture (",
         "#define lmemfind(s1,l1,s2,l2) ((const char *)memmem(s1, l1, s2, l2))\n\n\
          static void push_onecapture (",
     ),
-    // Repeating nothing takes no time, however often.
+    // Repeating an empty string takes constant time.
     change("lstrlib.c", "  while (n-- > 0)\n", "  while (l > 0 && n-- > 0)\n"),
 ];

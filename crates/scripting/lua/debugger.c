@@ -1,9 +1,9 @@
 /*
-** What the debugger needs of Lua: a hook that calls a function of ours before each line, and the local variables of
-** functions that run.
+** Lua support for the debugger: a hook that calls a Rust function before each line, and access to the local variables
+** of active functions.
 **
-** `mlua' has a hook of its own, in whose place this one stands while a program is followed: what runs in a hook of
-** `mlua' stands in the frame of the program, whose variables are to be seen here as they are.
+** This hook replaces that of `mlua' while a script is being debugged. A hook of `mlua' runs in the script's stack
+** frame, whose variables the debugger must see unchanged.
 */
 
 #define LUA_CORE
@@ -11,7 +11,7 @@
 #include "sandbox.h"
 #include "lauxlib.h"
 
-/* Its address is the key of the function that follows, in the registry. */
+/* Its address is the registry key of the debugger's callback. */
 static const char FOLLOWER = 0;
 
 static void follow (lua_State *L, lua_Debug *ar) {

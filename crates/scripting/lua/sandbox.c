@@ -1,6 +1,4 @@
-/*
-** What Redoubt adds to Lua. The functions are globals only until the environment is made.
-*/
+/* Redoubt's additions to Lua. The functions are globals only until the environment is set up. */
 
 #define LUA_CORE
 
@@ -28,11 +26,11 @@ void redoubt_relimit (lua_State *L, int waslimited) {
 }
 
 /*
-** Calls the first upvalue, with the number of the arguments before them. If it is a table, it calls what stands first
-** in it, and the number tells also which request the second upvalue is. Errors of Rust would be userdata, and errors
-** raised by a Lua function would name a wrong line. So the function returns FAILED and the error: a text, to which the
-** place is added; a text and the number of the argument at fault; or any value and `false'. The error of a request
-** stands second in the table.
+** Calls the first upvalue with the number of arguments, followed by the arguments. If the upvalue is a table, calls
+** its first element, and the number also encodes the request in the second upvalue. Errors raised by Rust would be
+** userdata, and errors raised by a Lua function would report the wrong line. So the callee returns FAILED and the
+** error: a text, to which the source location is added; a text and the index of the invalid argument; or any value and
+** `false'. The error of a request is at index 2 of the table.
 */
 static int call (lua_State *L) {
   int isrequest = lua_istable(L, lua_upvalueindex(1));
@@ -83,7 +81,7 @@ int redoubt_limited (lua_State *L) {
   return 2;
 }
 
-/* Eight characters at a time; the last ones may count twice. */
+/* Hashes 8 bytes at a time; the last bytes may be hashed twice. */
 unsigned int redoubt_hash (const char *text, size_t len) {
   uint64_t hash = len, word;
   const char *last = text + len - sizeof(word);

@@ -1,23 +1,22 @@
-//! The table `redis`, which newer servers also call `server`.
+//! The `redis` table, which newer servers also expose as `server`.
 //!
-//! Functions that need the host are requests: `lua/sandbox.c` passes them to whatever [`Perform`]s for the
-//! program that runs now.
+//! Functions that need the host are requests: `lua/sandbox.c` passes them to the [`RequestHandler`] of the running script.
 
 use crate::debugger::Debugger;
 use crate::dialect::Dialect;
 use crate::environment::Setup;
 use crate::error_text;
-use crate::host::{Host, Level, Targets, Words};
-use crate::native::{Args, Outcome, Raise, whole};
+use crate::host::{CommandArgs, Host, Level, Targets};
+use crate::native::{Args, Outcome, Raise, truncate_to_integer};
 use crate::request::Request;
 use crate::sha::Sha;
 use mlua::{LightUserData, Lua, Table, Value};
 use resp::{Protocol, Writer};
 use std::rc::Rc;
 
-/// Does what the program that runs now asks for.
-pub trait Perform {
-    /// Answers a request that is not about a command.
+/// Handles the requests of the running script.
+pub trait RequestHandler {
+    /// Handles a request that does not involve a command.
     fn perform(
         &mut self,
         lua: &Lua,
@@ -26,47 +25,56 @@ pub trait Perform {
         args: &Args,
     ) -> Outcome<Value>;
 
-    /// Answers a request that is.
-    fn command(&mut self, lua: &Lua, request: Request, words: Passed<'_>) -> Outcome<Answer>;
+    /// Handles a request that involves a command.
+    fn command(
+        &mut self,
+        lua: &Lua,
+        request: Request,
+        arguments: PackedArgs<'_>,
+    ) -> Outcome<RequestResult>;
 }
 
-/// The words of a command as `lua/calls.c` passes them, or what is wrong with them.
+/// The arguments of a command as `lua/calls.c` passes them, or the reason why they are invalid.
 #[derive(Clone, Copy, Debug)]
-pub enum Passed<'a> {
-    /// Their number, the end of each, then the bytes of all.
-    Words(&'a [u8]),
-    NoWords,
-    NoText,
+pub enum PackedArgs<'a> {
+    /// The number of arguments, the end offset of each, and then their bytes.
+    CommandArgs(&'a [u8]),
+    Empty,
+    InvalidType,
     TooLong,
 }
 
-impl<'a> Passed<'a> {
-    /// By the number of what is wrong.
-    pub fn new(words: Option<&'a [u8]>, wrong: u32) -> Passed<'a> {
-        match (words, wrong) {
-            (Some(words), _) => Passed::Words(words),
-            (None, 2) => Passed::NoText,
-            (None, 3) => Passed::TooLong,
-            (None, _) => Passed::NoWords,
+impl<'a> PackedArgs<'a> {
+    /// Wraps the packed arguments or, if there are none, decodes the error code `wrong`.
+    pub fn new(arguments: Option<&'a [u8]>, wrong: u32) -> PackedArgs<'a> {
+        match (arguments, wrong) {
+            (Some(arguments), _) => PackedArgs::CommandArgs(arguments),
+            (None, 2) => PackedArgs::InvalidType,
+            (None, 3) => PackedArgs::TooLong,
+            (None, _) => PackedArgs::Empty,
         }
     }
 
-    /// What is wrong, if anything is.
+    /// Returns the error message if the arguments are invalid.
     fn fault(self) -> Option<&'static str> {
         match self {
-            Passed::Words(_) => None,
-            Passed::NoWords => Some("Please specify at least one argument for this redis lib call"),
-            Passed::NoText => Some("Lua redis lib command arguments must be strings or integers"),
-            Passed::TooLong => Some("Too many bytes for one command"),
+            PackedArgs::CommandArgs(_) => None,
+            PackedArgs::Empty => {
+                Some("Please specify at least one argument for this redis lib call")
+            }
+            PackedArgs::InvalidType => {
+                Some("Lua redis lib command arguments must be strings or integers")
+            }
+            PackedArgs::TooLong => Some("Too many bytes for one command"),
         }
     }
 }
 
-/// What a program gets for a command.
+/// The result that a script receives for a command.
 #[derive(Debug)]
-pub enum Answer {
-    /// Where the reply stands, and its length. [`Buffers`] keep it until the next command; `lua/calls.c` reads it
-    /// before that, and says why.
+pub enum RequestResult {
+    /// The address and length of the reply. [`Buffers`] retains it until the next command; `lua/calls.c` explains why
+    /// it is always read before then.
     Reply(LightUserData, usize),
     Value(Value),
 }
@@ -78,25 +86,25 @@ pub struct Buffers {
     reply: Vec<u8>,
 }
 
-/// A buffer that has become larger than this, in bytes, is given back when its program has ended.
-const KEPT_BYTES_MAX: usize = 1 << 20;
+/// A buffer that has grown beyond this many bytes is freed when the script ends.
+const RETAINED_BYTES_MAX: usize = 1 << 20;
 
-/// Gives back a buffer that few programs need.
+/// Frees `buffer` if it is unusually large.
 pub fn trim(buffer: &mut Vec<u8>) {
-    if buffer.capacity() > KEPT_BYTES_MAX {
+    if buffer.capacity() > RETAINED_BYTES_MAX {
         *buffer = Vec::new();
     }
 }
 
 impl Buffers {
-    /// Gives back what few programs need.
+    /// Frees unusually large buffers.
     pub fn trim(&mut self) {
         trim(&mut self.reply);
     }
 
-    /// Finds the words of a command.
-    fn find<'a>(&'a mut self, lua: &Lua, passed: Passed<'a>) -> Outcome<Words<'a>> {
-        let Passed::Words(bytes) = passed else {
+    /// Unpacks the arguments of a command.
+    fn find<'a>(&'a mut self, lua: &Lua, passed: PackedArgs<'a>) -> Outcome<CommandArgs<'a>> {
+        let PackedArgs::CommandArgs(bytes) = passed else {
             return Err(refusal(lua, passed.fault().unwrap_or_default()));
         };
         let mut numbers = bytes
@@ -108,11 +116,11 @@ impl Buffers {
         self.ranges.extend(
             numbers.take(count as usize).map(|end| (std::mem::replace(&mut start, end), end)),
         );
-        Ok(Words { bytes, ranges: &self.ranges })
+        Ok(CommandArgs { bytes, ranges: &self.ranges })
     }
 }
 
-/// An error that this table's functions raise.
+/// Creates an error as the functions of the `redis` table raise it.
 pub fn refusal(lua: &Lua, text: &str) -> Raise {
     match error_text::table(lua, format!("ERR {text}")) {
         Ok(table) => Raise::Value(Value::Table(table)),
@@ -120,7 +128,7 @@ pub fn refusal(lua: &Lua, text: &str) -> Raise {
     }
 }
 
-/// An error whose text was meant for this table's functions.
+/// Converts a plain text error into an error of the `redis` table.
 pub fn as_refusal(lua: &Lua, raise: Raise) -> Raise {
     match raise {
         Raise::Text(text) => refusal(lua, &text),
@@ -128,17 +136,17 @@ pub fn as_refusal(lua: &Lua, raise: Raise) -> Raise {
     }
 }
 
-/// A program at work.
+/// The state of a running script.
 pub struct Session<'a> {
     pub host: &'a mut dyn Host,
     pub buffers: &'a mut Buffers,
-    /// What `redis.setresp` has chosen.
+    /// The protocol selected with `redis.setresp`.
     pub protocol: Protocol,
-    /// What follows it, if anything does.
+    /// The attached debugger, if any.
     pub debugger: Option<Rc<Debugger>>,
 }
 
-impl Perform for Session<'_> {
+impl RequestHandler for Session<'_> {
     fn perform(
         &mut self,
         lua: &Lua,
@@ -185,20 +193,26 @@ impl Perform for Session<'_> {
                 }
                 Ok(Value::Nil)
             }
-            // These are about commands.
+            // These are handled by `command`.
             Request::Call | Request::ProtectedCall | Request::AclCheckCmd => Ok(Value::Nil),
         }
     }
 
-    fn command(&mut self, lua: &Lua, request: Request, passed: Passed<'_>) -> Outcome<Answer> {
+    fn command(
+        &mut self,
+        lua: &Lua,
+        request: Request,
+        passed: PackedArgs<'_>,
+    ) -> Outcome<RequestResult> {
         match request {
             Request::AclCheckCmd => {
                 let may = self.host.may_call(self.buffers.find(lua, passed)?);
                 let text = "Invalid command passed to redis.acl_check_cmd()";
-                may.map(|may| Answer::Value(Value::Boolean(may))).ok_or_else(|| refusal(lua, text))
+                may.map(|may| RequestResult::Value(Value::Boolean(may)))
+                    .ok_or_else(|| refusal(lua, text))
             }
             Request::ProtectedCall => match self.call(lua, passed) {
-                Err(Raise::Value(error)) => Ok(Answer::Value(error)),
+                Err(Raise::Value(error)) => Ok(RequestResult::Value(error)),
                 other => other,
             },
             _ => self.call(lua, passed),
@@ -207,43 +221,44 @@ impl Perform for Session<'_> {
 }
 
 impl Session<'_> {
-    fn call(&mut self, lua: &Lua, passed: Passed<'_>) -> Outcome<Answer> {
+    fn call(&mut self, lua: &Lua, passed: PackedArgs<'_>) -> Outcome<RequestResult> {
         let mut reply = std::mem::take(&mut self.buffers.reply);
         reply.clear();
-        let words = self.buffers.find(lua, passed);
-        let called = words.map(|words| {
+        let arguments = self.buffers.find(lua, passed);
+        let called = arguments.map(|arguments| {
             if let Some(debugger) = &self.debugger {
-                debugger.tell_command(words);
+                debugger.emit_command(arguments);
             }
-            let has_run = self.host.call(words, &mut Writer::new(&mut reply, self.protocol));
+            let has_run = self.host.call(arguments, &mut Writer::new(&mut reply, self.protocol));
             if let Some(debugger) = &self.debugger {
-                debugger.tell_answer(&reply, has_run);
+                debugger.emit_reply(&reply, has_run);
             }
         });
-        // The buffer stays where it is until the next call.
+        // The buffer does not move until the next call.
         let (start, len) = (reply.as_ptr().cast_mut().cast(), reply.len());
         let error = match &reply[..] {
-            [b'-', line @ .., b'\r', b'\n'] => Some(error_text::answered(lua, line)),
+            [b'-', line @ .., b'\r', b'\n'] => Some(error_text::from_reply(lua, line)),
             _ => None,
         };
         self.buffers.reply = reply;
         if let (Some(fault), Some(debugger)) = (passed.fault(), &self.debugger) {
-            debugger.tell_error(fault.as_bytes());
+            debugger.emit_error(fault.as_bytes());
         }
         called?;
         match error {
             Some(error) => Err(Raise::Value(Value::Table(error?))),
-            None => Ok(Answer::Reply(LightUserData(start), len)),
+            None => Ok(RequestResult::Reply(LightUserData(start), len)),
         }
     }
 }
 
-/// The number that is the only argument; 0 if it is none.
+/// Returns the only argument as an integer, or 0 if it is not a number. Returns `None` unless there is exactly one
+/// argument.
 fn sole_number(lua: &Lua, args: &Args) -> Option<i64> {
-    (args.len() == 1).then(|| args.number(lua, 1).map_or(0, whole))
+    (args.len() == 1).then(|| args.number(lua, 1).map_or(0, truncate_to_integer))
 }
 
-/// `redis.log(level, ...)`.
+/// Implements `redis.log(level, ...)`.
 pub fn log(host: &mut dyn Host, lua: &Lua, args: &Args) -> Outcome<Value> {
     if args.len() < 2 {
         return Err(refusal(lua, "redis.log() requires two arguments or more."));
@@ -271,7 +286,7 @@ pub fn log(host: &mut dyn Host, lua: &Lua, args: &Args) -> Outcome<Value> {
     Ok(Value::Nil)
 }
 
-/// The requests of the table `redis` in programs.
+/// The functions of the `redis` table that are requests to the host.
 const REQUESTS: [(&str, Request); 6] = [
     ("call", Request::Call),
     ("pcall", Request::ProtectedCall),
@@ -281,7 +296,7 @@ const REQUESTS: [(&str, Request); 6] = [
     ("acl_check_cmd", Request::AclCheckCmd),
 ];
 
-/// The table `redis` of scripts and functions, or `server`.
+/// Creates the `redis` or `server` table for scripts and functions.
 pub fn table(setup: &Setup<'_>, dialect: Dialect) -> mlua::Result<Table> {
     let Setup { lua, natives, slot, version } = *setup;
     let redis = with_constants(lua, version)?;
@@ -299,7 +314,7 @@ pub fn table(setup: &Setup<'_>, dialect: Dialect) -> mlua::Result<Table> {
             let line = line.as_bytes();
             let line = line.strip_prefix(b"-").unwrap_or(&line);
             if let Some(debugger) = Debugger::of(lua) {
-                debugger.tell_error(&[b"-", line].concat());
+                debugger.emit_error(&[b"-", line].concat());
             }
             let line = error_text::with_code(line);
             Ok(error_text::table(lua, line)?)
@@ -321,7 +336,8 @@ pub fn table(setup: &Setup<'_>, dialect: Dialect) -> mlua::Result<Table> {
     Ok(redis)
 }
 
-/// Adds what only scripts have: what they say to the debugger, and a switch that is always on.
+/// Adds the functions that only EVAL scripts have: those for the debugger, and `replicate_commands`, which always
+/// returns true.
 pub fn add_for_scripts(setup: &Setup<'_>, redis: &Table) -> mlua::Result<()> {
     let Setup { lua, natives, .. } = *setup;
     natives.add(lua, redis, "replicate_commands", |_, _| Ok(true))?;
@@ -333,11 +349,11 @@ pub fn add_for_scripts(setup: &Setup<'_>, redis: &Table) -> mlua::Result<()> {
         Ok(debugger.is_some())
     })?;
     natives.add(lua, redis, "debug", |lua, args| {
-        Ok(Debugger::of(lua).map_or(Ok(()), |debugger| debugger.tell_values(lua, &args.0))?)
+        Ok(Debugger::of(lua).map_or(Ok(()), |debugger| debugger.emit_values(lua, &args.0))?)
     })
 }
 
-/// The same while a library is loaded.
+/// Creates the `redis` or `server` table that is visible while a library is loading.
 pub fn table_for_loading(setup: &Setup<'_>, dialect: Dialect) -> mlua::Result<Table> {
     let Setup { lua, natives, slot, version } = *setup;
     let redis = with_constants(lua, version)?;
@@ -355,7 +371,7 @@ fn with_constants(lua: &Lua, version: &str) -> mlua::Result<Table> {
     {
         redis.raw_set(*name, level)?;
     }
-    // A byte for each part.
+    // One byte per version component.
     let parts = version.split('.').map(|part| part.parse().unwrap_or(0));
     redis.raw_set("REDIS_VERSION", version)?;
     redis.raw_set("REDIS_VERSION_NUM", parts.fold(0, |sum: u32, part: u32| sum << 8 | part))?;

@@ -1,16 +1,16 @@
-//! The library `bit`: operations on 32 bits, with signed results.
+//! The `bit` library: 32-bit operations with signed results.
 //!
-//! Source: "Lua `BitOp`", API functions; behaviour observed with Redis 7.0.15.
+//! Source: "Lua `BitOp`", API functions; behavior observed with Redis 7.0.15.
 
 use crate::native::{Args, Natives, Outcome};
 use mlua::{Lua, Table, Value};
 
-/// An operation on two numbers.
+/// A binary operation.
 type Pair = fn(u32, u32) -> u32;
-/// An operation on one.
+/// A unary operation.
 type Change = fn(u32) -> u32;
 
-/// The table `bit`.
+/// Creates the `bit` table.
 pub fn table(lua: &Lua, natives: &Natives) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let folds: [(&str, Pair); 3] =
@@ -54,14 +54,14 @@ fn signed(bits: u32) -> i32 {
     bits.cast_signed()
 }
 
-/// The lower 32 bits of an argument, rounded to the nearest integer.
+/// Returns the low 32 bits of an argument, after rounding it to the nearest integer.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "the lower bits are wanted"
+    reason = "only the low bits are needed"
 )]
 fn bits(lua: &Lua, args: &Args, at: usize) -> Outcome<u32> {
-    // In the sum, the unit is the last bit of the mantissa.
+    // After adding this constant, the last bit of the mantissa has the value 1.
     const SHIFT: f64 = 6_755_399_441_055_744.0;
     match args.get(at) {
         Some(Value::Integer(number)) if number.unsigned_abs() < 1 << 51 => Ok(*number as u32),

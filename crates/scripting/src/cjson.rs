@@ -1,9 +1,9 @@
-//! The library `cjson`: JSON.
+//! The `cjson` library: JSON encoding and decoding.
 //!
-//! A table with positive integers as keys is an array, any other an object; an empty one is `{}`. JSON's null
-//! is the value `cjson.null`. What a program sets holds until it ends.
+//! A table whose keys are positive integers is an array, and any other table is an object; an empty table is `{}`. JSON
+//! null is the value `cjson.null`. Settings last until the script ends.
 //!
-//! Source: the manual of Lua CJSON 2.1.0; behaviour observed with Redis 7.0.15.
+//! Source: the manual of Lua CJSON 2.1.0; behavior observed with Redis 7.0.15.
 
 mod decode;
 mod encode;
@@ -14,63 +14,63 @@ use mlua::{Lua, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Tables in each other, whatever is set.
+/// The maximum nesting depth, regardless of the settings.
 const DEPTH_MAX: i64 = 1_000;
-/// The greatest integer that a setting takes.
+/// The largest value of an integer setting.
 const INTEGER_MAX: i64 = 0x7fff_ffff;
 
-/// What `nan` and the infinities become.
+/// How `nan` and the infinities are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Invalid {
+enum NonFinitePolicy {
     Refused,
     Written,
     Null,
 }
 
-/// What programs can set.
+/// The settings that scripts can change.
 #[derive(Clone, Copy, Debug)]
 struct Settings {
-    /// Whether an array with few of its elements becomes an object, instead of an error.
+    /// Whether an excessively sparse array is encoded as an object instead of raising an error.
     converts_sparse: bool,
-    /// How many times its elements an array may be long; 0 for any.
+    /// The maximum ratio of an array's length to its number of elements; 0 for no limit.
     sparse_ratio: i64,
     /// The length up to which an array is never sparse.
     sparse_safe: i64,
     encode_depth_max: i64,
     decode_depth_max: i64,
-    /// Significant digits of a number.
+    /// The number of significant digits in a number.
     precision: u32,
-    encodes_invalid: Invalid,
+    encodes_invalid: NonFinitePolicy,
     decodes_invalid: bool,
     keeps_buffer: bool,
 }
 
-const USUAL: Settings = Settings {
+const DEFAULTS: Settings = Settings {
     converts_sparse: false,
     sparse_ratio: 2,
     sparse_safe: 10,
     encode_depth_max: DEPTH_MAX,
     decode_depth_max: DEPTH_MAX,
     precision: 14,
-    encodes_invalid: Invalid::Refused,
+    encodes_invalid: NonFinitePolicy::Refused,
     decodes_invalid: true,
     keeps_buffer: true,
 };
 
-/// The settings of the table `cjson`.
+/// The settings of a `cjson` table, shared by its functions.
 #[derive(Clone, Debug)]
-pub struct Shared(Rc<Cell<Settings>>);
+pub struct SharedSettings(Rc<Cell<Settings>>);
 
-impl Default for Shared {
-    fn default() -> Shared {
-        Shared(Rc::new(Cell::new(USUAL)))
+impl Default for SharedSettings {
+    fn default() -> SharedSettings {
+        SharedSettings(Rc::new(Cell::new(DEFAULTS)))
     }
 }
 
-impl Shared {
-    /// Takes back what the last program has set.
+impl SharedSettings {
+    /// Restores the default settings.
     pub fn reset(&self) {
-        self.0.set(USUAL);
+        self.0.set(DEFAULTS);
     }
 
     fn change(&self, change: impl FnOnce(&mut Settings)) {
@@ -80,8 +80,8 @@ impl Shared {
     }
 }
 
-/// The table `cjson`, with `shared` settings.
-pub fn table(lua: &Lua, natives: &Natives, shared: &Shared) -> mlua::Result<Table> {
+/// Creates a `cjson` table that uses the settings `shared`.
+pub fn table(lua: &Lua, natives: &Natives, shared: &SharedSettings) -> mlua::Result<Table> {
     let table = lua.create_table_from([("_NAME", "cjson"), ("_VERSION", "2.1.0")])?;
     table.raw_set("null", Value::NULL)?;
     let settings = shared.clone();
@@ -97,8 +97,9 @@ pub fn table(lua: &Lua, natives: &Natives, shared: &Shared) -> mlua::Result<Tabl
         decode::value(lua, &settings.0.get(), &args.string(lua, 1)?.as_bytes())
     })?;
     let inner = natives.clone();
-    natives
-        .add(lua, &table, "new", move |lua, _| Ok(self::table(lua, &inner, &Shared::default())?))?;
+    natives.add(lua, &table, "new", move |lua, _| {
+        Ok(self::table(lua, &inner, &SharedSettings::default())?)
+    })?;
     add_settings(lua, natives, &table, shared)?;
     Ok(table)
 }
@@ -107,8 +108,13 @@ fn not_one() -> Raise {
     Raise::Argument(1, "expected 1 argument".to_owned())
 }
 
-/// The functions that read settings, and change them if they get an argument.
-fn add_settings(lua: &Lua, natives: &Natives, table: &Table, shared: &Shared) -> mlua::Result<()> {
+/// Adds the functions that return a setting, and change it if they are given an argument.
+fn add_settings(
+    lua: &Lua,
+    natives: &Natives,
+    table: &Table,
+    shared: &SharedSettings,
+) -> mlua::Result<()> {
     let settings = shared.clone();
     natives.add(lua, table, "encode_sparse_array", move |lua, args| {
         at_most(&args, 3)?;
@@ -156,6 +162,16 @@ fn add_settings(lua: &Lua, natives: &Natives, table: &Table, shared: &Shared) ->
         }
         Ok(settings.0.get().keeps_buffer)
     })?;
+    add_non_finite_settings(lua, natives, table, shared)
+}
+
+/// Adds the functions that configure the handling of NaN and infinity.
+fn add_non_finite_settings(
+    lua: &Lua,
+    natives: &Natives,
+    table: &Table,
+    shared: &SharedSettings,
+) -> mlua::Result<()> {
     let settings = shared.clone();
     natives.add(lua, table, "decode_invalid_numbers", move |lua, args| {
         at_most(&args, 1)?;
@@ -167,14 +183,14 @@ fn add_settings(lua: &Lua, natives: &Natives, table: &Table, shared: &Shared) ->
     let settings = shared.clone();
     natives.add(lua, table, "encode_invalid_numbers", move |lua, args| {
         at_most(&args, 1)?;
-        let choices = [Invalid::Refused, Invalid::Written, Invalid::Null];
+        let choices = [NonFinitePolicy::Refused, NonFinitePolicy::Written, NonFinitePolicy::Null];
         if let Some(choice) = choice(lua, &args, &["off", "on", "null"])? {
             settings.change(|settings| settings.encodes_invalid = choices[choice]);
         }
         Ok(match settings.0.get().encodes_invalid {
-            Invalid::Refused => Value::Boolean(false),
-            Invalid::Written => Value::Boolean(true),
-            Invalid::Null => Value::String(lua.create_string("null")?),
+            NonFinitePolicy::Refused => Value::Boolean(false),
+            NonFinitePolicy::Written => Value::Boolean(true),
+            NonFinitePolicy::Null => Value::String(lua.create_string("null")?),
         })
     })
 }
@@ -186,7 +202,8 @@ fn at_most(args: &Args, count: usize) -> Outcome<()> {
     Ok(())
 }
 
-/// Which of `names` the first argument is; a boolean is one of the first two. None if it is nil.
+/// Returns the index of the first argument in `names`, or `None` if it is nil. A boolean selects one of the first two
+/// names.
 fn choice(lua: &Lua, args: &Args, names: &[&str]) -> Outcome<Option<usize>> {
     match args.get(1) {
         None | Some(Value::Nil) => Ok(None),
@@ -200,7 +217,7 @@ fn choice(lua: &Lua, args: &Args, names: &[&str]) -> Outcome<Option<usize>> {
     }
 }
 
-/// Argument `at` between two bounds; none if it is nil.
+/// Returns argument `at`, which must be within the bounds, or `None` if it is nil.
 fn integer(lua: &Lua, args: &Args, at: usize, least: i64, greatest: i64) -> Outcome<Option<i64>> {
     if matches!(args.get(at), None | Some(Value::Nil)) {
         return Ok(None);

@@ -1,21 +1,21 @@
-//! The library `cmsgpack`: `MessagePack`.
+//! The `cmsgpack` library: `MessagePack` encoding and decoding.
 //!
-//! A table whose keys are 1 to n is an array, any other a map. Binary data, extensions and timestamps, which
-//! came later, are unknown.
+//! A table whose keys are 1 to n is an array, and any other table is a map. Binary data, extensions and timestamps,
+//! which were added to the format later, are not supported.
 //!
-//! Source: the `MessagePack` specification; behaviour observed with Redis 7.0.15.
+//! Source: the `MessagePack` specification; behavior observed with Redis 7.0.15.
 
-use crate::native::{Args, FULL, Natives, Outcome, Raise, new_table, whole};
+use crate::native::{Args, FULL, Natives, Outcome, Raise, new_table, truncate_to_integer};
 use crate::structs::RESULTS_MAX;
-use crate::watch::Watch;
+use crate::watchdog::Watchdog;
 use mlua::{Lua, MultiValue, Table, Value};
 
-/// Tables in each other that are packed; a deeper one becomes nil, so that a table may hold itself.
+/// The maximum nesting depth when encoding. Deeper tables become nil, so cyclic tables are allowed.
 const PACK_DEPTH_MAX: usize = 16;
-/// Tables in each other that are unpacked.
+/// The maximum nesting depth when decoding.
 const UNPACK_DEPTH_MAX: usize = 1_000;
 
-/// The table `cmsgpack`.
+/// Creates the `cmsgpack` table.
 pub fn table(lua: &Lua, natives: &Natives) -> mlua::Result<Table> {
     let table = lua.create_table_from([
         ("_NAME", "cmsgpack"),
@@ -40,7 +40,7 @@ fn pack(lua: &Lua, args: &Args) -> Outcome<Value> {
     if args.len() == 0 {
         return Err(Raise::Argument(0, "MessagePack pack needs input.".to_owned()));
     }
-    let mut packer = Packer { lua, limit: Watch::bytes_max(lua), out: Vec::new() };
+    let mut packer = Packer { lua, limit: Watchdog::bytes_max(lua), out: Vec::new() };
     for value in &args.0 {
         packer.value(value, 0)?;
     }
@@ -72,8 +72,8 @@ impl Packer<'_> {
             }
             Value::Boolean(holds) => out.push(if *holds { 0xc3 } else { 0xc2 }),
             Value::Integer(number) => write_integer(out, *number),
-            Value::Number(number) if whole(*number) as f64 == *number => {
-                write_integer(out, whole(*number));
+            Value::Number(number) if truncate_to_integer(*number) as f64 == *number => {
+                write_integer(out, truncate_to_integer(*number));
             }
             Value::Number(number) => write_double(out, *number),
             Value::Table(table) if depth < PACK_DEPTH_MAX => self.table(table, depth + 1)?,
@@ -83,7 +83,7 @@ impl Packer<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Outcome<()> {
-        Watch::step(self.lua)?;
+        Watchdog::step(self.lua)?;
         let (mut len, mut largest) = (0, Some(0));
         for pair in table.pairs::<Value, Value>() {
             len += 1;
@@ -109,9 +109,9 @@ impl Packer<'_> {
     }
 }
 
-/// The length of a string, an array or a map: in the byte of a `short` one, else after a byte that says how
-/// many bytes it has.
-#[allow(clippy::cast_possible_truncation, reason = "the ranges are looked at")]
+/// Writes the header of a string, array or map. A `short` length is part of the type byte; otherwise the type byte
+/// gives the width of the length that follows.
+#[allow(clippy::cast_possible_truncation, reason = "the ranges are checked")]
 fn head(out: &mut Vec<u8>, len: usize, short: (u8, usize), one: Option<u8>, (two, four): (u8, u8)) {
     match (len, one) {
         (..) if len < short.1 => out.push(short.0 | len as u8),
@@ -160,8 +160,8 @@ fn write_double(out: &mut Vec<u8>, number: f64) {
     }
 }
 
-/// Up to `limit` values from `offset` on, behind the offset of the next, or -1 at the end. Without both, all
-/// values and no offset.
+/// Decodes up to `limit` values from `offset`, and returns the next offset (-1 at the end) followed by the values. If
+/// both are 0, returns all values and no offset.
 fn unpack(lua: &Lua, args: &Args, limit: i64, offset: i64) -> Outcome<MultiValue> {
     let data = args.string(lua, 1)?;
     let data = data.as_bytes();

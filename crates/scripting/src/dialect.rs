@@ -1,17 +1,17 @@
-//! The two names of one table, `redis` and `server`: programs that use the second are written for Valkey, and are told in
-//! its words what is wrong.
+//! The two names of the API table, `redis` and `server`. Scripts that use `server` are written for Valkey, and get
+//! Valkey's error messages.
 
 use crate::error_text::COUNTED;
 use mlua::{LuaString, Value};
 
-/// What a program calls the table with.
+/// The name by which a script accesses the API table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     Redis,
     Server,
 }
 
-/// What Redis says of commands that it does not run, and Valkey.
+/// The errors for rejected commands, in the wording of Redis and of Valkey.
 const REFUSALS: [(&str, &str); 2] = [
     ("ERR Unknown Redis command called from script", "ERR Unknown command called from script"),
     (
@@ -22,10 +22,10 @@ const REFUSALS: [(&str, &str); 2] = [
 
 impl Dialect {
     pub const ALL: [Dialect; 2] = [Dialect::Redis, Dialect::Server];
-    /// The bit of a request's number that says it comes from `server`.
+    /// The bit in a request number that marks a call through `server`.
     const BIT: u32 = 1 << 8;
 
-    /// The table's name.
+    /// Returns the name of the table.
     pub fn name(self) -> &'static str {
         match self {
             Dialect::Redis => "redis",
@@ -33,7 +33,7 @@ impl Dialect {
         }
     }
 
-    /// The error of a function that its library has registered so, when the host has stopped it.
+    /// Returns the error for a killed function that was registered through this table.
     pub fn killed(self) -> &'static str {
         match self {
             Dialect::Redis => "Script killed by user with SCRIPT KILL...",
@@ -41,18 +41,18 @@ impl Dialect {
         }
     }
 
-    /// The number by which Lua knows a request in the table.
+    /// Encodes a request and this dialect as the number that is passed through Lua.
     pub fn numbered(self, request: u32) -> u32 {
         if self == Dialect::Server { request | Dialect::BIT } else { request }
     }
 
-    /// Takes such a number apart.
+    /// Splits such a number into the dialect and the request.
     pub fn part(number: u32) -> (Dialect, u32) {
         let dialect = if number & Dialect::BIT == 0 { Dialect::Redis } else { Dialect::Server };
         (dialect, number & !Dialect::BIT)
     }
 
-    /// Puts an error that the table's functions raise or return into its words.
+    /// Rewords an error that the table's functions raise or return, to match this dialect.
     pub fn reword(self, error: &Value) -> mlua::Result<()> {
         if self == Dialect::Redis {
             return Ok(());
@@ -61,9 +61,9 @@ impl Dialect {
         let Value::String(text) = table.raw_get("err")? else { return Ok(()) };
         let text: LuaString = text;
         let text = text.to_string_lossy();
-        // What commands have answered is theirs.
-        let is_answer = matches!(table.raw_get(COUNTED)?, Value::Boolean(true));
-        let said = if is_answer {
+        // Error replies of commands stay unchanged, except for the known rejections.
+        let is_reply = matches!(table.raw_get(COUNTED)?, Value::Boolean(true));
+        let reworded = if is_reply {
             REFUSALS
                 .iter()
                 .find(|(redis, _)| text == *redis)
@@ -71,6 +71,6 @@ impl Dialect {
         } else {
             text.contains("redis.").then(|| text.replace("redis.", "server."))
         };
-        said.map_or(Ok(()), |said| table.raw_set("err", said))
+        reworded.map_or(Ok(()), |reworded| table.raw_set("err", reworded))
     }
 }

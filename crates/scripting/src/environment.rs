@@ -1,4 +1,4 @@
-//! The globals that programs see: stock's, all of them read-only.
+//! The globals that are visible to scripts: the same as in Redis, and all read-only.
 
 use crate::native::{Args, Natives, Outcome, Raise};
 use crate::{bit, cjson, cmsgpack, random, structs};
@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::ffi::c_void;
 use std::time::Duration;
 
-/// What is left of the globals that Lua brings. Others read files, print, or take functions apart.
+/// The standard Lua globals that remain available. The others read files, print, or inspect functions.
 const ALLOWED: [&str; 27] = [
     "_G",
     "_VERSION",
@@ -39,7 +39,7 @@ const ALLOWED: [&str; 27] = [
     "xpcall",
 ];
 
-/// What whoever adds globals of its own needs.
+/// The context for code that adds its own globals.
 pub struct Setup<'a> {
     pub lua: &'a Lua,
     pub natives: &'a Natives,
@@ -47,12 +47,12 @@ pub struct Setup<'a> {
     pub version: &'a str,
 }
 
-/// Adds our libraries to the globals and takes away what no program may have.
+/// Adds the bundled libraries to the globals, and removes the globals that scripts must not use.
 pub fn fill(
     lua: &Lua,
     natives: &Natives,
     generator: &random::Generator,
-    json: &cjson::Shared,
+    json: &cjson::SharedSettings,
 ) -> mlua::Result<()> {
     let globals = lua.globals();
     for pair in globals.pairs::<LuaString, Value>() {
@@ -73,7 +73,7 @@ pub fn fill(
     globals.raw_set("bit", bit::table(lua, natives)?)
 }
 
-/// Makes reading a field that `table` lacks an error.
+/// Makes it an error to read a field that `table` does not have.
 pub fn make_strict(lua: &Lua, natives: &Natives, table: &Table) -> mlua::Result<()> {
     let metatable = lua.create_table()?;
     natives.add(lua, &metatable, "__index", |lua, args| missing(lua, &args))?;
@@ -85,14 +85,14 @@ fn missing(lua: &Lua, args: &Args) -> Outcome<()> {
     Err(Raise::text(format!("Script attempted to access nonexistent global variable '{name}'")))
 }
 
-/// Makes tables read-only for good.
+/// Makes tables permanently read-only.
 pub struct Seal {
     lock: Function,
     done: HashSet<*const c_void>,
 }
 
 impl Seal {
-    /// With the function that `lua/sandbox.c` adds.
+    /// Creates a seal from the `lock` function of `lua/sandbox.c`.
     pub fn new(lock: Function) -> Seal {
         Seal { lock, done: HashSet::new() }
     }

@@ -1,25 +1,25 @@
-//! Errors as programs hold them: a table whose `err` is the code, a blank and the message.
+//! Errors as Lua values: a table whose `err` field holds the error code, a space and the message.
 
 use mlua::{Lua, Table};
 
-/// The field that marks an error which a command has answered, and which statistics have counted there.
+/// The field that marks an error reply of a command, which the error statistics have already counted.
 pub const COUNTED: &str = "ignore_error_stats_update";
 
-/// An error table of `text`, which begins with its code.
+/// Creates an error table from `text`, which starts with its error code.
 pub fn table(lua: &Lua, text: impl AsRef<[u8]>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     table.raw_set("err", lua.create_string(text)?)?;
     Ok(table)
 }
 
-/// The error table of a command's reply, which statistics have counted.
-pub fn answered(lua: &Lua, line: &[u8]) -> mlua::Result<Table> {
+/// Creates the error table for a command's error reply, marked as counted.
+pub fn from_reply(lua: &Lua, line: &[u8]) -> mlua::Result<Table> {
     let table = table(lua, with_code(line))?;
     table.raw_set(COUNTED, true)?;
     Ok(table)
 }
 
-/// The text of an error line without its `-`: what has no blank gets the code ERR.
+/// Normalizes an error line, given without its `-`. A line without a space gets the code ERR.
 pub fn with_code(line: &[u8]) -> Vec<u8> {
     let line = c_string(line);
     let (code, message) = match line.iter().position(|&byte| byte == b' ') {
@@ -30,12 +30,12 @@ pub fn with_code(line: &[u8]) -> Vec<u8> {
     [code, b" ", without_end(&message[start..])].concat()
 }
 
-/// `text` up to its first NUL, which is what stock takes for a text.
+/// Returns `text` up to its first NUL, because Redis treats it as a C string.
 pub fn c_string(text: &[u8]) -> &[u8] {
     text.split(|&byte| byte == 0).next().unwrap_or_default()
 }
 
-/// `text` without line ends at its end.
+/// Returns `text` without trailing CR and LF bytes.
 pub fn without_end(mut text: &[u8]) -> &[u8] {
     while let [rest @ .., b'\r' | b'\n'] = text {
         text = rest;

@@ -1,18 +1,18 @@
-//! What a program needs of whoever runs it.
+//! The interface between a script and the server that runs it.
 
 use resp::Writer;
 
-/// The words of a command: where each stands in `bytes`.
+/// The arguments of a command, including its name, as ranges of `bytes`.
 #[derive(Clone, Copy, Debug)]
-pub struct Words<'a> {
-    /// What the ranges refer to.
+pub struct CommandArgs<'a> {
+    /// The buffer that the ranges refer to.
     pub bytes: &'a [u8],
-    /// Start and end of each word; there is at least one.
+    /// The start and end of each argument; there is at least one.
     pub ranges: &'a [(u32, u32)],
 }
 
-impl<'a> Words<'a> {
-    /// The words in order.
+impl<'a> CommandArgs<'a> {
+    /// Returns the arguments in order.
     pub fn iter(self) -> impl Iterator<Item = &'a [u8]> {
         self.ranges.iter().map(move |&(start, end)| {
             self.bytes.get(start as usize..end as usize).unwrap_or_default()
@@ -20,7 +20,7 @@ impl<'a> Words<'a> {
     }
 }
 
-/// How much a line of `redis.log` matters.
+/// The severity of a `redis.log` message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// `redis.LOG_DEBUG`.
@@ -33,7 +33,7 @@ pub enum Level {
     Warning,
 }
 
-/// Who learns of the writes that follow, by `redis.set_repl`.
+/// The destinations of subsequent writes, as set by `redis.set_repl`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Targets {
     /// The append-only file.
@@ -42,38 +42,39 @@ pub struct Targets {
     pub replicas: bool,
 }
 
-/// Runs what a program asks for. Its methods are called by one program at a time, and call none.
+/// Serves the requests of a script. Its methods are called by one script at a time, and must not run a script.
 pub trait Host {
-    /// Runs a command and writes its one reply. False if it is refused: the reply is the error that says why.
-    fn call(&mut self, words: Words<'_>, reply: &mut Writer<'_>) -> bool;
+    /// Runs a command and writes exactly one reply. Returns false if the command was rejected; the reply is then the
+    /// error.
+    fn call(&mut self, arguments: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool;
 
-    /// Whether the user may run this command; none if there is no such command.
-    fn may_call(&mut self, words: Words<'_>) -> Option<bool>;
+    /// Returns whether the user may run this command, or `None` if the command does not exist.
+    fn may_call(&mut self, arguments: CommandArgs<'_>) -> Option<bool>;
 
     /// Writes a line to the log.
     fn log(&mut self, level: Level, text: &[u8]);
 
-    /// Says who learns of the writes that follow. Each program begins with everybody.
+    /// Sets the destinations of subsequent writes. Each script starts with all destinations.
     fn set_targets(&mut self, targets: Targets);
 
-    /// Whether the program is to end now. Asked often, some thousand times a second, so that the
-    /// host can also see that the program has been running for long.
+    /// Returns whether the script must stop now. It is called several thousand times per second, so the host can also
+    /// use it to detect a long-running script.
     fn must_stop(&mut self) -> bool;
 
-    /// Sends a reply to the client that follows the program, and waits for what it says. Asked of those hosts alone
-    /// whose [`Scripts`](crate::Scripts) are followed.
-    fn converse(&mut self, _told: &[u8]) -> Heard {
-        Heard::End
+    /// Sends a reply to the debugging client and waits for its next input. It is called only if a debugger is attached
+    /// to the [`Scripts`](crate::Scripts).
+    fn converse(&mut self, _output: &[u8]) -> DebuggerInput {
+        DebuggerInput::End
     }
 }
 
-/// What the client says that follows a program.
+/// Input from a debugging client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
-    /// What the program is to do.
-    Words(Vec<Vec<u8>>),
-    /// It has gone.
+pub enum DebuggerInput {
+    /// A debugger command.
+    CommandArgs(Vec<Vec<u8>>),
+    /// The client has disconnected.
     End,
-    /// No request: why not. The program ends with this error.
+    /// An invalid request. The script ends with this error.
     Malformed(String),
 }

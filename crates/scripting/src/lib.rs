@@ -1,13 +1,13 @@
-//! Lua 5.1 programs written for Redis: EVAL's scripts and FUNCTION's libraries.
+//! Runs Lua 5.1 code written for Redis: EVAL scripts and FUNCTION libraries.
 //!
-//! A program talks to a [`Host`], which runs its commands. Nothing here knows a key, a session or a socket.
-//! [`Scripts`] and [`Libraries`] each own a Lua state; a state belongs to one thread.
+//! A script sends its commands to a [`Host`], which runs them. This crate is independent of keys, sessions and sockets.
+//! [`Scripts`] and [`Libraries`] each own a Lua state, and a state belongs to one thread.
 //!
-//! Invariants: no program changes what a later one sees, but through its library's own variables; none reads a
-//! file, loads bytecode or survives being stopped; memory, nesting and time have limits.
+//! Invariants: a script cannot change the Lua state that a later one sees, except through its library's local
+//! variables; it cannot read files, load bytecode or survive a kill; memory, nesting and time are limited.
 //!
-//! Source: Redis documentation, "Scripting with Lua", "Redis functions" and "Lua API reference"; behaviour
-//! observed with Redis 7.0.15; the Lua 5.1 reference manual.
+//! Source: Redis documentation, "Scripting with Lua", "Redis functions" and "Lua API reference"; behavior observed with
+//! Redis 7.0.15; the Lua 5.1 reference manual.
 
 mod api;
 mod bit;
@@ -19,20 +19,20 @@ mod environment;
 mod error_text;
 mod host;
 mod libraries;
-mod machine;
 mod native;
 mod random;
 mod request;
 mod result;
+mod runtime;
 mod scripts;
 mod sha;
 mod shebang;
 mod structs;
-mod watch;
+mod watchdog;
 
-pub use host::{Heard, Host, Level, Targets, Words};
+pub use host::{CommandArgs, DebuggerInput, Host, Level, Targets};
 pub use libraries::{Function, Libraries, Library, LibraryError, library_name};
-pub use machine::{Ending, Options};
+pub use runtime::{Completion, Options};
 pub use scripts::{ScriptError, Scripts, declared};
 pub use sha::Sha;
 pub use shebang::Flags;

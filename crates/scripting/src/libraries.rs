@@ -1,7 +1,7 @@
 //! The libraries of FUNCTION LOAD and the functions that they register.
 //!
-//! A library runs once, when it is loaded, and sees nothing then but the functions of `redis` for that. What
-//! its functions share afterwards are its own local variables.
+//! A library's code runs once, at load time, with access only to the registration API of `redis`. Afterwards its
+//! functions share only the library's local variables.
 
 mod first_line;
 mod register;
@@ -12,16 +12,16 @@ use crate::api;
 use crate::dialect::Dialect;
 use crate::environment::{self, Seal};
 use crate::host::Host;
-use crate::machine::{Ending, Machine, Options, Program, compile};
+use crate::runtime::{Completion, Invocation, Options, Runtime, compile};
 use crate::shebang::{self, Flags};
 use first_line::name_to_run;
 use mlua::Table;
-use register::{Loading, Registered};
+use register::{LibraryLoader, RegisteredFunction};
 use resp::Writer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Runs a function.
+/// The Lua code that runs a function.
 const RUNNER: &str = "\
 local slot, limited, bytes, handler, words = ...
 return function(callback, passed)
@@ -29,25 +29,25 @@ return function(callback, passed)
   return limited(bytes, handler, function() return callback(keys, args) end)
 end";
 
-/// Why libraries are not taken.
+/// The reason why a library is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LibraryError {
-    /// The code does not begin with `#!`.
+    /// The code does not start with `#!`.
     #[error("Missing library metadata")]
     NoMetadata,
-    /// That line does not end, or its quotes do not.
+    /// The first line is unterminated or has unbalanced quotes.
     #[error("Invalid library metadata")]
     BadMetadata,
-    /// The line has something besides the name.
+    /// The first line has an option other than the name.
     #[error("Invalid metadata value given: {0}")]
     BadValue(String),
-    /// The line names the library twice.
+    /// The first line names the library twice.
     #[error("Invalid metadata value, name argument was given multiple times")]
     TwoNames,
-    /// The line does not name the library.
+    /// The first line does not name the library.
     #[error("Library name was not given")]
     NoName,
-    /// It names it with other characters.
+    /// The name is empty or contains invalid characters.
     #[error(
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one \
          character long"
@@ -56,50 +56,50 @@ pub enum LibraryError {
     /// The library is in another language.
     #[error("Engine '{0}' not found")]
     Engine(String),
-    /// A library of that name is there.
+    /// A library with this name already exists.
     #[error("Library '{0}' already exists")]
     Taken(String),
-    /// A library of that name is there, and is not to be replaced by one that is restored.
+    /// A library with this name already exists, and the restore may not replace it.
     #[error("Library {0} already exists")]
     TakenByRestored(String),
-    /// Another library has a function of that name.
+    /// Another library has a function with this name.
     #[error("Function {0} already exists")]
     FunctionTaken(String),
-    /// It registers nothing.
+    /// The library registers no functions.
     #[error("No functions registered")]
     Empty,
-    /// Lua does not understand it.
+    /// The code has a syntax error.
     #[error("Error compiling function: {0}")]
     Syntax(String),
-    /// It has failed while it was loaded.
+    /// The code raised an error while loading.
     #[error("Error registering functions: {0}")]
     Failed(String),
-    /// The Lua state cannot be made.
-    #[error("Lua cannot be started: {0}")]
+    /// The Lua state cannot be created.
+    #[error("Cannot create the Lua state: {0}")]
     Start(String),
 }
 
 /// A function as FUNCTION LIST shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
-    /// What FCALL names.
+    /// The name that FCALL uses.
     pub name: Vec<u8>,
-    /// What it is for, if it says so.
+    /// The description, if the library provides one.
     pub description: Option<Vec<u8>>,
-    /// When it may run.
+    /// The flags that determine when the function may run.
     pub flags: Flags,
 }
 
-/// A library.
+/// A loaded library.
 #[derive(Clone, Debug)]
 pub struct Library {
-    /// All of it, which is also what a dump keeps.
+    /// The complete source code, which is also what a dump stores.
     pub code: Arc<[u8]>,
-    functions: Vec<Registered>,
+    functions: Vec<RegisteredFunction>,
 }
 
 impl Library {
-    /// Its functions in the order of their registration.
+    /// Returns the functions in the order of their registration.
     pub fn functions(&self) -> impl ExactSizeIterator<Item = &Function> {
         self.functions.iter().map(|registered| &registered.function)
     }
@@ -110,27 +110,27 @@ type Set = BTreeMap<Vec<u8>, Library>;
 /// The libraries of a thread.
 #[derive(Debug)]
 pub struct Libraries {
-    machine: Machine,
+    runtime: Runtime,
     runner: mlua::Function,
-    /// The globals of libraries, an empty table; what is seen through it stands in its metatable.
+    /// The globals of libraries: an empty table whose metatable provides the visible fields.
     globals: Table,
-    /// What is seen while a library is loaded.
+    /// The globals that are visible while a library is loading.
     loading: Table,
     loaded: Set,
 }
 
 impl Libraries {
-    /// None yet.
+    /// Creates an empty set of libraries.
     ///
     /// # Errors
-    /// [`LibraryError::Start`] if there is not enough memory.
+    /// Returns [`LibraryError::Start`] if there is not enough memory.
     pub fn new(options: Options) -> Result<Libraries, LibraryError> {
         Libraries::start(options).map_err(|error| LibraryError::Start(error.to_string()))
     }
 
     fn start(options: Options) -> mlua::Result<Libraries> {
         let mut loading = None;
-        let machine = Machine::new(options, |setup| {
+        let runtime = Runtime::new(options, |setup| {
             let (lua, natives) = (setup.lua, setup.natives);
             for dialect in Dialect::ALL {
                 lua.globals().raw_set(dialect.name(), api::table(setup, dialect)?)?;
@@ -145,34 +145,35 @@ impl Libraries {
             loading = Some(table);
             Ok(())
         })?;
-        let loading = loading.ok_or(mlua::Error::runtime("no table to load with"))?;
-        Seal::new(machine.lock.clone()).table(&loading)?;
-        let globals = machine.lua.create_table()?;
-        globals.set_metatable(Some(machine.lua.create_table()?))?;
-        Seal::new(machine.lock.clone()).table(&globals)?;
-        let runner = machine.runner(RUNNER, ())?;
-        let libraries = Libraries { machine, runner, globals, loading, loaded: Set::new() };
-        libraries.show(&libraries.machine.lua.globals())?;
+        let loading =
+            loading.ok_or(mlua::Error::runtime("the globals for loading libraries are missing"))?;
+        Seal::new(runtime.lock.clone()).table(&loading)?;
+        let globals = runtime.lua.create_table()?;
+        globals.set_metatable(Some(runtime.lua.create_table()?))?;
+        Seal::new(runtime.lock.clone()).table(&globals)?;
+        let runner = runtime.runner(RUNNER, ())?;
+        let libraries = Libraries { runtime, runner, globals, loading, loaded: Set::new() };
+        libraries.show(&libraries.runtime.lua.globals())?;
         Ok(libraries)
     }
 
-    /// Lets libraries see the fields of `table` as globals.
+    /// Exposes the fields of `table` as the globals of libraries.
     fn show(&self, table: &Table) -> mlua::Result<()> {
         let Some(metatable) = self.globals.metatable() else { return Ok(()) };
-        self.machine.lock.call::<()>((&metatable, false))?;
+        self.runtime.lock.call::<()>((&metatable, false))?;
         metatable.raw_set("__index", table)?;
-        self.machine.lock.call((&metatable, true))
+        self.runtime.lock.call((&metatable, true))
     }
 
-    /// The libraries by name.
+    /// Returns the libraries, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &Library)> {
         self.loaded.iter().map(|(name, library)| (&**name, library))
     }
 
-    /// Loads a library and gives its name. `host` hears what it logs, and can end it.
+    /// Loads a library and returns its name. `host` receives its log messages and can stop it.
     ///
     /// # Errors
-    /// [`LibraryError`]; the libraries are as before then.
+    /// Returns a [`LibraryError`], and leaves the libraries unchanged.
     pub fn load(
         &mut self,
         code: &[u8],
@@ -185,15 +186,16 @@ impl Libraries {
         }
         let library = self.compile(code, host)?;
         let others = self.loaded.iter().filter(|(other, _)| **other != name);
-        free(&library, others)?;
+        check_unique_functions(&library, others)?;
         self.loaded.insert(name.clone(), library);
         Ok(name)
     }
 
-    /// Loads the libraries of a dump beside those that are there. `replace` allows taking a library's place.
+    /// Loads the libraries of a dump in addition to the existing ones. `replace` allows replacing a library of the same
+    /// name.
     ///
     /// # Errors
-    /// [`LibraryError`]; the libraries are as before then.
+    /// Returns a [`LibraryError`], and leaves the libraries unchanged.
     pub fn restore<'a>(
         &mut self,
         codes: impl IntoIterator<Item = &'a [u8]>,
@@ -207,7 +209,7 @@ impl Libraries {
                 return Err(LibraryError::Taken(shown(&name)));
             }
             let library = self.compile(code, host)?;
-            free(&library, &restored)?;
+            check_unique_functions(&library, &restored)?;
             restored.insert(name, library);
         }
         if let Some(name) = restored.keys().find(|name| !replace && self.loaded.contains_key(*name))
@@ -215,13 +217,16 @@ impl Libraries {
             return Err(LibraryError::TakenByRestored(shown(name)));
         }
         for library in restored.values() {
-            free(library, self.loaded.iter().filter(|(other, _)| !restored.contains_key(*other)))?;
+            check_unique_functions(
+                library,
+                self.loaded.iter().filter(|(other, _)| !restored.contains_key(*other)),
+            )?;
         }
         self.loaded.extend(restored);
         Ok(())
     }
 
-    /// Removes a library; false if it is not there.
+    /// Removes a library. Returns false if it does not exist.
     pub fn delete(&mut self, name: &[u8]) -> bool {
         self.loaded.remove(name).is_some()
     }
@@ -231,17 +236,17 @@ impl Libraries {
         self.loaded.clear();
     }
 
-    /// A function of any library. Case does not matter.
+    /// Looks up a function in all libraries, ignoring case.
     pub fn function(&self, name: &[u8]) -> Option<&Function> {
         registered(&self.loaded, name).map(|registered| &registered.function)
     }
 
-    /// Bytes that Lua holds.
+    /// Returns the memory used by the Lua state, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.machine.lua.used_memory()
+        self.runtime.lua.used_memory()
     }
 
-    /// Calls a function and writes its reply. None, with nothing written, if there is no such function.
+    /// Calls a function and writes its reply. Returns `None` and writes nothing if the function does not exist.
     pub fn call(
         &mut self,
         name: &[u8],
@@ -249,25 +254,25 @@ impl Libraries {
         args: &[&[u8]],
         host: &mut dyn Host,
         out: &mut Writer<'_>,
-    ) -> Option<Ending> {
+    ) -> Option<Completion> {
         let registered = registered(&self.loaded, name)?;
-        let program = Program { function: &registered.callback, keys, args };
+        let invocation = Invocation { function: &registered.callback, keys, args };
         let name = shown(&registered.function.name);
         let killed = registered.dialect.killed();
-        Some(self.machine.serve(&self.runner, program, host, (&name, killed), out))
+        Some(self.runtime.serve(&self.runner, invocation, host, (&name, killed), out))
     }
 
     fn compile(&mut self, code: &[u8], host: &mut dyn Host) -> Result<Library, LibraryError> {
-        let parted = shebang::part(code).ok_or(LibraryError::BadMetadata)?;
-        let chunk = compile(&self.machine.lua, parted.code, "@user_function", Some(&self.globals));
+        let split = shebang::part(code).ok_or(LibraryError::BadMetadata)?;
+        let chunk = compile(&self.runtime.lua, split.code, "@user_function", Some(&self.globals));
         let chunk = chunk.map_err(LibraryError::Syntax)?;
         let failed = |error: mlua::Error| LibraryError::Failed(error.to_string());
         self.show(&self.loading).map_err(failed)?;
-        let mut loading = Loading { host, functions: Vec::new() };
+        let mut loading = LibraryLoader { host, functions: Vec::new() };
         let ended =
-            self.machine.run(&self.runner, (&chunk, None), &mut loading, "FUNCTION LOAD timeout");
+            self.runtime.run(&self.runner, (&chunk, None), &mut loading, "FUNCTION LOAD timeout");
         let functions = loading.functions;
-        self.show(&self.machine.lua.globals()).map_err(failed)?;
+        self.show(&self.runtime.lua.globals()).map_err(failed)?;
         ended.map_err(|failure| LibraryError::Failed(shown(&failure.text)))?;
         if functions.is_empty() {
             return Err(LibraryError::Empty);
@@ -276,13 +281,13 @@ impl Libraries {
     }
 }
 
-fn registered<'a>(loaded: &'a Set, name: &[u8]) -> Option<&'a Registered> {
+fn registered<'a>(loaded: &'a Set, name: &[u8]) -> Option<&'a RegisteredFunction> {
     let mut all = loaded.values().flat_map(|library| &library.functions);
     all.find(|registered| registered.function.name.eq_ignore_ascii_case(name))
 }
 
-/// Whether no other library has a function of the same name.
-fn free<'a>(
+/// Checks that no other library has a function with the same name.
+fn check_unique_functions<'a>(
     library: &Library,
     others: impl IntoIterator<Item = (&'a Vec<u8>, &'a Library)>,
 ) -> Result<(), LibraryError> {
@@ -301,7 +306,7 @@ fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
-/// Whether a library or a function may have this name.
+/// Returns whether `name` is valid for a library or function.
 fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }

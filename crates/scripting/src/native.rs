@@ -1,30 +1,29 @@
-//! Functions of ours as programs see them: they complain about arguments in Lua's own words, and can raise
-//! any value.
+//! Rust functions that scripts can call. They report argument errors in Lua's wording, and can raise any value.
 //!
-//! An error that `mlua` raises for Rust code is a userdata, which no program may catch (`lua/changes.rs`). What
-//! a program may catch is therefore returned, behind a mark, to `lua/sandbox.c`, which raises it.
+//! An error that `mlua` raises for Rust code is a userdata, which scripts cannot catch (`lua/changes.rs`). A catchable
+//! error is therefore returned after a marker to `lua/sandbox.c`, which raises it.
 
 use crate::dialect::Dialect;
 use crate::request::Request;
-use crate::watch::Watch;
+use crate::watchdog::Watchdog;
 use mlua::{Function, IntoLuaMulti, LightUserData, Lua, LuaString, MultiValue, Table, Value};
 use smallvec::SmallVec;
 use std::ptr;
 
-/// What a function raises instead of returning.
+/// An error that a native function raises.
 #[derive(Debug)]
 pub enum Raise {
-    /// A text; Lua puts the place in front.
+    /// A message, which Lua prefixes with the source location.
     Text(String),
-    /// What is wrong with an argument, counted from 1.
+    /// An invalid argument, by its 1-based index.
     Argument(usize, String),
-    /// Any value, as it is.
+    /// Any value, raised unchanged.
     Value(Value),
-    /// Lua has failed, for want of memory as a rule. No program catches this.
+    /// A failure of Lua itself, usually out of memory. Scripts cannot catch it.
     Lua(mlua::Error),
 }
 
-/// What a function of ours comes to.
+/// The result of a native function.
 pub type Outcome<T> = Result<T, Raise>;
 
 impl From<mlua::Error> for Raise {
@@ -34,12 +33,12 @@ impl From<mlua::Error> for Raise {
 }
 
 impl Raise {
-    /// A text that Lua puts the place in front of.
+    /// Creates a message, which Lua prefixes with the source location.
     pub fn text(text: impl Into<String>) -> Raise {
         Raise::Text(text.into())
     }
 
-    /// What `lua/sandbox.c` raises.
+    /// Converts the error into the return values that make `lua/sandbox.c` raise it.
     fn marked(self, lua: &Lua) -> mlua::Result<MultiValue> {
         let mark = failed();
         match self {
@@ -51,7 +50,7 @@ impl Raise {
     }
 }
 
-/// The mark before an error.
+/// Returns the marker that precedes an error.
 pub fn failed() -> Value {
     Value::LightUserData(LightUserData(ptr::without_provenance_mut(1)))
 }
@@ -60,29 +59,29 @@ pub fn failed() -> Value {
 #[derive(Debug)]
 pub struct Args(pub SmallVec<[Value; 4]>);
 
-/// Arguments as `lua/sandbox.c` passes them: behind their number. Few of them are taken without allocating.
-type Passed = (u32, Value, Value, Value, MultiValue);
+/// The arguments as `lua/sandbox.c` passes them, preceded by their number. The first three need no allocation.
+type RawArgs = (u32, Value, Value, Value, MultiValue);
 
 impl Args {
-    /// Those of a function of ours.
-    fn take((number, first, second, third, rest): Passed) -> Args {
+    /// Collects the arguments of a native function.
+    fn take((number, first, second, third, rest): RawArgs) -> Args {
         let mut args = SmallVec::from_iter([first, second, third]);
         args.truncate(number as usize);
         args.extend(rest);
         Args(args)
     }
 
-    /// How many there are.
+    /// Returns the number of arguments.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Argument `at`, counted from 1; none if there are fewer.
+    /// Returns the argument at the 1-based index `at`, if there is one.
     pub fn get(&self, at: usize) -> Option<&Value> {
         self.0.get(at.wrapping_sub(1))
     }
 
-    /// A string, or a number as text.
+    /// Returns argument `at` as a string, converting a number.
     pub fn string(&self, lua: &Lua, at: usize) -> Outcome<LuaString> {
         match self.get(at) {
             Some(Value::String(string)) => Ok(string.clone()),
@@ -93,7 +92,7 @@ impl Args {
         }
     }
 
-    /// A number, or a string that is the text of one.
+    /// Returns argument `at` as a number, converting a numeric string.
     pub fn number(&self, lua: &Lua, at: usize) -> Outcome<f64> {
         let number = match self.get(at) {
             Some(Value::Number(number)) => Some(*number),
@@ -103,39 +102,39 @@ impl Args {
         number.ok_or_else(|| self.expected(at, "number"))
     }
 
-    /// A number without its fraction.
+    /// Returns argument `at` as a number without its fraction.
     pub fn integer(&self, lua: &Lua, at: usize) -> Outcome<i64> {
-        self.number(lua, at).map(whole)
+        self.number(lua, at).map(truncate_to_integer)
     }
 
-    /// As [`Args::integer`]; `usual` if the argument is missing or nil.
-    pub fn integer_or(&self, lua: &Lua, at: usize, usual: i64) -> Outcome<i64> {
+    /// Like [`Args::integer`], but returns `default` if the argument is missing or nil.
+    pub fn integer_or(&self, lua: &Lua, at: usize, default: i64) -> Outcome<i64> {
         match self.get(at) {
-            None | Some(Value::Nil) => Ok(usual),
+            None | Some(Value::Nil) => Ok(default),
             Some(_) => self.integer(lua, at),
         }
     }
 
-    /// That argument `at` is of another type.
+    /// Returns the error for an argument of the wrong type.
     pub fn expected(&self, at: usize, expected: &str) -> Raise {
         let found = self.get(at).map_or("no value", type_name);
         Raise::Argument(at, format!("{expected} expected, got {found}"))
     }
 }
 
-/// A new table, unless memory is full.
+/// Creates a table, unless the memory limit is exceeded.
 pub fn new_table(lua: &Lua) -> Outcome<Table> {
-    Watch::step(lua)?;
-    if lua.used_memory() > Watch::bytes_max(lua) {
+    Watchdog::step(lua)?;
+    if lua.used_memory() > Watchdog::bytes_max(lua) {
         return Err(Raise::text(FULL));
     }
     Ok(lua.create_table()?)
 }
 
-/// What Lua says when memory is full.
+/// Lua's out-of-memory message.
 pub const FULL: &str = "not enough memory";
 
-/// What `type` calls the type of a value.
+/// Returns the name that Lua's `type` returns for `value`.
 pub fn type_name(value: &Value) -> &'static str {
     match value {
         Value::LightUserData(_) => "userdata",
@@ -144,27 +143,27 @@ pub fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// The integer that C makes of a number: its fraction cut off, the smallest if it is out of range.
+/// Converts a number as C does: truncates the fraction, and returns the minimum integer if it is out of range.
 #[allow(clippy::cast_possible_truncation, reason = "the range is checked")]
-pub fn whole(number: f64) -> i64 {
+pub fn truncate_to_integer(number: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&number) { number as i64 } else { i64::MIN }
 }
 
-/// Makes functions of ours callable by programs.
+/// Makes Rust functions callable from scripts.
 #[derive(Clone, Debug)]
 pub struct Natives {
     wrap: Function,
 }
 
 impl Natives {
-    /// Takes the function that `lua/sandbox.c` adds.
+    /// Gets the `native` function that `lua/sandbox.c` adds.
     pub fn take(lua: &Lua) -> mlua::Result<Natives> {
         let wrap = lua.globals().raw_get("native")?;
         Ok(Natives { wrap })
     }
 
-    /// A function that does what `function` does.
+    /// Wraps `function` as a Lua function.
     pub fn function<R: IntoLuaMulti>(
         &self,
         lua: &Lua,
@@ -178,7 +177,8 @@ impl Natives {
         self.wrap.call(inner)
     }
 
-    /// A function that passes its arguments, with the number of `request` in `dialect`, to what stands first in `slot`.
+    /// Creates a function that passes its arguments, and the number of `request` in `dialect`, to the dispatcher in
+    /// `slot`.
     pub fn request(
         &self,
         slot: &Table,

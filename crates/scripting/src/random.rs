@@ -1,7 +1,7 @@
-//! `math.random` and `math.randomseed`: the same numbers for the same seed on every machine.
+//! `math.random` and `math.randomseed`, which produce the same sequence for the same seed on every platform.
 //!
-//! The generator is `lrand48` of C: 48 bits of state, of which the upper 31 are given. Each run begins with a
-//! seed of its own, so that `randomseed` in one says nothing about the next.
+//! The generator is C's `lrand48`: it has 48 bits of state and returns the upper 31. Each script starts with its own
+//! seed, so `randomseed` in one script does not affect the next.
 //!
 //! Source: POSIX, `drand48`; results observed with Redis 7.0.15.
 
@@ -15,12 +15,12 @@ use std::rc::Rc;
 pub struct Generator(Rc<Cell<u64>>);
 
 impl Generator {
-    /// Begins the sequence of `seed`.
+    /// Restarts the sequence from `seed`.
     pub fn seed(&self, seed: u32) {
         self.0.set(u64::from(seed) << 16 | 0x330E);
     }
 
-    /// The next number, from 0 to below 1.
+    /// Returns the next number, at least 0 and less than 1.
     fn next(&self) -> f64 {
         const MASK: u64 = (1 << 48) - 1;
         let state = self.0.get().wrapping_mul(0x5_DEEC_E66D).wrapping_add(0xB) & MASK;
@@ -30,7 +30,7 @@ impl Generator {
     }
 }
 
-/// Puts both functions into `math`.
+/// Adds both functions to `math`.
 pub fn add(lua: &Lua, natives: &Natives, math: &Table, generator: &Generator) -> mlua::Result<()> {
     let source = generator.clone();
     natives.add(lua, math, "random", move |lua, args| {
@@ -54,8 +54,8 @@ pub fn add(lua: &Lua, natives: &Natives, math: &Table, generator: &Generator) ->
     })
 }
 
-/// The lower half, as C cuts a wider integer.
-#[allow(clippy::cast_possible_truncation, reason = "that is what it is for")]
+/// Returns the low 32 bits, like a C cast to `int`.
+#[allow(clippy::cast_possible_truncation, reason = "the truncation is intended")]
 fn int(number: i64) -> i32 {
     number as i32
 }

@@ -1,6 +1,6 @@
-//! What programs ask for, as numbers that pass through Lua.
+//! The requests of scripts, which are passed through Lua as numbers.
 
-/// What a program asks of its host.
+/// A request from a script to its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
     Call,
@@ -10,14 +10,14 @@ pub enum Request {
     SetRepl,
     AclCheckCmd,
     RegisterFunction,
-    /// Not by the program: its instructions ask whether it is to end.
+    /// Sent by the instruction hook, not the script: checks whether the script must stop.
     MustStop,
-    /// Nor this: what the client hears and says that follows the program.
+    /// Sent by the debugger, not the script: exchanges output and input with the debugging client.
     Converse,
 }
 
 impl Request {
-    /// All, in the order of their numbers.
+    /// All requests, in the order of their numbers.
     const ALL: [Request; 9] = [
         Request::Call,
         Request::ProtectedCall,
@@ -30,17 +30,17 @@ impl Request {
         Request::Converse,
     ];
 
-    /// The number by which Lua knows it.
+    /// Returns the number that identifies the request in Lua.
     pub fn number(self) -> u32 {
         self as u32
     }
 
-    /// Whether it is about a command, whose words it passes.
+    /// Returns whether the request carries the arguments of a command.
     pub fn is_command(self) -> bool {
         matches!(self, Request::Call | Request::ProtectedCall | Request::AclCheckCmd)
     }
 
-    /// The request of a number.
+    /// Returns the request with this number.
     pub fn numbered(number: u32) -> Option<Request> {
         Request::ALL.get(number as usize).copied()
     }

@@ -1,19 +1,19 @@
-//! What a program returns, as its reply.
+//! Converts the return value of a script into a reply.
 //!
-//! Numbers lose their fraction, a nil ends an array, and a table with a field `err`, `ok`, `double`,
-//! `big_number`, `verbatim_string`, `map` or `set` is of that type, looked for in this order.
+//! Numbers are truncated to integers, and a nil ends an array. A table with a field `err`, `ok`, `double`,
+//! `big_number`, `verbatim_string`, `map` or `set` becomes a reply of that type; the fields are checked in this order.
 
 use crate::error_text::{COUNTED, c_string, without_end};
 use crate::host::Host;
-use crate::native::{FULL, whole};
-use crate::watch::Stopped;
+use crate::native::{FULL, truncate_to_integer};
+use crate::watchdog::StopError;
 use mlua::{Lua, LuaString, Table, Value};
 use resp::{Protocol, Writer};
 
-/// Tables in each other that a reply may have; stock's limit is near 8,000.
+/// The maximum nesting depth of a reply. The limit of Redis is about 8,000.
 const DEPTH_MAX: usize = 1_000;
 
-/// The names of the fields that say what a table is, made once.
+/// The interned names of the fields that determine a table's reply type.
 #[derive(Debug)]
 pub struct Fields {
     err: LuaString,
@@ -26,7 +26,7 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// The names.
+    /// Interns the names.
     pub fn new(lua: &Lua) -> mlua::Result<Fields> {
         Ok(Fields {
             err: lua.create_string("err")?,
@@ -40,23 +40,24 @@ impl Fields {
     }
 }
 
-/// Writes the reply of one program.
+/// Writes the reply of one script.
 pub struct Results<'a, 'w> {
     fields: &'a Fields,
-    /// What `redis.setresp` has chosen, which decides over booleans.
+    /// The protocol selected with `redis.setresp`, which determines how booleans are converted.
     chosen: Protocol,
     out: &'a mut Writer<'w>,
-    /// Whether an error was written that statistics have not counted.
+    /// Whether the reply contains an error that the error statistics have not counted.
     pub has_new_error: bool,
-    /// Where the buffer is to end: a small table can be a large reply, if it holds another many times.
+    /// The limit of the output position. A small table can produce a large reply by referencing another table many
+    /// times.
     end: usize,
-    /// Is asked now and then whether the program is to end.
+    /// Polled periodically to check whether the script must stop.
     host: &'a mut dyn Host,
     tables: u32,
 }
 
 impl<'a, 'w> Results<'a, 'w> {
-    /// For a reply of at most `bytes_max`.
+    /// Creates a writer for a reply of at most `bytes_max` bytes.
     pub fn new(
         fields: &'a Fields,
         chosen: Protocol,
@@ -68,12 +69,12 @@ impl<'a, 'w> Results<'a, 'w> {
         Results { fields, chosen, out, has_new_error: false, end, host, tables: 0 }
     }
 
-    /// Writes `value`, which lies in `depth` tables.
+    /// Writes `value`, which is nested in `depth` tables.
     pub fn write(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
         match value {
             Value::String(string) => self.out.bulk(&*string.as_bytes()),
             Value::Integer(number) => self.out.integer(*number),
-            Value::Number(number) => self.out.integer(whole(*number)),
+            Value::Number(number) => self.out.integer(truncate_to_integer(*number)),
             Value::Boolean(true) if self.chosen == Protocol::Resp2 => self.out.integer(1),
             Value::Boolean(false) if self.chosen == Protocol::Resp2 => self.out.null(),
             Value::Boolean(holds) => self.out.boolean(*holds),
@@ -92,7 +93,7 @@ impl<'a, 'w> Results<'a, 'w> {
         }
         self.tables += 1;
         if self.tables.is_multiple_of(1_000) && self.host.must_stop() {
-            return Err(mlua::Error::external(Stopped));
+            return Err(mlua::Error::external(StopError));
         }
         let fields = self.fields;
         if let Value::String(text) = table.raw_get(&fields.err)? {
@@ -109,23 +110,23 @@ impl<'a, 'w> Results<'a, 'w> {
         } else if let Some((format, text)) = verbatim(&table.raw_get(&fields.verbatim_string)?)? {
             self.out.verbatim(format, &*text.as_bytes());
         } else if let Value::Table(map) = table.raw_get(&fields.map)? {
-            let (place, mut len) = (self.out.deferred(), 0);
+            let (position, mut len) = (self.out.deferred(), 0);
             for pair in map.pairs::<Value, Value>() {
                 let (key, value) = pair?;
                 self.write(&key, depth)?;
                 self.write(&value, depth)?;
                 len += 1;
             }
-            self.out.finish_map(place, len);
+            self.out.finish_map(position, len);
         } else if let Value::Table(set) = table.raw_get(&fields.set)? {
-            let (place, mut len) = (self.out.deferred(), 0);
+            let (position, mut len) = (self.out.deferred(), 0);
             for pair in set.pairs::<Value, Value>() {
                 self.write(&pair?.0, depth)?;
                 len += 1;
             }
-            self.out.finish_set(place, len);
+            self.out.finish_set(position, len);
         } else {
-            let (place, mut len) = (self.out.deferred(), 0);
+            let (position, mut len) = (self.out.deferred(), 0);
             loop {
                 let value: Value = table.raw_get(len + 1)?;
                 if value.is_nil() {
@@ -134,7 +135,7 @@ impl<'a, 'w> Results<'a, 'w> {
                 self.write(&value, depth)?;
                 len += 1;
             }
-            self.out.finish_array(place, len);
+            self.out.finish_array(position, len);
         }
         Ok(())
     }
@@ -149,7 +150,7 @@ fn double(value: &Value) -> Option<f64> {
     }
 }
 
-/// Format and text; a short format is filled with blanks.
+/// Returns the format and the text of a verbatim string. A short format is padded with spaces.
 fn verbatim(value: &Value) -> mlua::Result<Option<([u8; 3], LuaString)>> {
     let Value::Table(table) = value else { return Ok(None) };
     let (Value::String(name), Value::String(text)) =
@@ -158,8 +159,8 @@ fn verbatim(value: &Value) -> mlua::Result<Option<([u8; 3], LuaString)>> {
         return Ok(None);
     };
     let mut format = [b' '; 3];
-    for (place, byte) in format.iter_mut().zip(c_string(&name.as_bytes())) {
-        *place = *byte;
+    for (position, byte) in format.iter_mut().zip(c_string(&name.as_bytes())) {
+        *position = *byte;
     }
     Ok(Some((format, text)))
 }

@@ -1,18 +1,18 @@
-//! The scripts of EVAL, known by the SHA-1 of their text.
+//! The scripts of EVAL, identified by the SHA-1 of their text.
 
 use crate::api;
 use crate::debugger::SCRIPT;
 use crate::dialect::Dialect;
 use crate::error_text;
 use crate::host::Host;
-use crate::machine::{Ending, Machine, Options, Program, compile};
+use crate::runtime::{Completion, Invocation, Options, Runtime, compile};
 use crate::sha::Sha;
 use crate::shebang::{self, Flags};
 use ahash::AHashMap;
 use mlua::Function;
 use resp::Writer;
 
-/// Runs a script: sets its globals, then calls it.
+/// The Lua code that sets a script's globals and calls it.
 const RUNNER: &str = "\
 local slot, limited, bytes, handler, words, globals = ...
 return function(script, passed)
@@ -20,29 +20,29 @@ return function(script, passed)
   return limited(bytes, handler, script)
 end";
 
-/// Why a script is not taken.
+/// The reason why a script is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScriptError {
-    /// The first line begins with `#!` and does not end.
+    /// The first line starts with `#!` and is unterminated.
     #[error("Invalid script shebang")]
     Shebang,
-    /// That line has no words, or quotes that do not end.
+    /// The first line is empty or has unbalanced quotes.
     #[error("Invalid engine in script shebang")]
     NoEngine,
     /// The script is for another language.
     #[error("Unexpected engine in script shebang: {0}")]
     Engine(String),
-    /// There is no such flag.
+    /// The flag is unknown.
     #[error("Unexpected flag in script shebang: {0}")]
     Flag(String),
-    /// There is no such option.
+    /// The option is unknown.
     #[error("Unknown lua shebang option: {0}")]
     Option(String),
-    /// Lua does not understand it.
+    /// The script has a syntax error.
     #[error("Error compiling script (new function): {0}")]
     Syntax(String),
-    /// The Lua state cannot be made.
-    #[error("Lua cannot be started: {0}")]
+    /// The Lua state cannot be created.
+    #[error("Cannot create the Lua state: {0}")]
     Start(String),
 }
 
@@ -55,22 +55,22 @@ struct Script {
 /// The scripts of a thread.
 #[derive(Debug)]
 pub struct Scripts {
-    machine: Machine,
+    runtime: Runtime,
     runner: Function,
     loaded: AHashMap<Sha, Script>,
 }
 
 impl Scripts {
-    /// None yet.
+    /// Creates an empty script cache.
     ///
     /// # Errors
-    /// [`ScriptError::Start`] if there is not enough memory.
+    /// Returns [`ScriptError::Start`] if there is not enough memory.
     pub fn new(options: Options) -> Result<Scripts, ScriptError> {
         Scripts::start(options).map_err(|error| ScriptError::Start(error.to_string()))
     }
 
     fn start(options: Options) -> mlua::Result<Scripts> {
-        let machine = Machine::new(options, |setup| {
+        let runtime = Runtime::new(options, |setup| {
             for dialect in Dialect::ALL {
                 let api = api::table(setup, dialect)?;
                 api::add_for_scripts(setup, &api)?;
@@ -78,62 +78,62 @@ impl Scripts {
             }
             Ok(())
         })?;
-        let globals = machine.lua.globals();
-        let runner = machine.runner(RUNNER, globals)?;
-        Ok(Scripts { machine, runner, loaded: AHashMap::new() })
+        let globals = runtime.lua.globals();
+        let runner = runtime.runner(RUNNER, globals)?;
+        Ok(Scripts { runtime, runner, loaded: AHashMap::new() })
     }
 
-    /// Compiles `text`, unless it is known. O(length).
+    /// Compiles `text`, unless it is already loaded. Runs in O(length) time.
     ///
     /// # Errors
-    /// [`ScriptError`] says what is wrong with it.
+    /// Returns a [`ScriptError`] if the script is invalid.
     pub fn load(&mut self, text: &[u8]) -> Result<Sha, ScriptError> {
         let sha = Sha::of(text);
         if !self.loaded.contains_key(&sha) {
             let (flags, code) = flags(text)?;
             let function =
-                compile(&self.machine.lua, code, SCRIPT, None).map_err(ScriptError::Syntax)?;
+                compile(&self.runtime.lua, code, SCRIPT, None).map_err(ScriptError::Syntax)?;
             self.loaded.insert(sha, Script { function, flags });
         }
         Ok(sha)
     }
 
-    /// Whether the script is known.
+    /// Returns whether the script is loaded.
     pub fn contains(&self, sha: &Sha) -> bool {
         self.loaded.contains_key(sha)
     }
 
-    /// What the script declares; none if it has no first line to do so, or is not known.
+    /// Returns the flags that the script declares, or `None` if it has no shebang line or is not loaded.
     pub fn flags(&self, sha: &Sha) -> Option<Flags> {
         self.loaded.get(sha)?.flags
     }
 
-    /// Forgets a script.
+    /// Removes a script.
     pub fn forget(&mut self, sha: &Sha) {
         self.loaded.remove(sha);
     }
 
-    /// Bytes that Lua holds.
+    /// Returns the memory used by the Lua state, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.machine.lua.used_memory()
+        self.runtime.lua.used_memory()
     }
 
-    /// Has the client of the host follow the scripts that run from here on, whose text is `text`, line by line
-    /// ([`Host::converse`]). One that does not come to a stop is stopped after `patience_us` microseconds.
+    /// Attaches a debugger, which the client controls through [`Host::converse`], to the scripts that run from now on.
+    /// `text` is their source. A script that runs for `timeout_us` microseconds without a stop is paused.
     ///
     /// # Errors
-    /// [`ScriptError::Start`] if there is not enough memory.
-    pub fn follow(&mut self, text: &[u8], patience_us: u64) -> Result<(), ScriptError> {
-        let followed = self.machine.follow(text, patience_us);
+    /// Returns [`ScriptError::Start`] if there is not enough memory.
+    pub fn attach_debugger(&mut self, text: &[u8], timeout_us: u64) -> Result<(), ScriptError> {
+        let followed = self.runtime.attach_debugger(text, timeout_us);
         followed.map_err(|error| ScriptError::Start(error.to_string()))
     }
 
-    /// The last that the client is told that follows the scripts; nothing if none does.
-    pub fn farewell(&self) -> Option<Vec<u8>> {
-        self.machine.farewell()
+    /// Returns the last reply for the debugging client, or `None` if no debugger is attached.
+    pub fn final_debugger_reply(&self) -> Option<Vec<u8>> {
+        self.runtime.final_debugger_reply()
     }
 
-    /// Runs a script and writes its reply. None, with nothing written, if it is not known.
+    /// Runs a script and writes its reply. Returns `None` and writes nothing if the script is not loaded.
     pub fn run(
         &mut self,
         sha: &Sha,
@@ -141,42 +141,43 @@ impl Scripts {
         args: &[&[u8]],
         host: &mut dyn Host,
         out: &mut Writer<'_>,
-    ) -> Option<Ending> {
+    ) -> Option<Completion> {
         let function = &self.loaded.get(sha)?.function;
-        let program = Program { function, keys, args };
+        let invocation = Invocation { function, keys, args };
         let killed = Dialect::Redis.killed();
-        Some(self.machine.serve(&self.runner, program, host, (sha, killed), out))
+        Some(self.runtime.serve(&self.runner, invocation, host, (sha, killed), out))
     }
 }
 
-/// What the first line of a script declares, if it is there to do so.
+/// Returns the flags that a script declares, if it has a valid shebang line.
 pub fn declared(text: &[u8]) -> Option<Flags> {
     flags(text).ok()?.0
 }
 
-/// What the first line declares, and the code without it.
+/// Returns the flags of the shebang line, and the code without that line.
 fn flags(text: &[u8]) -> Result<(Option<Flags>, &[u8]), ScriptError> {
     if !text.starts_with(b"#!") {
         return Ok((None, text));
     }
-    let shown = |word: &[u8]| String::from_utf8_lossy(error_text::c_string(word)).into_owned();
-    let parted = shebang::part(text).ok_or(ScriptError::Shebang)?;
-    let words = parted.words.ok_or(ScriptError::NoEngine)?;
+    let shown =
+        |argument: &[u8]| String::from_utf8_lossy(error_text::c_string(argument)).into_owned();
+    let split = shebang::part(text).ok_or(ScriptError::Shebang)?;
+    let arguments = split.arguments.ok_or(ScriptError::NoEngine)?;
     let mut flags = Flags::default();
-    for (at, word) in words.iter().map(|word| shown(word.as_slice())).enumerate() {
+    for (at, argument) in arguments.iter().map(|argument| shown(argument.as_slice())).enumerate() {
         if at == 0 {
-            if word != "#!lua" {
-                return Err(ScriptError::Engine(word));
+            if argument != "#!lua" {
+                return Err(ScriptError::Engine(argument));
             }
-        } else if let Some(names) = word.strip_prefix("flags=") {
+        } else if let Some(names) = argument.strip_prefix("flags=") {
             let wrong =
                 names.split(',').filter(|_| !names.is_empty()).find(|name| !flags.set(name));
             if let Some(name) = wrong {
                 return Err(ScriptError::Flag(name.to_owned()));
             }
         } else {
-            return Err(ScriptError::Option(word));
+            return Err(ScriptError::Option(argument));
         }
     }
-    Ok((Some(flags), parted.code))
+    Ok((Some(flags), split.code))
 }

@@ -4,11 +4,11 @@ use sha1::{Digest, Sha1};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// The digest of a script's text in 40 lower-case digits.
+/// The digest of a script's text, as 40 lowercase hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sha([u8; 40]);
 
-/// Of the first digits, in which hardly any two digests agree.
+/// Hashes only the first 16 digits, which are almost always unique.
 impl Hash for Sha {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let first = self.0.first_chunk().copied().unwrap_or_default();
@@ -17,7 +17,7 @@ impl Hash for Sha {
 }
 
 impl Sha {
-    /// The digest of `text`.
+    /// Returns the digest of `text`.
     pub fn of(text: &[u8]) -> Sha {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut digits = [0; 40];
@@ -27,10 +27,10 @@ impl Sha {
         Sha(digits)
     }
 
-    /// What EVALSHA names, in any case; none if it has not the length of a digest. What is none for another reason is
-    /// that of no script.
-    pub fn parse(word: &[u8]) -> Option<Sha> {
-        let mut digits: [u8; 40] = word.try_into().ok()?;
+    /// Parses the argument of EVALSHA, ignoring case. Returns `None` if its length is wrong. Any other invalid digest
+    /// is accepted and matches no script.
+    pub fn parse(argument: &[u8]) -> Option<Sha> {
+        let mut digits: [u8; 40] = argument.try_into().ok()?;
         digits.make_ascii_lowercase();
         Some(Sha(digits))
     }

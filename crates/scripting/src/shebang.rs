@@ -1,29 +1,29 @@
-//! The first line of a program, `#!lua name=… flags=…`, and the flags that scripts and functions declare.
+//! The shebang line, `#!lua name=… flags=…`, and the flags that scripts and functions declare.
 
 use resp::inline;
 
-/// What a program says of itself, so that the server knows when it may run.
+/// The flags of a script or function, which determine when the server may run it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct Flags {
-    /// It writes nothing.
+    /// The script does not write.
     pub no_writes: bool,
-    /// It may run while memory is over its limit.
+    /// The script may run while memory usage exceeds `maxmemory`.
     pub allow_oom: bool,
-    /// It may run on a replica whose data is stale.
+    /// The script may run on a replica with stale data.
     pub allow_stale: bool,
-    /// It does not run in a cluster.
+    /// The script must not run in a cluster.
     pub no_cluster: bool,
-    /// It may touch keys of several slots.
+    /// The script may access keys in several slots.
     pub allow_cross_slot_keys: bool,
 }
 
 impl Flags {
-    /// The flags by their names, in stock's order.
+    /// The names of the flags, in the order that Redis uses.
     pub const NAMES: [&str; 5] =
         ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
-    /// Sets the flag of that name; false if there is none.
+    /// Sets the flag called `name`. Returns false if there is no such flag.
     pub fn set(&mut self, name: &str) -> bool {
         let flag = match name {
             "no-writes" => &mut self.no_writes,
@@ -37,7 +37,7 @@ impl Flags {
         true
     }
 
-    /// The names of those that are set.
+    /// Returns the names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         let set = [
             self.no_writes,
@@ -50,18 +50,18 @@ impl Flags {
     }
 }
 
-/// A program taken apart.
-pub struct Parted<'a> {
-    /// The words of the first line; none if its quotes do not end.
-    pub words: Option<Vec<Vec<u8>>>,
-    /// The rest, from the line end on, so that lines keep their numbers.
+/// A script, split into its first line and its code.
+pub struct SplitScript<'a> {
+    /// The arguments of the first line; `None` if it is empty or its quotes are unbalanced.
+    pub arguments: Option<Vec<Vec<u8>>>,
+    /// The rest, including the line break, so that line numbers are preserved.
     pub code: &'a [u8],
 }
 
-/// Takes the first line off; none if it does not end.
-pub fn part(program: &[u8]) -> Option<Parted<'_>> {
-    let end = program.iter().position(|&byte| byte == b'\n')?;
-    let (line, code) = program.split_at(end);
-    let words = inline::split(line).ok().filter(|words| !words.is_empty());
-    Some(Parted { words, code })
+/// Splits off the first line. Returns `None` if the line is unterminated.
+pub fn part(script: &[u8]) -> Option<SplitScript<'_>> {
+    let end = script.iter().position(|&byte| byte == b'\n')?;
+    let (line, code) = script.split_at(end);
+    let arguments = inline::split(line).ok().filter(|arguments| !arguments.is_empty());
+    Some(SplitScript { arguments, code })
 }

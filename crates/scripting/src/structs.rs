@@ -1,23 +1,24 @@
-//! The library `struct`: C's structures in strings.
+//! The `struct` library: converts between Lua values and C structures in strings.
 //!
-//! A format is a row of options: `b B h H l L T` and `i`n `I`n integers, `f d` floating point, `x` a byte of
-//! padding, `c`n bytes, `s` a string that ends with a NUL, `< > !`n byte order and alignment.
+//! A format is a sequence of options: `b B h H l L T`, `i`n and `I`n are integers, `f d` are floating-point numbers,
+//! `x` is a padding byte, `c`n is n bytes, `s` is a NUL-terminated string, and `< > !`n set the byte order and
+//! alignment.
 //!
-//! Source: Roberto Ierusalimschy, "Library for Converting Data to and from C Structs"; behaviour observed with
-//! Redis 7.0.15.
+//! Source: Roberto Ierusalimschy, "Library for Converting Data to and from C Structs"; behavior observed with Redis
+//! 7.0.15.
 
 use crate::error_text::c_string;
-use crate::native::{Args, Natives, Outcome, Raise, whole};
+use crate::native::{Args, Natives, Outcome, Raise, truncate_to_integer};
 use mlua::{Lua, MultiValue, Table, Value};
 
-/// Bytes of the widest integer.
+/// The size of the widest integer, in bytes.
 const INTEGER_MAX: usize = 32;
-/// What `!` alone aligns to.
+/// The alignment for `!` without a number.
 const ALIGNMENT: usize = 8;
-/// Values that one call gives.
+/// The maximum number of values that one call returns.
 pub const RESULTS_MAX: usize = 7_900;
 
-/// The table `struct`.
+/// Creates the `struct` table.
 pub fn table(lua: &Lua, natives: &Natives) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     natives.add(lua, &table, "pack", pack)?;
@@ -26,14 +27,14 @@ pub fn table(lua: &Lua, natives: &Natives) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// One option of a format and the bytes it takes.
+/// One option of a format, and its size in bytes.
 #[derive(Clone, Copy)]
 struct Item {
     option: u8,
     size: usize,
 }
 
-/// A format while it is read.
+/// The parser state of a format.
 struct Format<'a> {
     rest: &'a [u8],
     is_big_endian: bool,
@@ -45,7 +46,7 @@ impl<'a> Format<'a> {
         Format { rest: c_string(text), is_big_endian: cfg!(target_endian = "big"), alignment: 1 }
     }
 
-    /// The next option. Those that only change how others are read are acted on by [`Format::control`].
+    /// Returns the next option. Options that only affect later ones are applied by [`Format::control`].
     fn next(&mut self) -> Outcome<Option<Item>> {
         let Some((&option, rest)) = self.rest.split_first() else { return Ok(None) };
         self.rest = rest;
@@ -69,19 +70,19 @@ impl<'a> Format<'a> {
         Ok(Some(Item { option, size }))
     }
 
-    fn number(&mut self, usual: usize) -> Outcome<usize> {
+    fn number(&mut self, default: usize) -> Outcome<usize> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (number, rest) = self.rest.split_at(digits);
         self.rest = rest;
         if number.is_empty() {
-            return Ok(usual);
+            return Ok(default);
         }
         let number = std::str::from_utf8(number).ok().and_then(|text| text.parse::<i32>().ok());
         let number = number.ok_or_else(|| Raise::text("integral size overflow"))?;
         Ok(usize::try_from(number).unwrap_or(0))
     }
 
-    /// Bytes of padding before `item`, which would begin at `position`.
+    /// Returns the number of padding bytes before `item`, which would start at `position`.
     fn padding(&self, position: usize, item: Item) -> usize {
         if item.size == 0 || item.option == b'c' {
             return 0;
@@ -110,12 +111,12 @@ impl<'a> Format<'a> {
         Ok(())
     }
 
-    /// Appends `bytes`, which are in order from the least.
+    /// Appends the little-endian `bytes` in the selected byte order.
     fn put(&self, out: &mut Vec<u8>, bytes: &[u8]) {
         if self.is_big_endian { out.extend(bytes.iter().rev()) } else { out.extend(bytes) }
     }
 
-    /// Up to eight bytes as an integer.
+    /// Reads up to 8 bytes as an integer.
     fn integer(&self, bytes: &[u8]) -> u64 {
         let add = |sum: u64, byte: &u8| sum << 8 | u64::from(*byte);
         if self.is_big_endian { bytes.iter().fold(0, add) } else { bytes.iter().rev().fold(0, add) }
@@ -124,7 +125,7 @@ impl<'a> Format<'a> {
 
 fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
     let format = args.string(lua, 1)?;
-    // Stock says of the first argument that lacks that it is nil.
+    // Redis reports the first missing argument as nil.
     args.0.push(Value::Nil);
     let format = format.as_bytes();
     let mut format = Format::new(&format);
@@ -140,7 +141,7 @@ fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
             b'x' => out.push(0),
             #[allow(
                 clippy::cast_possible_truncation,
-                reason = "the option asks for less precision"
+                reason = "the option specifies single precision"
             )]
             b'f' => format.put(&mut out, &(args.number(lua, at)? as f32).to_le_bytes()),
             b'd' => format.put(&mut out, &args.number(lua, at)?.to_le_bytes()),
@@ -164,14 +165,18 @@ fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
     Ok(Value::String(lua.create_string(out)?))
 }
 
-/// As C converts to `unsigned long`: by way of the signed type if it is negative.
+/// Converts a number like a C cast to `unsigned long`, through the signed type if it is negative.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "the ranges are looked at"
+    reason = "the ranges are checked"
 )]
 fn integer(number: f64) -> u64 {
-    if number < 0.0 || number.is_nan() { whole(number).cast_unsigned() } else { number as u64 }
+    if number < 0.0 || number.is_nan() {
+        truncate_to_integer(number).cast_unsigned()
+    } else {
+        number as u64
+    }
 }
 
 fn unpack(lua: &Lua, args: &Args) -> Outcome<MultiValue> {
@@ -209,7 +214,7 @@ fn unpack(lua: &Lua, args: &Args) -> Outcome<MultiValue> {
                     let last = results.pop().map_or(Ok(None), |value| lua.coerce_number(value))?;
                     let last =
                         last.ok_or_else(|| Raise::text("format 'c0' needs a previous size"))?;
-                    size = usize::try_from(whole(last)).map_err(|_| short())?;
+                    size = usize::try_from(truncate_to_integer(last)).map_err(|_| short())?;
                 }
                 let text = rest.get(..size).ok_or_else(short)?;
                 results.push(Value::String(lua.create_string(text)?));
@@ -228,7 +233,7 @@ fn unpack(lua: &Lua, args: &Args) -> Outcome<MultiValue> {
     Ok(results.into_iter().collect())
 }
 
-/// An integer of `item`, with its sign if the option is in lower case.
+/// Converts the integer of `item`, which is signed if the option is lowercase.
 #[allow(
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,

@@ -1,26 +1,26 @@
-//! What passes between a program and its host arrives whole, whatever happens on the way.
+//! Tests that data passed between a script and its host arrives intact under adverse conditions.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 use resp::{Protocol, Writer};
-use scripting::{Host, Level, Options, Scripts, Targets, Words};
+use scripting::{CommandArgs, Host, Level, Options, Scripts, Targets};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const OPTIONS: Options = Options { memory_bytes: 32 << 20, seed: 1, version: "7.0.15" };
 
-/// Answers what it is told to.
+/// A host whose replies are controlled by the command's arguments.
 #[derive(Default)]
-struct Obedient {
+struct ScriptedHost {
     is_ending: bool,
 }
 
-impl Host for Obedient {
-    fn call(&mut self, words: Words<'_>, reply: &mut Writer<'_>) -> bool {
-        let words: Vec<&[u8]> = words.iter().collect();
-        match (words[0], &words[1..]) {
-            (b"echo", words) => {
-                reply.array(words.len());
-                for word in words {
+impl Host for ScriptedHost {
+    fn call(&mut self, arguments: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
+        let arguments: Vec<&[u8]> = arguments.iter().collect();
+        match (arguments[0], &arguments[1..]) {
+            (b"echo", arguments) => {
+                reply.array(arguments.len());
+                for word in arguments {
                     reply.bulk(word);
                 }
             }
@@ -29,13 +29,13 @@ impl Host for Obedient {
                 self.is_ending = true;
                 reply.ok();
             }
-            (b"panic", _) => panic!("as it was told"),
+            (b"panic", _) => panic!("panic requested by the script"),
             _ => reply.ok(),
         }
         true
     }
 
-    fn may_call(&mut self, _: Words<'_>) -> Option<bool> {
+    fn may_call(&mut self, _: CommandArgs<'_>) -> Option<bool> {
         Some(true)
     }
 
@@ -52,11 +52,11 @@ fn run(scripts: &mut Scripts, script: &str, args: &[&[u8]]) -> String {
     let sha = scripts.load(script.as_bytes()).unwrap();
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out, Protocol::Resp2);
-    scripts.run(&sha, &[], args, &mut Obedient::default(), &mut writer).unwrap();
+    scripts.run(&sha, &[], args, &mut ScriptedHost::default(), &mut writer).unwrap();
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Runs a program that must answer `expected`, then one that must work.
+/// Runs a script that must reply with `expected`, and then checks that the state still works.
 fn check(scripts: &mut Scripts, script: &str, args: &[&[u8]], expected: &str) {
     let answer = run(scripts, script, args);
     assert!(answer.contains(expected), "{script} {args:?}: {answer}");
@@ -65,7 +65,7 @@ fn check(scripts: &mut Scripts, script: &str, args: &[&[u8]], expected: &str) {
 }
 
 #[test]
-fn words_arrive_while_garbage_is_collected() {
+fn arguments_survive_garbage_collection() {
     let script = "local kept = {} \
                   for i = 1, 30000 do \
                     local word = string.rep(string.char(97 + i % 26), i * 7 % 5000) .. i \
@@ -77,16 +77,16 @@ fn words_arrive_while_garbage_is_collected() {
     check(&mut Scripts::new(OPTIONS).unwrap(), script, &[&[0, 255, b'\r', b'\n']], "whole");
 }
 
-/// As many as `unpack` gives leave little of Lua's stack.
+/// The maximum number of values from `unpack` leaves little space on Lua's stack.
 #[test]
-fn a_command_may_have_thousands_of_words() {
+fn command_may_have_thousands_of_arguments() {
     let script = "local words = {} for i = 1, 7990 do words[i] = i end \
                   return #redis.call('echo', unpack(words))";
     check(&mut Scripts::new(OPTIONS).unwrap(), script, &[], ":7990");
 }
 
 #[test]
-fn the_words_of_a_program_may_be_empty_or_long() {
+fn script_arguments_may_be_empty_or_long() {
     let long = vec![b'x'; 3 << 20];
     let script = "return {#KEYS, #ARGV, #ARGV[1], #ARGV[2], ARGV[3]}";
     let expected = "*5\r\n:0\r\n:3\r\n:0\r\n:3145728\r\n$3\r\nend\r\n";
@@ -94,7 +94,7 @@ fn the_words_of_a_program_may_be_empty_or_long() {
 }
 
 #[test]
-fn a_program_has_its_own_words_whatever_the_last_has_done_to_them() {
+fn script_arguments_are_unaffected_by_the_previous_script() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     let script = "local pairs_of = 0 for _ in pairs(ARGV) do pairs_of = pairs_of + 1 end \
                   return {#ARGV, pairs_of, ARGV[1], ARGV[2], tostring(ARGV[3]), tostring(ARGV.x)}";
@@ -132,7 +132,7 @@ fn replies_last_beyond_the_next_command() {
 }
 
 #[test]
-fn a_reply_that_is_none_is_an_error() {
+fn malformed_reply_is_an_error() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     for reply in [
         "",
@@ -161,7 +161,7 @@ fn a_reply_that_is_none_is_an_error() {
 }
 
 #[test]
-fn a_program_may_end_at_any_command() {
+fn script_may_fail_at_any_command() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     let killed = "Script killed by user with SCRIPT KILL...";
     for (script, expected) in [
@@ -185,7 +185,7 @@ fn a_program_may_end_at_any_command() {
 }
 
 #[test]
-fn what_commands_leave_over_takes_no_memory() {
+fn command_buffers_do_not_count_against_the_limit() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     for (script, len) in [
         ("for i = 1, 5 do redis.call('take', i, ARGV[1]) end return 'room'", 20 << 20),

@@ -1,6 +1,6 @@
-//! Programs that want too much end with an error, and leave a state that the next can use.
+//! Tests that scripts that exceed a limit fail with an error and leave the Lua state usable.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 #[allow(dead_code, reason = "each test uses some of it")]
 mod mock;
@@ -8,11 +8,11 @@ mod mock;
 use base::random::Random;
 use mock::Mock;
 use resp::{Protocol, Writer};
-use scripting::{Ending, Level, Libraries, LibraryError, Options, Scripts, Targets};
+use scripting::{Completion, Level, Libraries, LibraryError, Options, Scripts, Targets};
 
 const OPTIONS: Options = Options { memory_bytes: 32 << 20, seed: 1, version: "7.0.15" };
 
-fn answer_of(scripts: &mut Scripts, script: &str, host: &mut Mock) -> (String, Ending) {
+fn reply_of(scripts: &mut Scripts, script: &str, host: &mut Mock) -> (String, Completion) {
     let sha = scripts.load(script.as_bytes()).unwrap();
     let mut out = Vec::new();
     let ending =
@@ -20,19 +20,19 @@ fn answer_of(scripts: &mut Scripts, script: &str, host: &mut Mock) -> (String, E
     (String::from_utf8_lossy(&out).into_owned(), ending)
 }
 
-/// Runs each script with as much patience, then one that must work.
-fn check(patience: Option<u32>, rows: &[(&str, &str)]) {
+/// Runs each script with a kill after `checks_left` stop checks, and then checks that the state still works.
+fn check(checks_left: Option<u32>, rows: &[(&str, &str)]) {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     for (script, expected) in rows {
-        let mut host = Mock { patience, ..Mock::default() };
-        let (answer, _) = answer_of(&mut scripts, script, &mut host);
+        let mut host = Mock { checks_left, ..Mock::default() };
+        let (answer, _) = reply_of(&mut scripts, script, &mut host);
         assert!(
             answer.contains(expected),
             "{script}: {}",
             answer.chars().take(300).collect::<String>()
         );
         let (after, _) =
-            answer_of(&mut scripts, "return cjson.encode({#KEYS})", &mut Mock::default());
+            reply_of(&mut scripts, "return cjson.encode({#KEYS})", &mut Mock::default());
         assert_eq!(after, "$3\r\n[0]\r\n", "after {script}");
     }
 }
@@ -70,7 +70,7 @@ fn nothing_survives_a_kill() {
 }
 
 #[test]
-fn memory_ends() {
+fn memory_is_limited() {
     let full = "not enough memory";
     check(
         None,
@@ -99,7 +99,7 @@ fn memory_ends() {
 }
 
 #[test]
-fn memory_ends_after_an_overflow() {
+fn memory_is_limited_after_a_stack_overflow() {
     let fill =
         "local t = {} for i = 1, 150 do t[i] = string.rep('x', 1e5) .. i end return 'unlimited'";
     let by_c =
@@ -107,17 +107,17 @@ fn memory_ends_after_an_overflow() {
     let by_lua = "local function f(n) if n > 0 then return (f(n - 1)) end return (redis.call('GET', 'a')) end \
                   coroutine.resume(coroutine.create(f), ";
     let mut scripts = Scripts::new(Options { memory_bytes: 8 << 20, ..OPTIONS }).unwrap();
-    // At one of these depths the stack overflows on the way to the host, where memory has no limit.
+    // At one of these depths, the stack overflows during a call to the host, while the memory limit is off.
     let overflows = (180..200).map(|depth| format!("{by_c}({depth})"));
     let overflows = overflows.chain((16_376..16_386).map(|depth| format!("{by_lua}{depth})")));
     for overflow in overflows {
         let (answer, _) =
-            answer_of(&mut scripts, &format!("{overflow} {fill}"), &mut Mock::default());
+            reply_of(&mut scripts, &format!("{overflow} {fill}"), &mut Mock::default());
         assert!(answer.starts_with('-'), "{overflow}: {answer}");
     }
 }
 
-/// What is small in Lua and large outside of it.
+/// Scripts whose small input expands to a large output.
 const BOMBS: [&str; 5] = [
     "return cmsgpack.unpack('\\221\\255\\255\\255\\255' .. string.rep('\\144', 5e5))",
     "return cjson.decode('[' .. string.rep('[],', 2e5) .. ']')",
@@ -127,21 +127,21 @@ const BOMBS: [&str; 5] = [
 ];
 
 #[test]
-fn small_things_do_not_become_large() {
-    for (memory_bytes, patience, expected) in
+fn expansion_is_limited() {
+    for (memory_bytes, checks_left, expected) in
         [(2 << 20, None, "not enough memory"), (1 << 30, Some(0), "Script killed by user")]
     {
-        for script in &BOMBS[..if patience.is_some() { 4 } else { 5 }] {
+        for script in &BOMBS[..if checks_left.is_some() { 4 } else { 5 }] {
             let mut scripts = Scripts::new(Options { memory_bytes, ..OPTIONS }).unwrap();
             let (answer, _) =
-                answer_of(&mut scripts, script, &mut Mock { patience, ..Mock::default() });
+                reply_of(&mut scripts, script, &mut Mock { checks_left, ..Mock::default() });
             assert!(answer.contains(expected), "{script}: {}", &answer[..answer.len().min(200)]);
         }
     }
 }
 
 #[test]
-fn nesting_ends() {
+fn nesting_is_limited() {
     check(
         None,
         &[
@@ -190,15 +190,15 @@ fn finalizers_and_hidden_states_are_out_of_reach() {
     );
 }
 
-/// Bytes out of `letters`, so that some of them mean something.
-fn drawn(random: &mut Random, letters: &[u8]) -> Vec<u8> {
+/// Returns random bytes from `alphabet`, so that some of the inputs are meaningful.
+fn random_bytes(random: &mut Random, alphabet: &[u8]) -> Vec<u8> {
     let len = random.below(40);
-    let mut letter = || letters[usize::try_from(random.below(letters.len() as u64)).unwrap()];
+    let mut letter = || alphabet[usize::try_from(random.below(alphabet.len() as u64)).unwrap()];
     (0..len).map(|_| letter()).collect()
 }
 
 #[test]
-fn codecs_take_any_bytes() {
+fn codecs_accept_arbitrary_bytes() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     let script = "local json = {pcall(cjson.decode, ARGV[1])} pcall(cjson.encode, json) \
                   pcall(cmsgpack.pack, pcall(cmsgpack.unpack, ARGV[2])) pcall(struct.size, ARGV[3]) \
@@ -208,9 +208,11 @@ fn codecs_take_any_bytes() {
     let mut random = Random::from_seed(1);
     let all: Vec<u8> = (0..=255).collect();
     for _ in 0..5_000 {
-        let json = drawn(&mut random, b"[]{}\",:0123456789.eE+-xnultrfaseNIi\\u \0");
-        let (data, format) =
-            (drawn(&mut random, &all), drawn(&mut random, b"bBhHlLTiIfdxcs0123456789<>! ?"));
+        let json = random_bytes(&mut random, b"[]{}\",:0123456789.eE+-xnultrfaseNIi\\u \0");
+        let (data, format) = (
+            random_bytes(&mut random, &all),
+            random_bytes(&mut random, b"bBhHlLTiIfdxcs0123456789<>! ?"),
+        );
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, Protocol::Resp2);
         scripts.run(&sha, &[], &[&json, &data, &format], &mut Mock::default(), &mut writer);
@@ -219,7 +221,7 @@ fn codecs_take_any_bytes() {
 }
 
 #[test]
-fn lines_stay_lines() {
+fn line_breaks_are_removed_from_reply_lines() {
     let written = [
         ("return {ok = 'a\\r\\nb'}", "+a  b\r\n"),
         ("return {err = 'A b\\r\\n-c'}", "-A b  -c\r\n"),
@@ -231,27 +233,27 @@ fn lines_stay_lines() {
 }
 
 #[test]
-fn nothing_lasts() {
+fn settings_do_not_outlive_a_script() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
-    let mut answer = |script| answer_of(&mut scripts, script, &mut Mock::default()).0;
+    let mut answer = |script| reply_of(&mut scripts, script, &mut Mock::default()).0;
     answer("cjson.encode_invalid_numbers(true) cjson.decode_max_depth(1) return 1");
     assert!(answer("return cjson.encode(1/0)").contains("must not be NaN or Inf"));
     assert_eq!(answer("return #cjson.decode('[[1]]')"), ":1\r\n");
-    let drawn = "return math.random(1000000)";
-    let first = answer(drawn);
+    let random_bytes = "return math.random(1000000)";
+    let first = answer(random_bytes);
     answer("math.randomseed(5) return 1");
-    let second = answer(drawn);
+    let second = answer(random_bytes);
     answer("math.randomseed(5) return 1");
-    assert!(first != second && second != answer(drawn));
+    assert!(first != second && second != answer(random_bytes));
 }
 
 #[test]
-fn the_host_is_told() {
+fn host_receives_requests() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     let mut host = Mock::default();
     let script = "redis.log(redis.LOG_WARNING, 'a', 5, {}, 'b') redis.set_repl(redis.REPL_AOF) \
                   redis.set_repl(redis.REPL_REPLICA) return redis.acl_check_cmd('get', 'x')";
-    assert_eq!(answer_of(&mut scripts, script, &mut host).0, ":1\r\n");
+    assert_eq!(reply_of(&mut scripts, script, &mut host).0, ":1\r\n");
     assert_eq!(host.lines, [(Level::Warning, "a 5 b".to_owned())]);
     let targets =
         [Targets { file: true, replicas: false }, Targets { file: false, replicas: true }];
@@ -270,13 +272,13 @@ fn errors_are_counted_once() {
         ("return redis.pcall('nonsense')", false),
         ("return redis.call()", true),
     ] {
-        let (_, ending) = answer_of(&mut scripts, script, &mut Mock::default());
-        assert_eq!(ending, Ending { has_new_error: is_new }, "{script}");
+        let (_, ending) = reply_of(&mut scripts, script, &mut Mock::default());
+        assert_eq!(ending, Completion { has_new_error: is_new }, "{script}");
     }
 }
 
 #[test]
-fn scripts_are_kept_until_forgotten() {
+fn scripts_stay_loaded_until_removed() {
     let mut scripts = Scripts::new(OPTIONS).unwrap();
     let sha = scripts.load(b"return 1").unwrap();
     assert_eq!(sha.to_string(), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
@@ -341,7 +343,7 @@ fn libraries_are_listed_replaced_and_restored() {
 
 #[test]
 fn a_library_that_does_not_end_is_not_loaded() {
-    let mut host = Mock { patience: Some(1), ..Mock::default() };
+    let mut host = Mock { checks_left: Some(1), ..Mock::default() };
     let mut libraries = Libraries::new(OPTIONS).unwrap();
     let endless = "#!lua name=endless\nwhile true do end";
     let failed = LibraryError::Failed("ERR FUNCTION LOAD timeout".to_owned());

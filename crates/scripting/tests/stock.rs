@@ -1,6 +1,6 @@
-//! Programs answer what stock Redis 7.0.15 answers: the tables in `programs/`.
+//! Tests that scripts return the same replies as in Redis 7.0.15, using the tables in `programs/`.
 
-#![allow(clippy::unwrap_used, reason = "a test: what cannot be made ends it")]
+#![allow(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 #[allow(dead_code, reason = "each test uses some of it")]
 mod mock;
@@ -14,25 +14,25 @@ use table::{Case, Table};
 
 const OPTIONS: Options = Options { memory_bytes: 64 << 20, seed: 1, version: "7.0.15" };
 
-/// What a call answers in a protocol, escaped.
+/// Returns the escaped reply that `write` produces in `protocol`.
 fn written(protocol: Protocol, write: impl FnOnce(&mut Writer<'_>)) -> String {
     let mut out = Vec::new();
     write(&mut Writer::new(&mut out, protocol));
     out.escape_ascii().to_string()
 }
 
-/// The words of a call after their number: keys, and the rest.
-fn parted(words: &[String]) -> (Vec<&[u8]>, Vec<&[u8]>) {
-    let count: usize = words[0].parse().unwrap();
-    let mut keys: Vec<&[u8]> = words[1..].iter().map(String::as_bytes).collect();
+/// Splits the arguments of a call, after the key count, into keys and other arguments.
+fn split_keys(arguments: &[String]) -> (Vec<&[u8]>, Vec<&[u8]>) {
+    let count: usize = arguments[0].parse().unwrap();
+    let mut keys: Vec<&[u8]> = arguments[1..].iter().map(String::as_bytes).collect();
     let args = keys.split_off(count);
     (keys, args)
 }
 
-/// What a script answers. All run in one state, so that none may leave anything behind.
+/// Returns the reply of a script. All scripts share one Lua state, so leaked state is detected.
 fn script(scripts: &mut Scripts, case: &Case, protocol: Protocol) -> Vec<String> {
     let none = ["0".to_owned()];
-    let (keys, args) = parted(case.calls.first().map_or(&none[..], |words| words));
+    let (keys, args) = split_keys(case.calls.first().map_or(&none[..], |arguments| arguments));
     let reply = written(protocol, |out| match scripts.load(case.program.as_bytes()) {
         Ok(sha) => {
             scripts.run(&sha, &keys, &args, &mut Mock::default(), out).unwrap();
@@ -42,7 +42,7 @@ fn script(scripts: &mut Scripts, case: &Case, protocol: Protocol) -> Vec<String>
     vec![reply]
 }
 
-/// What a library's load answers, then its functions.
+/// Returns the reply of loading a library, followed by the replies of its functions.
 fn library(libraries: &mut Libraries, case: &Case, protocol: Protocol) -> Vec<String> {
     let mut host = Mock::default();
     libraries.clear();
@@ -51,10 +51,10 @@ fn library(libraries: &mut Libraries, case: &Case, protocol: Protocol) -> Vec<St
             Ok(name) => out.bulk(name),
             Err(error) => out.error(format!("ERR {error}")),
         });
-    let call = |words: &Vec<String>| {
-        let (keys, args) = parted(&words[1..]);
+    let call = |arguments: &Vec<String>| {
+        let (keys, args) = split_keys(&arguments[1..]);
         written(protocol, |out| {
-            if libraries.call(words[0].as_bytes(), &keys, &args, &mut host, out).is_none() {
+            if libraries.call(arguments[0].as_bytes(), &keys, &args, &mut host, out).is_none() {
                 out.error("ERR Function not found");
             }
         })
@@ -69,9 +69,13 @@ fn check(name: &str, text: &str, mut answer: impl FnMut(&Case, Protocol) -> Vec<
     for case in table.cases {
         let resp2 = answer(&case, Protocol::Resp2);
         let resp3 = answer(&case, Protocol::Resp3);
-        let ours: Vec<_> = resp2.into_iter().zip(resp3).map(|(two, three)| [two, three]).collect();
-        if (ours == case.replies) != case.difference.is_none() {
-            wrong.push(format!("{}\n  ours  {ours:?}\n  stock {:?}", case.program, case.replies));
+        let actual: Vec<_> =
+            resp2.into_iter().zip(resp3).map(|(two, three)| [two, three]).collect();
+        if (actual == case.replies) != case.difference.is_none() {
+            wrong.push(format!(
+                "{}\n  Redoubt {actual:?}\n  Redis   {:?}",
+                case.program, case.replies
+            ));
         }
     }
     assert!(wrong.is_empty(), "{name}: {} differ\n{}", wrong.len(), wrong.join("\n"));

@@ -1,73 +1,72 @@
-//! What the machine asks its driver to do, and the replies that travel in both directions.
+//! The actions that the state machine emits for its driver, and the replies that it sends and receives.
 //!
-//! Actions are performed strictly in the order in which [`crate::Sentinel::poll_action`] gives them:
-//! a [`Action::Persist`] is durable before anything after it is performed. That is how a vote is on
-//! disk before the answer that carries it leaves, and how a candidate's vote for itself is on disk
-//! before it asks others.
+//! The driver performs actions strictly in the order in which [`crate::Sentinel::poll_action`] returns them, and makes
+//! an [`Action::Persist`] durable before it performs any later action. A vote is therefore on disk before the reply
+//! that contains it is sent, and a candidate's vote for itself is on disk before it requests votes.
 
 use crate::config::State;
 use base::HostPort;
 
-/// Names one connection of this sentinel to an instance. Never used twice by one machine.
+/// The ID of a connection from this sentinel to an instance. A state machine never reuses an ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// Names one client of the driver; the machine only hands it back.
+/// The driver's ID of a client. It is opaque to the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 
-/// Names one run of a script. Never used twice by one machine.
+/// The ID of one run of a script. A state machine never reuses an ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ScriptId(pub u64);
 
-/// One thing for the driver to do.
+/// An action that the driver must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make the whole state durable before performing any later action. If that fails, call
-    /// [`crate::Sentinel::handle_persist_failed`] before taking another action.
+    /// Make the complete state durable before performing any later action. If that fails, call
+    /// [`crate::Sentinel::handle_persist_failed`] before polling the next action.
     Persist(State),
-    /// Open a connection; answer with `handle_connected` or `handle_closed`, and if the address has a name,
-    /// with `handle_resolved` before.
+    /// Open a connection, then call `handle_connected` or `handle_closed`. If the address has a hostname, call
+    /// `handle_resolved` first.
     Connect {
-        /// The name of the connection to be.
+        /// The ID of the new connection.
         link: LinkId,
-        /// Where to.
+        /// The address to connect to.
         address: HostPort,
     },
-    /// Look up what a host name stands for; answer with `handle_resolved`.
+    /// Resolve a hostname, then call `handle_resolved`.
     Resolve(String),
-    /// Send one command; its reply comes back through `handle_reply`, in order per link.
+    /// Send one command. Pass its reply to `handle_reply`, in order per link.
     Send {
-        /// On which connection.
+        /// The connection to use.
         link: LinkId,
         /// The command and its arguments.
         command: Vec<Vec<u8>>,
     },
-    /// Close a connection; the machine has already forgotten it and expects no `handle_closed`.
+    /// Close a connection. The state machine has already removed it and expects no `handle_closed`.
     Disconnect(LinkId),
-    /// Answer a client's command.
+    /// Reply to a client's command.
     Reply {
-        /// Whose command.
+        /// The client that sent the command.
         client: ClientId,
-        /// The answer.
+        /// The reply.
         reply: Reply,
-        /// True if the answer vouches for state that the last `Persist` carries: a vote, or what a user has changed.
-        vouches: bool,
+        /// Whether the reply confirms state in the last `Persist`: a vote or a user's change.
+        needs_persist: bool,
     },
     /// Log the event and, unless it is of [`Level::Debug`], publish it to subscribers.
     Announce(Event),
-    /// Log a line that is no event.
+    /// Log a line that is not an event.
     Log(Level, String),
-    /// Run a script of the user: its path and arguments, which no shell reads. Answer with
-    /// `handle_script_started` and `handle_script_ended`.
+    /// Run a user script, given as its path and arguments, without a shell. Then call `handle_script_started` and
+    /// `handle_script_ended`.
     RunScript(ScriptId, Vec<Vec<u8>>),
-    /// Kill a script that takes too long; `handle_script_ended` is still due.
+    /// Kill a script that has timed out. The driver must still call `handle_script_ended`.
     KillScript(ScriptId),
-    /// End the process at once, as `SENTINEL SIMULATE-FAILURE` demanded.
+    /// Exit the process immediately, as requested by `SENTINEL SIMULATE-FAILURE`.
     Crash,
 }
 
-/// How loud an event is, in stock's words.
+/// The severity of an event, matching the Redis log levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     /// `LL_DEBUG`: logged only, not published.
@@ -84,7 +83,7 @@ pub enum Level {
 /// as `name text`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// How loud.
+    /// The severity.
     pub level: Level,
     /// The channel: `+sdown`, `+switch-master`, ...
     pub name: &'static str,
@@ -92,8 +91,8 @@ pub struct Event {
     pub text: String,
 }
 
-/// A reply of an instance to us, or of us to a client. Protocol-independent: the driver writes a
-/// map as a flat array to a RESP2 client.
+/// A reply from an instance or to a client. It is independent of the protocol version: the driver writes a map as a
+/// flat array to a RESP2 client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// `+OK`.
@@ -117,17 +116,17 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// `+OK`.
+    /// Returns `+OK`.
     pub fn ok() -> Reply {
         Reply::Status("OK".to_owned())
     }
 
-    /// A bulk string of `text`.
+    /// Returns `text` as a bulk string.
     pub fn bulk(text: impl AsRef<[u8]>) -> Reply {
         Reply::Bulk(text.as_ref().to_vec())
     }
 
-    /// The bytes of a status, error, bulk string or text.
+    /// Returns the bytes of a status, error, bulk string or text.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Reply::Status(text) | Reply::Error(text) | Reply::Text(text) => Some(text.as_bytes()),
@@ -136,12 +135,12 @@ impl Reply {
         }
     }
 
-    /// The text of a status, error, bulk string or text, if it is UTF-8.
+    /// Returns the text of a status, error, bulk string or text, if it is UTF-8.
     pub fn as_text(&self) -> Option<&str> {
         std::str::from_utf8(self.as_bytes()?).ok()
     }
 
-    /// The number of an integer reply.
+    /// Returns the value of an integer reply.
     pub fn as_integer(&self) -> Option<i64> {
         match self {
             Reply::Integer(number) => Some(*number),

@@ -1,19 +1,18 @@
-//! Which replica is promoted.
+//! Selects the replica to promote.
 //!
-//! As stock: replicas that are down, unreachable, of priority 0, silent on INFO or PING for too
-//! long, or cut off from the primary for too long are left out. The heir of a primary that has handed its role over
-//! (`heir.rs`) goes before all.
+//! As in Redis, a replica is excluded if it is down or unreachable, has priority 0, has not replied to INFO or PING for
+//! too long, or has been disconnected from the primary for too long. The target of a completed switchover
+//! (`external_switchover.rs`) takes precedence over all others.
 //!
-//! Of the rest stock takes the lowest priority, then the highest offset, then the smallest run id. So does a
-//! failover that a user orders, since the primary is there to give what a replica lacks. If the primary is down the
-//! offset goes first: what one replica has acknowledged (WAIT) is not lost for the sake of a preference.
+//! Among the rest, Redis prefers the lowest priority, then the highest offset, then the smallest run ID. A manual
+//! failover uses the same order, because the primary is available to bring the replica up to date. If the primary is
+//! down, the offset comes first, so that writes acknowledged by one replica (WAIT) are not lost because of a priority.
 //!
-//! Beyond stock, too: a replica that never
-//! completed its first synchronisation holds nothing and is left out unless nobody else can hold the data: neither
-//! the primary nor another replica, those included that are out of reach and have not been so for long. They may
-//! come back with the data, which the empty one, once promoted, would make them throw away. Stock promotes it
-//! and loses the dataset. Likewise a replica that was restarted, and whose link was not up since then, is
-//! left out for a while if one whose link was up holds more, or is silent and may hold more.
+//! Unlike in Redis, a replica that never completed its initial sync is excluded as long as the primary or another
+//! replica may have the data. That includes nodes that became unreachable recently: they may return with the data, and
+//! a promoted empty replica would make them discard it. Redis promotes the empty replica and loses the dataset.
+//! Similarly, a restarted replica whose link has not been up since is excluded for a limited time if a replica whose
+//! link has been up is ahead of it, or is unresponsive and may be ahead.
 
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
@@ -21,28 +20,29 @@ use crate::machine::Sentinel;
 use base::{Millis, RunId};
 use std::cmp::Reverse;
 
-/// Ping periods without a valid answer after which a replica is not promoted.
+/// The number of ping periods without a valid reply after which a replica is not promoted.
 pub const PING_PERIODS_MAX: u64 = 5;
-/// INFO periods after which a report is too old while the primary is up (a manual failover).
+/// The number of INFO periods after which a report is stale while the primary is up (a manual failover).
 pub const INFO_PERIODS_MAX: u64 = 3;
-/// `down-after` periods that a replica's link may have been down, beyond the primary's own absence.
+/// The number of `down-after` periods for which a replica's link may have been down, in addition to the primary's
+/// downtime.
 pub const LINK_DOWN_AFTERS_MAX: u64 = 10;
-/// How long a silent replica is waited for if it may hold more than one that was restarted.
+/// How long to wait for an unresponsive replica that may be ahead of a restarted one.
 pub const RETURN_MAX_MS: u64 = 60_000;
-/// How long a silent replica is waited for if it may hold data and nobody else does. One that was
-/// replaced months ago must not keep the group without a primary.
+/// How long to wait for an unresponsive replica that may have the only copy of the data. A replica that was replaced
+/// months ago must not leave the group without a primary.
 pub const ABSENCE_MAX_MS: u64 = 600_000;
 
-/// What the choice knows of a replica.
+/// The state of a replica that is relevant to the selection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<T> {
     pub(crate) id: T,
     pub(crate) down: bool,
     pub(crate) connected: bool,
     pub(crate) priority: u64,
-    /// Time since its last valid answer to a ping.
-    pub(crate) silent_for: Millis,
-    /// Time since its last INFO; `None` if it never answered.
+    /// The time since the last valid reply to PING.
+    pub(crate) unresponsive_for: Millis,
+    /// The time since the last INFO, or `None` if the replica has never replied.
     pub(crate) info_age: Option<Millis>,
     pub(crate) link_down_for: Option<Millis>,
     pub(crate) offset: u64,
@@ -50,29 +50,29 @@ pub(crate) struct Candidate<T> {
     pub(crate) never_synced: bool,
 }
 
-/// What the choice knows of the primary and the settings.
+/// The settings and the state of the primary that are relevant to the selection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct SelectionLimits {
     pub(crate) ping_period: Millis,
     pub(crate) info_period: Millis,
     pub(crate) down_after: Millis,
     /// How long the primary has been down; `None` if it is up.
     pub(crate) primary_down_for: Option<Millis>,
-    /// It had keys when it was last heard.
+    /// Whether the primary had keys in its last INFO.
     pub(crate) primary_had_data: bool,
 }
 
-impl Bounds {
-    /// Whether the primary has the data, or may come back with it.
-    fn keeps_data(&self) -> bool {
+impl SelectionLimits {
+    /// Returns whether the primary has the data, or may return with it.
+    fn may_have_data(&self) -> bool {
         self.primary_down_for
             .is_none_or(|absent| self.primary_had_data && absent <= Millis(ABSENCE_MAX_MS))
     }
 }
 
 impl Sentinel {
-    /// True if a replica is known to hold nothing of its group's data. A restart alone does not make
-    /// it so: the link is then down "since ever" as well, but the offset tells of the data kept.
+    /// Returns whether a replica is known to have none of its group's data. A restart alone does not imply this: the
+    /// link is then also reported as never having been up, but the offset shows that the replica has data.
     pub(crate) fn never_synced(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         let Some(facts) = replica.replica() else { return false };
@@ -80,25 +80,26 @@ impl Sentinel {
             return false;
         }
         if replica.role == Role::Primary {
-            // Whoever was promoted goes on with the group's history. This one was started by itself, perhaps.
-            return self.holds_foreign_data(id);
+            // A promoted replica continues the group's history, but this server may have started as a standalone
+            // primary.
+            return self.has_unrelated_history(id);
         }
         if facts.link_up {
             return false;
         }
         let was_linked = facts.link_down_for.is_some();
-        // A replica without data says 0 or 1, and so does one whose primary has written nothing since it has the data.
+        // A replica without data reports 0 or 1. So does one whose primary has had no writes since the sync.
         let is_at_start = facts.offset <= 1 && !(was_linked && replica.keys > 0);
-        is_at_start || (!was_linked && self.holds_foreign_data(id))
+        is_at_start || (!was_linked && self.has_unrelated_history(id))
     }
 
-    /// True if a replica holds another history than its primary and the replicas that have been
-    /// linked to that: it was no member before. False if nothing is known of those.
-    fn holds_foreign_data(&self, id: InstanceId) -> bool {
+    /// Returns whether a replica shares no history with its primary and the replicas that have synced with it, which
+    /// means that it is new to the group. Returns false if their histories are unknown.
+    fn has_unrelated_history(&self, id: InstanceId) -> bool {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return false };
-        // After two restarts or promotions the names of histories have nothing in common any more.
-        if replica.kin.is_some() && replica.kin == self.at(group.primary).kin {
+        // After two restarts or promotions, members of a group no longer share a replication ID.
+        if replica.group_id.is_some() && replica.group_id == self.at(group.primary).group_id {
             return false;
         }
         let others = self.members(group).filter(|member| !std::ptr::eq(*member, replica));
@@ -106,7 +107,7 @@ impl Sentinel {
         known.peek().is_some() && known.all(|history| !replica.replids.contains(history))
     }
 
-    /// The primary, and the replicas that have been linked to it.
+    /// Returns the primary and the replicas that have been connected to it.
     fn members<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Instance> {
         let is_linked = |id: &&InstanceId| {
             let facts = self.at(**id).replica();
@@ -115,62 +116,64 @@ impl Sentinel {
         group.replicas.values().filter(is_linked).chain([&group.primary]).map(|id| self.at(*id))
     }
 
-    /// How much of the `offset` up to which a replica holds data is its group's. One that was started again may hold
-    /// the end of a history that the others have left: what a primary wrote that was replaced.
+    /// Returns how much of a replica's `offset` belongs to the group's history. A restarted replica may have the tail
+    /// of an abandoned history: the writes of a primary that was replaced.
     pub(crate) fn shared_offset(&self, id: InstanceId, offset: u64) -> u64 {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return offset };
-        // A server of ours begins another history at its start, and knows that of its data as the second.
+        // Redoubt starts a new history at startup, and reports that of its data as the secondary ID.
         let holds = |history: &RunId| replica.replids.contains(history);
         let left_at = |member: &Instance| match member.replids.as_slice() {
             [present, left] if !holds(present) && holds(left) => member.second_repl_offset,
             _ => None,
         };
-        // Where a primary has left it that is replaced for what it has lost, the group's history goes on.
+        // Ignore the branch point of a primary that is being replaced because it lost data.
         let has_lost =
-            |member: &Instance| member.is_primary() && group.reboot == Some(Reboot::Poorer);
+            |member: &Instance| member.is_primary() && group.reboot == Some(Reboot::LostData);
         let end = self.members(group).filter(|member| !has_lost(member)).filter_map(left_at).min();
         end.map_or(offset, |end| offset.min(end.saturating_sub(1)))
     }
 }
 
-/// The replica to promote. O(replicas).
-pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &Bounds) -> Option<T> {
-    let fit: Vec<_> = candidates.iter().filter(|candidate| is_fit(candidate, bounds)).collect();
+/// Returns the replica to promote. O(replicas).
+pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLimits) -> Option<T> {
+    let eligible: Vec<_> =
+        candidates.iter().filter(|candidate| is_eligible(candidate, bounds)).collect();
     let may_hold_data = |candidate: &Candidate<T>| {
-        !candidate.never_synced && candidate.silent_for <= Millis(ABSENCE_MAX_MS)
+        !candidate.never_synced && candidate.unresponsive_for <= Millis(ABSENCE_MAX_MS)
     };
-    let is_kept = bounds.keeps_data() || candidates.iter().any(may_hold_data);
+    let has_copy = bounds.may_have_data() || candidates.iter().any(may_hold_data);
     let reached = candidates.iter().map(|other| reached(other, bounds)).max().unwrap_or(0);
-    fit.into_iter()
-        .filter(|candidate| !is_kept || !candidate.never_synced)
+    eligible
+        .into_iter()
+        .filter(|candidate| !has_copy || !candidate.never_synced)
         .filter(|candidate| candidate.link_down_for.is_some() || candidate.offset >= reached)
         .min_by_key(|candidate| {
-            // What the primary has, all will have.
-            let lacks = bounds.primary_down_for.map(|_| Reverse(candidate.offset));
+            // While the primary is up, any replica can catch up, so priority comes first.
+            let lag_rank = bounds.primary_down_for.map(|_| Reverse(candidate.offset));
             let run_id = (candidate.run_id.is_none(), candidate.run_id);
-            (lacks, candidate.priority, Reverse(candidate.offset), run_id)
+            (lag_rank, candidate.priority, Reverse(candidate.offset), run_id)
         })
         .map(|candidate| candidate.id)
 }
 
-/// How far a replica that was restarted must have come to be promoted beside `other`, whose link was
-/// up since its start. A silent one may have come further than was heard, and may be back soon.
-fn reached<T>(other: &Candidate<T>, bounds: &Bounds) -> u64 {
+/// Returns the offset that a restarted replica needs in order to be promoted despite `other`, whose link has been up
+/// since its start. An unresponsive replica may be ahead of its last report, and may return soon.
+fn reached<T>(other: &Candidate<T>, bounds: &SelectionLimits) -> u64 {
     if other.never_synced || other.link_down_for.is_none() {
         return 0;
     }
-    let is_heard = other.connected
+    let is_responsive = other.connected
         && !other.down
         && other.info_age.is_some_and(|age| age <= bounds.ping_period);
-    if is_heard {
-        // One that is not fit would not become so by waiting.
-        return if is_fit(other, bounds) { other.offset } else { 0 };
+    if is_responsive {
+        // Waiting would not make an ineligible replica eligible.
+        return if is_eligible(other, bounds) { other.offset } else { 0 };
     }
-    if other.silent_for <= Millis(RETURN_MAX_MS) { u64::MAX } else { 0 }
+    if other.unresponsive_for <= Millis(RETURN_MAX_MS) { u64::MAX } else { 0 }
 }
 
-fn is_fit<T>(candidate: &Candidate<T>, bounds: &Bounds) -> bool {
+fn is_eligible<T>(candidate: &Candidate<T>, bounds: &SelectionLimits) -> bool {
     let ping_max = Millis(bounds.ping_period.0.saturating_mul(PING_PERIODS_MAX));
     let info_max = if bounds.primary_down_for.is_some() {
         ping_max
@@ -182,7 +185,7 @@ fn is_fit<T>(candidate: &Candidate<T>, bounds: &Bounds) -> bool {
     !candidate.down
         && candidate.connected
         && candidate.priority != 0
-        && candidate.silent_for <= ping_max
+        && candidate.unresponsive_for <= ping_max
         && candidate.info_age.is_some_and(|age| age <= info_max)
         && candidate.link_down_for.is_none_or(|down| down <= link_max)
 }
@@ -197,7 +200,7 @@ mod tests {
             down: false,
             connected: true,
             priority: 100,
-            silent_for: Millis(100),
+            unresponsive_for: Millis(100),
             info_age: Some(Millis(100)),
             link_down_for: Some(Millis(1000)),
             offset: 500,
@@ -206,7 +209,7 @@ mod tests {
         }
     }
 
-    const BOUNDS: Bounds = Bounds {
+    const BOUNDS: SelectionLimits = SelectionLimits {
         ping_period: Millis(1000),
         info_period: Millis(10_000),
         down_after: Millis(1000),
@@ -214,7 +217,7 @@ mod tests {
         primary_had_data: false,
     };
 
-    /// Alters candidate `a`, which would win over `b` by its run id, and checks who wins.
+    /// Modifies candidate `a`, which would win over `b` by its run ID, and checks the winner.
     fn check(what: &str, expected: Option<char>, alter: impl Fn(&mut Candidate<char>)) {
         let mut a = candidate('a');
         alter(&mut a);
@@ -240,12 +243,14 @@ mod tests {
         check("higher priority loses", Some('b'), |a| a.priority = 101);
         check("lower offset loses", Some('b'), |a| a.offset = 499);
         check("higher offset wins", Some('a'), |a| a.offset = 501);
-        check("silent", Some('b'), |a| a.silent_for = Millis(5001));
-        check("not yet silent", Some('a'), |a| a.silent_for = Millis(5000));
+        check("unresponsive", Some('b'), |a| a.unresponsive_for = Millis(5001));
+        check("not yet unresponsive", Some('a'), |a| a.unresponsive_for = Millis(5000));
         check("old INFO", Some('b'), |a| a.info_age = Some(Millis(5001)));
         check("no INFO", Some('b'), |a| a.info_age = None);
         check("link down too long", Some('b'), |a| a.link_down_for = Some(Millis(12_001)));
-        check("link down as long as it may", Some('a'), |a| a.link_down_for = Some(Millis(12_000)));
+        check("link down for the maximum time", Some('a'), |a| {
+            a.link_down_for = Some(Millis(12_000));
+        });
         check("first synchronisation unfinished", Some('b'), |a| {
             a.never_synced = true;
             a.priority = 1;
@@ -255,25 +260,30 @@ mod tests {
 
     #[test]
     fn an_empty_replica_is_promoted_only_if_no_other_can_hold_the_data() {
-        let alone = Candidate { never_synced: true, link_down_for: None, ..candidate('a') };
-        assert_eq!(choose(&[alone], &BOUNDS), Some('a'));
+        let empty = Candidate { never_synced: true, link_down_for: None, ..candidate('a') };
+        assert_eq!(choose(&[empty], &BOUNDS), Some('a'));
         let dead = Candidate { down: true, ..candidate('b') };
-        assert_eq!(choose(&[alone, dead], &BOUNDS), None, "it holds the data and may come back");
-        let gone = Candidate { silent_for: Millis(ABSENCE_MAX_MS + 1), ..dead };
-        assert_eq!(choose(&[alone, gone], &BOUNDS), Some('a'));
+        assert_eq!(
+            choose(&[empty, dead], &BOUNDS),
+            None,
+            "the other replica may return with the data"
+        );
+        let gone = Candidate { unresponsive_for: Millis(ABSENCE_MAX_MS + 1), ..dead };
+        assert_eq!(choose(&[empty, gone], &BOUNDS), Some('a'));
         let dead = Candidate { never_synced: true, ..dead };
-        assert_eq!(choose(&[alone, dead], &BOUNDS), Some('a'));
+        assert_eq!(choose(&[empty, dead], &BOUNDS), Some('a'));
         assert_eq!(choose::<char>(&[], &BOUNDS), None);
-        let had_data = Bounds { primary_had_data: true, ..BOUNDS };
-        assert_eq!(choose(&[alone], &had_data), None, "the primary may come back with it");
-        let for_good = Bounds { primary_down_for: Some(Millis(ABSENCE_MAX_MS + 1)), ..had_data };
-        assert_eq!(choose(&[alone], &for_good), Some('a'));
-        let is_up = Bounds { primary_down_for: None, ..BOUNDS };
-        assert_eq!(choose(&[alone], &is_up), None, "SENTINEL FAILOVER would throw the data away");
+        let had_data = SelectionLimits { primary_had_data: true, ..BOUNDS };
+        assert_eq!(choose(&[empty], &had_data), None, "the primary may return with the data");
+        let for_good =
+            SelectionLimits { primary_down_for: Some(Millis(ABSENCE_MAX_MS + 1)), ..had_data };
+        assert_eq!(choose(&[empty], &for_good), Some('a'));
+        let is_up = SelectionLimits { primary_down_for: None, ..BOUNDS };
+        assert_eq!(choose(&[empty], &is_up), None, "SENTINEL FAILOVER would throw the data away");
     }
 
     #[test]
-    fn a_restarted_replica_waits_for_those_that_may_hold_more() {
+    fn restarted_replica_waits_for_replicas_that_may_be_ahead() {
         let check = |what: &str, expected, alter: &dyn Fn(&mut Candidate<char>)| {
             let restarted = Candidate { link_down_for: None, ..candidate('a') };
             let mut other = candidate('b');
@@ -283,42 +293,46 @@ mod tests {
         check("as much", Some('a'), &|_| {});
         check("more", Some('b'), &|b| b.offset = 501);
         check("down", None, &|b| b.down = true);
-        check("out of reach", None, &|b| b.connected = false);
-        check("never heard", None, &|b| b.info_age = None);
+        check("unreachable", None, &|b| b.connected = false);
+        check("no INFO received", None, &|b| b.info_age = None);
         check("old INFO", Some('b'), &|b| b.info_age = Some(Millis(2000)));
         check("gone", Some('a'), &|b| {
             b.down = true;
-            b.silent_for = Millis(RETURN_MAX_MS + 1);
+            b.unresponsive_for = Millis(RETURN_MAX_MS + 1);
         });
-        check("it may not be promoted", Some('a'), &|b| {
+        check("not promotable", Some('a'), &|b| {
             b.offset = 501;
             b.priority = 0;
         });
-        check("it was restarted, too", Some('b'), &|b| {
+        check("also restarted", Some('b'), &|b| {
             b.link_down_for = None;
             b.offset = 501;
         });
-        check("it is empty", Some('a'), &|b| {
+        check("empty", Some('a'), &|b| {
             b.down = true;
             b.never_synced = true;
         });
     }
 
     #[test]
-    fn no_link_was_down_too_long_if_nobody_knows_since_when_the_primary_is() {
+    fn link_downtime_is_unlimited_if_the_downtime_of_the_primary_is_unknown() {
         let stale = Candidate { link_down_for: Some(Millis(3_600_000)), ..candidate('a') };
         assert_eq!(choose(&[stale], &BOUNDS), None);
-        let bounds = Bounds { primary_down_for: Some(Millis(u64::MAX)), ..BOUNDS };
+        let bounds = SelectionLimits { primary_down_for: Some(Millis(u64::MAX)), ..BOUNDS };
         assert_eq!(choose(&[stale], &bounds), Some('a'));
     }
 
     #[test]
     fn a_manual_failover_allows_older_reports() {
         let old = Candidate { info_age: Some(Millis(29_000)), ..candidate('a') };
-        let bounds = Bounds { primary_down_for: None, ..BOUNDS };
+        let bounds = SelectionLimits { primary_down_for: None, ..BOUNDS };
         assert_eq!(choose(&[old], &BOUNDS), None);
         assert_eq!(choose(&[old], &bounds), Some('a'));
         let preferred = Candidate { priority: 10, offset: 1, ..candidate('b') };
-        assert_eq!(choose(&[old, preferred], &bounds), Some('b'), "the primary has what it lacks");
+        assert_eq!(
+            choose(&[old, preferred], &bounds),
+            Some('b'),
+            "the preferred replica can catch up"
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! The commands a sentinel answers, as functions of the machine, the arguments and the time.
+//! The commands that a sentinel serves, as functions of the state machine, the arguments and the time.
 //!
-//! [`Sentinel::handle_command`] queues the answer as an action, behind whatever it depends on.
-//! What belongs to a connection (AUTH, HELLO, CLIENT, subscriptions) is the driver's.
+//! [`Sentinel::handle_command`] queues the reply as an action, after the actions that it depends on. The driver handles
+//! connection-level commands (AUTH, HELLO, CLIENT and subscriptions).
 
-mod answer;
 mod configure;
+mod control;
 mod show;
 mod subcommands;
 
@@ -15,10 +15,10 @@ use crate::hello::HELLO_CHANNEL;
 use crate::machine::Sentinel;
 use base::Millis;
 
-/// What INFO shows that only the driver knows.
+/// The INFO fields that the driver provides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerFacts {
-    /// Lines of `# Server` after those the machine writes itself: `name:value`.
+pub struct ServerInfo {
+    /// The `name:value` lines of `# Server`, which follow any that the state machine writes.
     pub server: Vec<(&'static str, String)>,
     /// Lines of `# Clients`.
     pub clients: Vec<(&'static str, String)>,
@@ -28,22 +28,22 @@ pub struct ServerFacts {
     pub stats: Vec<(&'static str, String)>,
 }
 
-/// True if the machine, not the driver, answers `command` (in lower case).
+/// Returns whether the state machine, rather than the driver, handles `command` (in lowercase).
 pub fn handles(command: &[u8]) -> bool {
     matches!(command, b"sentinel" | b"ping" | b"info" | b"role" | b"publish")
 }
 
-/// A refusal: the text of the error reply.
-pub(crate) type Refusal = String;
+/// The text of an error reply.
+pub(crate) type ErrorReply = String;
 
 impl Sentinel {
-    /// Answers a command of a client; the answer comes as [`Action::Reply`].
+    /// Handles a client's command. The reply is queued as an [`Action::Reply`].
     pub fn handle_command(
         &mut self,
         now: Millis,
         client: ClientId,
         args: &[Vec<u8>],
-        facts: &ServerFacts,
+        facts: &ServerInfo,
     ) {
         let name = args.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
         let of_state = |reply| (reply, false);
@@ -55,11 +55,11 @@ impl Sentinel {
             b"publish" => self.publish(args, now).map(of_state),
             _ => Err(format!("ERR unknown command '{}'", printable(&name))),
         };
-        let (reply, vouches) = result.unwrap_or_else(|text| (Reply::Error(text), false));
-        self.actions.push_back(Action::Reply { client, reply, vouches });
+        let (reply, needs_persist) = result.unwrap_or_else(|text| (Reply::Error(text), false));
+        self.actions.push_back(Action::Reply { client, reply, needs_persist });
     }
 
-    fn role(&self, args: &[Vec<u8>]) -> Result<Reply, Refusal> {
+    fn role(&self, args: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
         if args.len() != 1 {
             return Err(arity("role"));
         }
@@ -67,8 +67,8 @@ impl Sentinel {
         Ok(Reply::Array(vec![Reply::bulk("sentinel"), Reply::Array(names)]))
     }
 
-    /// PUBLISH is how other sentinels hand us their hello directly.
-    fn publish(&mut self, args: &[Vec<u8>], now: Millis) -> Result<Reply, Refusal> {
+    /// Handles PUBLISH, which other sentinels use to send their hello messages directly.
+    fn publish(&mut self, args: &[Vec<u8>], now: Millis) -> Result<Reply, ErrorReply> {
         let [_, channel, message] = args else { return Err(arity("publish")) };
         if channel != HELLO_CHANNEL.as_bytes() {
             return Err("ERR Only HELLO messages are accepted by Sentinel instances.".to_owned());
@@ -78,7 +78,7 @@ impl Sentinel {
     }
 }
 
-fn ping(args: &[Vec<u8>]) -> Result<Reply, Refusal> {
+fn ping(args: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
     match args {
         [_] => Ok(Reply::Status("PONG".to_owned())),
         [_, message] => Ok(Reply::bulk(message)),
@@ -86,12 +86,12 @@ fn ping(args: &[Vec<u8>]) -> Result<Reply, Refusal> {
     }
 }
 
-/// The refusal of a wrong number of arguments.
-pub(crate) fn arity(command: &str) -> Refusal {
+/// Returns the error for a wrong number of arguments.
+pub(crate) fn arity(command: &str) -> ErrorReply {
     format!("ERR wrong number of arguments for '{command}' command")
 }
 
-/// Foreign bytes as an error may carry them: bounded, without line ends.
+/// Makes untrusted input safe for an error reply by truncating it and replacing line endings.
 pub(crate) fn printable(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(128)]).into_owned();
     text.replace(['\r', '\n'], " ")

@@ -1,19 +1,17 @@
-//! The `sentinel ...` lines of a configuration file: reading them, and writing the state back.
+//! Parses and writes the `sentinel ...` lines of a configuration file.
 //!
-//! A file carries what the user configured and what the sentinel learned (`myid`, epochs, known
-//! replicas and sentinels) in the same lines; a rewrite gives both back, so that a stock sentinel
-//! can take over the file and the other way round. Lines may come in any order: those that name a
-//! group are applied after all `monitor` lines.
+//! The same lines contain the user's configuration and the discovered state (`myid`, epochs, known replicas and
+//! sentinels). A rewrite writes both, so Redis Sentinel and Redoubt can use each other's files. Lines may appear in any
+//! order: those that refer to a group are applied after all `monitor` lines.
 //!
-//! Durable here: `myid`, `current-epoch` and per group `config-epoch`, `leader-epoch` (this
-//! sentinel's vote; the candidate it voted for is not written, as in stock, because the epoch alone
-//! forbids a second vote).
+//! The durable state is `myid`, `current-epoch` and, per group, `config-epoch` and `leader-epoch` (the epoch of this
+//! sentinel's vote). As in Redis, the candidate is not written, because the epoch alone prevents a second vote.
 
 mod error;
 mod overlay;
 mod state;
 
-use crate::setting::{self, Place, Value, text_number};
+use crate::setting::{self, Scope, Value, text_number};
 use crate::settings::{GroupSettings, Periods, Settings};
 use base::RunId;
 use base::host_port::{HostPort, parse_host, parse_port};
@@ -24,43 +22,43 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A configuration line as its tokens, unquoted: `sentinel`, `monitor`, `mymaster`, ...
 pub type Line = Vec<Vec<u8>>;
 
-/// Groups in one configuration at most.
+/// The maximum number of groups in a configuration.
 pub const GROUPS_MAX: usize = 10_000;
-/// The longest name of a group, in bytes.
+/// The maximum length of a group name, in bytes.
 pub const NAME_LEN_MAX: usize = 256;
 
-/// Who has written lines.
+/// The origin of configuration lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     User,
     State,
 }
 
-/// A group as configured.
+/// The configuration of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// Its name.
+    /// The name of the group.
     pub name: String,
-    /// Its primary.
+    /// The address of the primary.
     pub primary: HostPort,
-    /// Its settings.
+    /// The settings of the group.
     pub settings: GroupSettings,
     /// The epoch of the configuration.
     pub config_epoch: u64,
     /// The epoch of this sentinel's last vote.
     pub leader_epoch: u64,
-    /// Replicas seen before.
+    /// The known replicas.
     pub replicas: Vec<HostPort>,
-    /// Sentinels seen before.
+    /// The known sentinels.
     pub sentinels: Vec<(HostPort, RunId)>,
 }
 
-/// A whole configuration.
+/// The complete configuration of a sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Settings of the sentinel itself.
     pub settings: Settings,
-    /// This sentinel's identity; drawn at the first start.
+    /// This sentinel's ID, generated at the first startup.
     pub my_id: Option<RunId>,
     /// The highest epoch seen.
     pub current_epoch: u64,
@@ -75,19 +73,19 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Reads lines, each beginning with the token `sentinel`.
+    /// Parses lines that each start with the token `sentinel`.
     ///
     /// # Errors
-    /// The index of the refused line, and why.
+    /// Returns the index of the invalid line and the error.
     pub fn parse(lines: &[Line]) -> Result<Config, (usize, ConfigError)> {
         Config::parse_from(lines, Source::User)
     }
 
-    /// The same for lines that only [`Config::to_state`] has written: a primary known by its name
-    /// stays known after `resolve-hostnames` was switched off.
+    /// Parses lines that were written by [`Config::to_state`]. A primary with a hostname is accepted even if
+    /// `resolve-hostnames` has since been disabled.
     ///
     /// # Errors
-    /// The index of the refused line, and why.
+    /// Returns the index of the invalid line and the error.
     pub fn parse_state(lines: &[Line]) -> Result<Config, (usize, ConfigError)> {
         Config::parse_from(lines, Source::State)
     }
@@ -96,13 +94,13 @@ impl Config {
         let mut config = Config::default();
         for rank in 0..3 {
             for (index, line) in lines.iter().enumerate() {
-                let Some(words) = line.get(1..).filter(|words| !words.is_empty()) else {
+                let Some(tokens) = line.get(1..).filter(|tokens| !tokens.is_empty()) else {
                     return Err((index, ConfigError::Unrecognized));
                 };
-                let directive = words[0].to_ascii_lowercase();
+                let directive = tokens[0].to_ascii_lowercase();
                 if order(&directive) == rank {
                     config
-                        .apply(&directive, &words[1..], source)
+                        .apply(&directive, &tokens[1..], source)
                         .map_err(|error| (index, error))?;
                 }
             }
@@ -110,18 +108,18 @@ impl Config {
         Ok(config)
     }
 
-    /// The script that a line names, and what is wrong with the line if that cannot be run.
+    /// Returns the script path in a line, if any, and the error to report if the script is not executable.
     pub fn script_of(line: &Line) -> Option<(&[u8], ConfigError)> {
         let [_, directive, _, path] = line.as_slice() else { return None };
         let mut settings = GroupSettings::new(1, &Periods::default());
         let directive = directive.to_ascii_lowercase();
-        match setting::find(settings.table(), &directive, Place::Files)?.value {
+        match setting::find(settings.table(), &directive, Scope::Files)?.value {
             Value::Script(_, purpose) => Some((path, ConfigError::Script(purpose))),
             _ => None,
         }
     }
 
-    /// The names among the hosts, if they may be resolved.
+    /// Returns the hostnames in the configuration, if `resolve-hostnames` is enabled.
     pub fn host_names(&self) -> BTreeSet<String> {
         let members = |group: &GroupConfig| {
             let sentinels = group.sentinels.iter().map(|(address, _)| address);
@@ -154,7 +152,7 @@ impl Config {
                 Ok(())
             }
             (_, [value]) if order(directive) == 0 => {
-                let setting = setting::find(self.settings.table(), directive, Place::Files);
+                let setting = setting::find(self.settings.table(), directive, Scope::Files);
                 setting.ok_or(ConfigError::Unrecognized)?.read(value)
             }
             (_, [name, rest @ ..]) if order(directive) == 2 => {
@@ -221,7 +219,7 @@ impl GroupConfig {
                 self.sentinels.extend(learned(host, port, names)?.map(|address| (address, id)));
             }
             (_, [value]) => {
-                let setting = setting::find(self.settings.table(), directive, Place::Files);
+                let setting = setting::find(self.settings.table(), directive, Scope::Files);
                 setting.ok_or(ConfigError::Unrecognized)?.read(value)?;
             }
             _ => return Err(ConfigError::Unrecognized),
@@ -230,17 +228,18 @@ impl GroupConfig {
     }
 }
 
-/// 0: settings, which decide how addresses are read; 1: groups; 2: lines about a group.
+/// Returns the pass in which a directive is applied: 0 for settings, which affect how addresses are parsed, 1 for
+/// groups, and 2 for lines that refer to a group.
 fn order(directive: &[u8]) -> u8 {
     match directive {
         b"monitor" => 1,
         b"myid" | b"current-epoch" => 0,
-        _ if setting::find(Settings::new().table(), directive, Place::Files).is_some() => 0,
+        _ if setting::find(Settings::new().table(), directive, Scope::Files).is_some() => 0,
         _ => 2,
     }
 }
 
-/// A group's name: UTF-8 without blanks and control characters.
+/// Parses a group name: UTF-8 without whitespace or control characters.
 pub(crate) fn parse_name(name: &[u8]) -> Option<String> {
     let name = std::str::from_utf8(name).ok()?;
     let plain = |c: char| !c.is_whitespace() && !c.is_control();
@@ -257,8 +256,8 @@ fn address(host: &[u8], port: &[u8], names: bool) -> Result<HostPort, ConfigErro
     Ok(HostPort::new(parse_host(host, names).ok_or(ConfigError::Host)?, port))
 }
 
-/// The address of a member that a sentinel has learned. One by a name is forgotten unless names may be
-/// resolved: members are learned anew, and a sentinel must start from whatever it wrote down before.
+/// Parses the address of a discovered member. A hostname is dropped unless `resolve-hostnames` is enabled: members are
+/// discovered again, and a sentinel must be able to start from any state that it has written.
 fn learned(host: &[u8], port: &[u8], names: bool) -> Result<Option<HostPort>, ConfigError> {
     let address = address(host, port, true)?;
     Ok(Some(address).filter(|address| names || address.is_numeric()))
@@ -274,7 +273,7 @@ mod tests {
         text.lines().filter(|l| !l.trim().is_empty()).map(line).collect()
     }
 
-    const STOCK_REWRITE: &str = "
+    const REDIS_REWRITE: &str = "
         sentinel down-after-milliseconds mymaster 1000
         sentinel myid 94de61466a262747b3ecb1c9172b3285c2b28c7c
         sentinel monitor mymaster 127.0.0.1 7102 2
@@ -291,8 +290,8 @@ mod tests {
         sentinel deny-scripts-reconfig no";
 
     #[test]
-    fn a_file_rewritten_by_stock_is_read_and_given_back() {
-        let config = Config::parse(&lines(STOCK_REWRITE)).unwrap();
+    fn file_rewritten_by_redis_round_trips() {
+        let config = Config::parse(&lines(REDIS_REWRITE)).unwrap();
         let group = &config.groups["mymaster"];
         assert_eq!(group.primary, HostPort::new("127.0.0.1", 7102));
         assert_eq!(group.settings.down_after, Millis(1000));

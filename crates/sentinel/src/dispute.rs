@@ -1,10 +1,11 @@
-//! Two sentinels that name different primaries in one epoch.
+//! Resolves conflicts in which two sentinels report different primaries for the same epoch.
 //!
-//! An epoch has one leader, who promotes one server, so that is seen only beside sentinels that do not keep to it. A
-//! stock one that led a failover and was cut off keeps to the replica it promoted, though the role has gone back to the
-//! old primary, and names it in the newer epoch; SENTINEL FAILOVER takes an epoch without a vote. An equal epoch
-//! convinces nobody, so each would send clients elsewhere for good. Whoever names a primary that takes writes has itself
-//! elected, and names it again in the epoch of that election.
+//! An epoch has one leader, which promotes one server, so a conflict needs a sentinel that breaks this rule. A Redis
+//! sentinel that was partitioned while it led a failover still reports the replica that it promoted, under the newer
+//! epoch, even after the role has returned to the old primary. SENTINEL FAILOVER also uses an epoch without a vote. A
+//! configuration with an equal epoch is never adopted, so the sentinels would direct clients to different servers
+//! indefinitely. To resolve this, a sentinel whose primary accepts writes starts an election, and announces that
+//! primary again under the new epoch.
 
 use crate::action::Level;
 use crate::group::Cause;
@@ -13,19 +14,20 @@ use crate::instance::InstanceId;
 use crate::machine::Sentinel;
 use base::Millis;
 
-/// Hello periods that another sentinel may name another primary before an election ends that.
+/// The number of hello periods for which a conflict may last before an election is started.
 const DISPUTE_PUBLISH_PERIODS: u64 = 4;
-/// So many more for each sentinel with a smaller id. All learn of a dispute from one hello, or the next: if they asked at
-/// once, each would vote for itself, time after time, and the one that disputes votes for nobody.
+/// The additional hello periods to wait for each sentinel with a smaller ID. All sentinels detect a conflict at about
+/// the same time. Without staggering, each would repeatedly vote for itself, and the conflicting sentinel does not
+/// vote.
 const TURN_PUBLISH_PERIODS: u64 = 2;
 
 impl Sentinel {
-    /// Notes whether the sender of a hello names another primary than this sentinel in the same epoch.
+    /// Records whether the sender of a hello message reports a different primary for the same epoch.
     pub(crate) fn note_dispute(&mut self, hello: &Hello, now: Millis) {
         let Some(group) = self.groups.get(&hello.group) else { return };
         let Some(&peer) = group.sentinels.get(&hello.id) else { return };
         let epoch = group.config_epoch;
-        // The first epoch is that of the files, which users may change one after the other.
+        // Epoch 0 comes from the configuration files, which users may edit one at a time.
         let disputes = epoch > 0
             && epoch == hello.config_epoch
             && !self.is_same(&self.at(group.current_primary()).address, &hello.primary);
@@ -35,7 +37,7 @@ impl Sentinel {
         }
     }
 
-    /// Asks for votes if another sentinel has long named another primary, and ours takes writes.
+    /// Starts an election if a conflict has lasted too long and this sentinel's primary accepts writes.
     pub(crate) fn settle_disputes(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let wait = || {
@@ -56,16 +58,16 @@ impl Sentinel {
         if !can_settle {
             return;
         }
-        let (epoch, primary) = (group.config_epoch, self.told_of(group.primary));
+        let (epoch, primary) = (group.config_epoch, self.announced_address_of(group.primary));
         let text = format!(
-            "{} names another primary than {primary} in epoch {epoch}: an election settles it",
+            "{} reports a primary other than {primary} for epoch {epoch}; starting an election to resolve the conflict",
             self.describe(other)
         );
         self.log(Level::Warning, text);
         self.start_failover(name, Cause::Dispute, now);
     }
 
-    /// The election is over. If it was won, the primary is named again in its epoch.
+    /// Ends the election for a conflict. If this sentinel won, it announces its primary under the new epoch.
     pub(crate) fn end_dispute(&mut self, name: &str, won: Option<u64>, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let won = won.filter(|_| self.primary_looks_sane(group, now));

@@ -1,12 +1,16 @@
-//! Down for us (subjectively), down for enough of us (objectively), and the question between.
+//! Failure detection: subjectively down (SDOWN), objectively down (ODOWN), and the queries to other sentinels.
 //!
-//! An instance is subjectively down after `down-after` without a valid answer to a ping. A primary
-//! is so too if it has reported to be a replica for `down-after` and two hello periods, sooner if it has handed its
-//! role over to one of its own (`heir.rs`), if its process has ended and the group has `fast-failover`, if it was
-//! restarted
-//! and has been loading for longer than `master-reboot-down-after-period`, or if it came back from a restart
-//! with less data than a replica holds (`guard.rs`). It is objectively down once
-//! `quorum` sentinels, ours included, say so; answers older than five ask periods do not count.
+//! An instance is subjectively down after `down-after` without a valid reply to PING. A primary is also subjectively
+//! down if:
+//!
+//! - it has reported the replica role for `down-after` plus two hello periods, or sooner after a switchover to one of
+//!   its replicas (`external_switchover.rs`);
+//! - its process has exited and the group has `fast-failover` enabled;
+//! - it has restarted and has been loading for longer than `master-reboot-down-after-period`; or
+//! - it has restarted with less data than a replica has (`guard.rs`).
+//!
+//! A primary is objectively down once `quorum` sentinels, including this one, report it as down. Replies older than 5
+//! ask periods are ignored.
 
 use crate::action::{Level, Reply};
 use crate::group::{Reboot, Step};
@@ -14,30 +18,31 @@ use crate::instance::{InstanceId, Purpose, Role};
 use crate::machine::Sentinel;
 use base::{Millis, RunId};
 
-/// Ask periods after which another sentinel's answer is forgotten.
-pub const ANSWER_PERIODS_MAX: u64 = 5;
-/// While a primary is down only for us, others are asked at least this often: they may find it down
-/// a moment later, and each round that they are not asked lengthens the failover.
+/// The number of ask periods after which another sentinel's reply expires.
+pub const REPLY_PERIODS_MAX: u64 = 5;
+/// The maximum interval between queries while a primary is only subjectively down. Other sentinels may detect the
+/// failure a moment later, and any delay in querying them lengthens the failover.
 pub const ASK_PERIOD_SUSPECT_MS: u64 = 200;
 
 impl Sentinel {
-    /// Decides whether an instance is down for us.
+    /// Updates whether an instance is subjectively down.
     pub(crate) fn check_subjective(&mut self, id: InstanceId, now: Millis) {
         let down_after = self.down_after(id);
         let instance = self.at(id);
-        let silent = instance.silent_since().is_some_and(|since| now.since(since) > down_after);
-        let patience = down_after + self.periods.publish_twice();
+        let silent =
+            instance.unresponsive_since().is_some_and(|since| now.since(since) > down_after);
+        let timeout = down_after + self.periods.publish_twice();
         let demoted = instance.is_primary()
             && instance.role == Role::Replica
-            && now.since(instance.role_since) > patience;
-        let poorer = instance.is_primary()
+            && now.since(instance.role_since) > timeout;
+        let lost_data = instance.is_primary()
             && self.groups.get(&instance.group).and_then(|group| group.reboot)
-                == Some(Reboot::Poorer);
+                == Some(Reboot::LostData);
         let down = silent
             || demoted
-            || poorer
-            || self.has_handed_over(id, now)
-            || self.is_fast(id) && self.at(id).has_ended()
+            || lost_data
+            || self.has_switched_over(id, now)
+            || self.is_fast(id) && self.at(id).has_exited()
             || self.loads_for_too_long(id, now);
         if down == instance.down_since.is_some() {
             return;
@@ -54,7 +59,7 @@ impl Sentinel {
         }
     }
 
-    /// True for the primary of a group with `fast-failover`, if it was ever there.
+    /// Returns whether the instance is the primary of a group with `fast-failover` and has replied at least once.
     pub(crate) fn is_fast(&self, id: InstanceId) -> bool {
         let instance = self.at(id);
         let group = self.groups.get(&instance.group);
@@ -63,29 +68,29 @@ impl Sentinel {
             && group.is_some_and(|group| group.settings.fast_failover)
     }
 
-    /// True for a primary that was restarted and has been loading for longer than its group waits.
+    /// Returns whether a restarted primary has been loading for longer than its group allows.
     fn loads_for_too_long(&self, id: InstanceId, now: Millis) -> bool {
         let instance = self.at(id);
         let settings = self.groups.get(&instance.group).map(|group| &group.settings);
-        let patience = settings.map(|settings| settings.reboot_down_after);
+        let timeout = settings.map(|settings| settings.reboot_down_after);
         instance.is_primary()
-            && patience.is_some_and(|patience| {
-                patience > Millis(0)
-                    && instance.reloads_since.is_some_and(|since| now.since(since) > patience)
+            && timeout.is_some_and(|timeout| {
+                timeout > Millis(0)
+                    && instance.reloads_since.is_some_and(|since| now.since(since) > timeout)
             })
     }
 
-    /// Everything that follows from the state of a group's primary.
+    /// Runs failure detection and the failover steps for a group's primary.
     pub(crate) fn check_primary(&mut self, name: &str, now: Millis) {
-        self.forget_old_answers(name, now);
+        self.expire_old_replies(name, now);
         self.check_objective(name, now);
         self.advance_failover(name, now);
         self.start_failover_if_needed(name, now);
-        self.ask_others(name, now);
+        self.query_peers(name, now);
     }
 
-    fn forget_old_answers(&mut self, name: &str, now: Millis) {
-        let old = Millis(self.periods.ask.0 * ANSWER_PERIODS_MAX);
+    fn expire_old_replies(&mut self, name: &str, now: Millis) {
+        let old = Millis(self.periods.ask.0 * REPLY_PERIODS_MAX);
         let peers: Vec<InstanceId> = self
             .groups
             .get(name)
@@ -93,20 +98,20 @@ impl Sentinel {
             .unwrap_or_default();
         for peer in peers {
             if let Some(facts) = self.at_mut(peer).peer_mut()
-                && facts.last_answer.is_some_and(|at| now.since(at) > old)
+                && facts.last_reply.is_some_and(|at| now.since(at) > old)
             {
-                facts.says_down = false;
+                facts.reports_down = false;
                 facts.leader = None;
-                facts.last_answer = None;
+                facts.last_reply = None;
             }
         }
     }
 
     fn check_objective(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
-        let says_down =
-            |&&id: &&InstanceId| self.at(id).peer().is_some_and(|facts| facts.says_down);
-        let others = group.sentinels.values().filter(says_down).count();
+        let reports_down =
+            |&&id: &&InstanceId| self.at(id).peer().is_some_and(|facts| facts.reports_down);
+        let others = group.sentinels.values().filter(reports_down).count();
         let down = self.at(group.primary).down_since.is_some();
         let quorum = group.settings.quorum;
         let reached = down && others + 1 >= usize::try_from(quorum).unwrap_or(usize::MAX);
@@ -126,8 +131,8 @@ impl Sentinel {
         }
     }
 
-    /// Asks every reachable sentinel, where it is due, whether the primary is down for it too.
-    pub(crate) fn ask_others(&mut self, name: &str, now: Millis) {
+    /// Queries each reachable sentinel that is due about whether it also sees the primary as down.
+    pub(crate) fn query_peers(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         if self.at(group.primary).down_since.is_none() {
             return;
@@ -137,7 +142,7 @@ impl Sentinel {
         let period = if suspect { brisk } else { self.periods.ask };
         let due = |&id: &InstanceId| {
             let facts = self.at(id).peer();
-            facts.is_some_and(|facts| facts.last_asked.is_none_or(|at| now.since(at) >= period))
+            facts.is_some_and(|facts| facts.last_queried.is_none_or(|at| now.since(at) >= period))
         };
         let peers: Vec<InstanceId> = group.sentinels.values().copied().filter(due).collect();
         for peer in peers {
@@ -145,8 +150,8 @@ impl Sentinel {
         }
     }
 
-    /// Asks every reachable sentinel at once: a candidate pleads for votes.
-    pub(crate) fn plead(&mut self, name: &str, now: Millis) {
+    /// Sends a vote request to every reachable sentinel immediately.
+    pub(crate) fn request_votes(&mut self, name: &str, now: Millis) {
         let peers: Vec<InstanceId> = self
             .groups
             .get(name)
@@ -162,7 +167,7 @@ impl Sentinel {
         if self.at(peer).command.pending.contains(&Purpose::AskDown) && group.failover.is_none() {
             return;
         }
-        let address = self.told_of(group.primary);
+        let address = self.announced_address_of(group.primary);
         let candidate = group.failover.map(|_| self.my_id);
         let epoch = group.failover.map_or(self.current_epoch, |failover| failover.epoch);
         let command = vec![
@@ -177,12 +182,12 @@ impl Sentinel {
             && self.send(peer, Purpose::AskDown, command)
             && let Some(facts) = self.at_mut(peer).peer_mut()
         {
-            facts.last_asked = Some(now);
+            facts.last_queried = Some(now);
         }
     }
 
-    /// A sentinel answered `is-master-down-by-addr`: `[down, leader or *, leader's epoch]`.
-    pub(crate) fn down_answer_arrived(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
+    /// Handles a sentinel's reply to `is-master-down-by-addr`: `[down, leader or *, leader's epoch]`.
+    pub(crate) fn down_reply_arrived(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let Reply::Array(items) = reply else { return };
         let [Reply::Integer(down), leader, Reply::Integer(epoch)] = items.as_slice() else {
             return;
@@ -192,8 +197,8 @@ impl Sentinel {
         let voter = self.display_name(id);
         let name = self.at(id).group.clone();
         let Some(facts) = self.at_mut(id).peer_mut() else { return };
-        facts.last_answer = Some(now);
-        facts.says_down = *down == 1;
+        facts.last_reply = Some(now);
+        facts.reports_down = *down == 1;
         if let Some(leader) = leader {
             let news = facts.leader_epoch != epoch || facts.leader != Some(leader);
             facts.leader = Some(leader);

@@ -1,19 +1,21 @@
-//! Leading a failover: from the first vote to the new primary under the group's name.
+//! Leads a failover, from the first vote until the new primary is registered under the group's name.
 //!
 //! ```text
 //! WaitStart -> SelectReplica -> SendPromotion -> WaitPromotion -> Reconfigure -> UpdateConfig
 //! ```
 //!
-//! One that a user orders while the primary is there has [`Step::HandOver`] in place of the two about a promotion,
-//! unless that fails (`handover.rs`).
-//! Steps and their bounds are stock's; two waits are shorter. An election that nobody can win any
-//! more is given up at once and tried again after a random back-off that doubles, where stock waits
-//! twice the failover timeout; and each step follows the reply that allows it, not the next tick.
-//! Before the choice every healthy replica is asked for INFO, so that offsets are compared as they
-//! are after the primary's death; [`INFO_WAIT_MAX_MS`] bounds that wait.
+//! A manual failover while the primary is up uses [`Step::Switchover`] instead of the two promotion steps, unless the
+//! switchover fails (`switchover.rs`).
+//!
+//! The steps and their timeouts are those of Redis, but two waits are shorter. An election that can no longer be won is
+//! aborted immediately and retried with randomized exponential backoff, whereas Redis waits for twice the failover
+//! timeout. Each step also runs as soon as the reply that enables it arrives, not at the next tick.
+//!
+//! Before the selection, INFO is requested from every healthy replica, so that the compared offsets are from after the
+//! primary's failure. [`INFO_WAIT_MAX_MS`] limits that wait.
 
 use crate::action::{Action, Level};
-use crate::choose::{Bounds, Candidate, choose};
+use crate::choose::{Candidate, SelectionLimits, choose};
 use crate::group::{Cause, Failover, Reboot, Step};
 use crate::instance::{InstanceId, Reconf, Role};
 use crate::machine::Sentinel;
@@ -21,21 +23,21 @@ use crate::scripts::Caller;
 use crate::vote::{DESYNC_MS, Tally};
 use base::Millis;
 
-/// A candidacy begins within this time after the primary was found objectively down.
+/// The maximum random delay between marking the primary as objectively down and starting an election.
 pub const START_SPREAD_MS: u64 = 150;
-/// The least wait before the next candidacy after a lost election.
+/// The minimum delay before the next election after a lost one.
 pub const RETRY_MIN_MS: u64 = 250;
-/// The random part of that wait; it doubles with every election lost in a row.
+/// The random part of the retry delay. It doubles with each consecutive lost election.
 pub const RETRY_SPREAD_MS: u64 = 1_000;
-/// Doublings at most.
+/// The maximum number of times that the random part doubles.
 pub const RETRY_DOUBLINGS_MAX: u32 = 5;
-/// The wait after a failover that found no replica to promote.
+/// The retry delay after a failover that found no replica to promote.
 pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
-/// How long fresh INFO of the replicas is waited for before the choice.
+/// How long to wait for fresh INFO from the replicas before the selection.
 pub const INFO_WAIT_MAX_MS: u64 = 300;
-/// How long a primary counts as having been down if nobody knows.
+/// The downtime assumed for a primary when the actual downtime is unknown.
 const UNKNOWN_SPAN: Millis = Millis(u64::MAX);
-/// Steps taken in one call at most; each moves the failover forward, and there are seven.
+/// The maximum number of steps in one call. Each step advances the failover, and there are 7.
 const STEPS_MAX: usize = 8;
 /// `SENTINEL SIMULATE-FAILURE crash-after-election`.
 pub(crate) const CRASH_AFTER_ELECTION: u8 = 1;
@@ -43,7 +45,7 @@ pub(crate) const CRASH_AFTER_ELECTION: u8 = 1;
 pub(crate) const CRASH_AFTER_PROMOTION: u8 = 2;
 
 impl Sentinel {
-    /// Starts a candidacy if the primary is objectively down and it is our time.
+    /// Starts an election if the primary is objectively down and all delays have passed.
     pub(crate) fn start_failover_if_needed(&mut self, name: &str, now: Millis) {
         let usable = self.usable_sentinels(name) >= self.votes_needed(name);
         let spread = Millis(self.random.below(START_SPREAD_MS));
@@ -54,7 +56,7 @@ impl Sentinel {
             group.start_at = None;
             return;
         }
-        // An earlier draw of the start holds only while nothing stands in its way.
+        // A previously chosen start time is valid only while nothing blocks the failover.
         if now < not_before || !usable {
             group.start_at = None;
         }
@@ -68,7 +70,7 @@ impl Sentinel {
             }
             return;
         }
-        // Without a majority in reach no election can be won; epochs are not spent on it.
+        // An election cannot be won without a reachable majority, so do not waste an epoch.
         if !usable {
             return;
         }
@@ -78,7 +80,7 @@ impl Sentinel {
         }
     }
 
-    /// Starts a failover: a candidacy in a new epoch, or, if a user has ordered it, the real thing.
+    /// Starts a failover in a new epoch. It begins with an election, unless a user requested it.
     pub(crate) fn start_failover(&mut self, name: &str, cause: Cause, now: Millis) {
         let epoch = self.current_epoch.saturating_add(1);
         let desync = Millis(self.random.below(DESYNC_MS));
@@ -90,7 +92,7 @@ impl Sentinel {
             step_since: now,
             cause,
             promoted: None,
-            old_is_told: false,
+            is_old_reconfigured: false,
         });
         group.start_at = None;
         let primary = group.primary;
@@ -102,14 +104,14 @@ impl Sentinel {
             self.event(Level::Warning, "+try-failover", primary);
         }
         self.vote(name, epoch, self.my_id, now);
-        if cause != Cause::Order {
-            self.plead(name, now);
+        if cause != Cause::Manual {
+            self.request_votes(name, now);
         }
-        // Its next step is another turn's: by then its epoch is on disk, or it was given up.
+        // Defer the next step to a later iteration. By then the epoch is on disk or the failover is aborted.
         self.next_tick = now + Millis(1);
     }
 
-    /// Takes every step that is possible now.
+    /// Runs all steps that are currently possible.
     pub(crate) fn advance_failover(&mut self, name: &str, now: Millis) {
         for _ in 0..STEPS_MAX {
             let Some(failover) = self.groups.get(name).and_then(|group| group.failover) else {
@@ -118,7 +120,7 @@ impl Sentinel {
             match failover.step {
                 Step::WaitStart => self.wait_start(name, failover, now),
                 Step::SelectReplica => self.select_replica(name, failover, now),
-                Step::HandOver => self.await_hand_over(name, failover, now),
+                Step::Switchover => self.await_switchover(name, failover, now),
                 Step::SendPromotion => self.send_promotion(name, failover, now),
                 Step::WaitPromotion => self.wait_promotion(name, failover, now),
                 Step::Reconfigure => self.reconfigure(name, failover, now),
@@ -143,12 +145,12 @@ impl Sentinel {
     fn wait_start(&mut self, name: &str, failover: Failover, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let primary = group.primary;
-        if failover.cause != Cause::Order {
-            let patience = self.periods.election_timeout.min(group.settings.failover_timeout);
+        if failover.cause != Cause::Manual {
+            let timeout = self.periods.election_timeout.min(group.settings.failover_timeout);
             let led_by_other = match self.tally(name, failover.epoch) {
                 Tally::Elected(leader) if leader == self.my_id => None,
                 Tally::Elected(_) => Some(true),
-                Tally::Open if now.since(failover.started) <= patience => return,
+                Tally::Open if now.since(failover.started) <= timeout => return,
                 Tally::Open | Tally::Split => Some(false),
             };
             if failover.cause == Cause::Dispute {
@@ -168,8 +170,8 @@ impl Sentinel {
         self.enter(name, Step::SelectReplica, now);
     }
 
-    /// Ends a candidacy. With another leader elected it is left the time it may need; if nobody
-    /// was, the next try comes soon, at a random time.
+    /// Ends a lost election. If another leader was elected, waits long enough for it to finish. Otherwise, retries
+    /// after a short random delay.
     fn lose_election(&mut self, name: &str, led_by_other: bool, now: Millis) {
         let spread = self.random.below(RETRY_SPREAD_MS);
         let Some(group) = self.groups.get_mut(name) else { return };
@@ -199,9 +201,9 @@ impl Sentinel {
         }
     }
 
-    /// Another process has taken the place of `id`. If the one before was to be promoted, this one may say to be a primary
-    /// for another reason, and have nothing: the choice is made anew, in another epoch.
-    pub(crate) fn forget_order(&mut self, id: InstanceId, now: Millis) {
+    /// Handles a restart of the instance `id`. If it was being promoted, the new process may report the primary role
+    /// for another reason and have no data, so the selection is repeated in a new epoch.
+    pub(crate) fn abort_promotion(&mut self, id: InstanceId, now: Millis) {
         let name = self.at(id).group.clone();
         let Some(group) = self.groups.get(&name).filter(|group| group.is_promoted(id)) else {
             return;
@@ -239,29 +241,29 @@ impl Sentinel {
         {
             failover.promoted = Some(chosen);
         }
-        if failover.cause == Cause::Order && self.ask_to_hand_over(name, chosen) {
+        if failover.cause == Cause::Manual && self.request_switchover(name, chosen) {
             self.event(Level::Notice, "+failover-state-wait-promotion", chosen);
-            self.enter(name, Step::HandOver, now);
+            self.enter(name, Step::Switchover, now);
         } else {
             self.enter(name, Step::SendPromotion, now);
         }
     }
 
-    /// The replica that would be promoted now.
+    /// Returns the replica that would be promoted now.
     pub(crate) fn chosen_replica(&self, name: &str, now: Millis) -> Option<InstanceId> {
         let group = self.groups.get(name)?;
         let primary = self.at(group.primary);
-        // A primary that never answered since we started may have been down for any time before, and so may the one whose
-        // place a poorer one has taken.
-        let is_known = primary.info_at.is_some() && group.reboot != Some(Reboot::Poorer);
+        // The downtime is unknown if the primary has not replied since this sentinel started, or if it has restarted
+        // with less data.
+        let is_known = primary.info_at.is_some() && group.reboot != Some(Reboot::LostData);
         let absent = |since| if is_known { now.since(since) } else { UNKNOWN_SPAN };
-        // It may have left its replicas when it was last heard, which is long ago if this process slept since; one that
-        // has turned replica did so then.
+        // The primary may have disconnected from its replicas at its last reply, which can be long ago if this process
+        // was paused. If it became a replica, it disconnected at that time.
         let turned = (primary.role == Role::Replica).then_some(primary.role_since);
         let left_at = turned.unwrap_or(primary.last_pong);
         let gone_since = |since: Millis| since.min(left_at);
         let primary_down_for = primary.down_since.map(gone_since).map(absent);
-        let bounds = Bounds {
+        let bounds = SelectionLimits {
             ping_period: self.periods.ping,
             info_period: self.periods.info,
             down_after: group.settings.down_after,
@@ -271,15 +273,15 @@ impl Sentinel {
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);
             let facts = replica.replica()?;
-            // What was said on an earlier connection may be about a process that is no more.
-            let heard = replica.info_at.filter(|&at| at >= replica.command.connected_at);
+            // INFO from an earlier connection may describe a process that has exited.
+            let responded = replica.info_at.filter(|&at| at >= replica.command.connected_at);
             Some(Candidate {
                 id,
                 down: replica.down_since.is_some(),
                 connected: replica.command.up,
                 priority: facts.priority,
-                silent_for: now.since(replica.last_available),
-                info_age: heard.map(|at| now.since(at)),
+                unresponsive_for: now.since(replica.last_available),
+                info_age: responded.map(|at| now.since(at)),
                 link_down_for: facts.link_down_for,
                 offset: match replica.role {
                     Role::Replica => self.shared_offset(id, facts.offset),
@@ -291,11 +293,17 @@ impl Sentinel {
             })
         };
         let candidates: Vec<_> = group.replicas.values().filter_map(candidate).collect();
-        let heir = self.heir(name);
-        let heir = candidates.iter().find(|candidate| Some(candidate.id) == heir);
-        // Priority 0 keeps a replica from being promoted; this one has been, by a user.
-        let heir = heir.map(|&heir| Candidate { priority: heir.priority.max(1), ..heir });
-        heir.and_then(|heir| choose(&[heir], &bounds)).or_else(|| choose(&candidates, &bounds))
+        let failover_target = self.failover_target(name);
+        let failover_target =
+            candidates.iter().find(|candidate| Some(candidate.id) == failover_target);
+        // Priority 0 prevents a promotion, but a user has already promoted this replica.
+        let failover_target = failover_target.map(|&failover_target| Candidate {
+            priority: failover_target.priority.max(1),
+            ..failover_target
+        });
+        failover_target
+            .and_then(|failover_target| choose(&[failover_target], &bounds))
+            .or_else(|| choose(&candidates, &bounds))
     }
 
     fn send_promotion(&mut self, name: &str, failover: Failover, now: Millis) {
@@ -321,7 +329,7 @@ impl Sentinel {
         }
     }
 
-    /// The promoted replica reports to be a primary: from now on the others are told of it.
+    /// Handles the promoted replica reporting the primary role. From now on it is announced as the primary.
     pub(crate) fn promotion_seen(&mut self, name: &str, id: InstanceId, now: Millis) {
         let Some(group) = self.groups.get_mut(name) else { return };
         let Some(failover) = group.failover else { return };
@@ -334,7 +342,7 @@ impl Sentinel {
             self.actions.push_back(Action::Crash);
         }
         self.event(Level::Warning, "+failover-state-reconf-slaves", primary);
-        let (from, to) = (self.told_of(primary), self.told_of(id));
+        let (from, to) = (self.announced_address_of(primary), self.announced_address_of(id));
         self.reconfigure_clients(name, Caller::Leader, &from, &to);
         self.send_hello_to_all(name, now);
     }
@@ -348,21 +356,21 @@ impl Sentinel {
         let is_other = |&id: &InstanceId| !self.are_one_server(id, promoted);
         let others: Vec<InstanceId> = self.replicas_of(name).into_iter().filter(is_other).collect();
         let address = self.at(promoted).address.clone();
-        self.give_up_slow_replicas(&others, now);
+        self.skip_slow_replicas(&others, now);
         let moving = others.iter().filter(|&&id| self.is_moving(id)).count();
-        let mut room = parallel.saturating_sub(moving);
+        let mut available = parallel.saturating_sub(moving);
         for &id in &others {
-            if room > 0 && self.is_unmoved(id) && self.send_follow(id, Some(&address)) {
+            if available > 0 && self.is_unmoved(id) && self.send_follow(id, Some(&address)) {
                 self.set_reconf(id, Reconf::Sent(now), "+slave-reconf-sent");
                 self.request_info(id, now);
-                room -= 1;
+                available -= 1;
             }
         }
         if self.release_clients(name, failover, now) {
             return;
         }
         let unfinished = others.iter().any(|&id| self.is_unfinished(id));
-        // Nobody finishes with one that is down, and it can be replaced only once it has the group's name.
+        // Replicas cannot sync with a new primary that is down, and it can be replaced only after this failover ends.
         let waits = unfinished && self.at(promoted).down_since.is_none();
         if waits && now.since(failover.step_since) <= timeout {
             return;
@@ -379,7 +387,7 @@ impl Sentinel {
         self.enter(name, Step::UpdateConfig, now);
     }
 
-    fn give_up_slow_replicas(&mut self, others: &[InstanceId], now: Millis) {
+    fn skip_slow_replicas(&mut self, others: &[InstanceId], now: Millis) {
         for &id in others {
             let Some(facts) = self.at(id).replica() else { continue };
             if let Reconf::Sent(at) = facts.reconf

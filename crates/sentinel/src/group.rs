@@ -1,12 +1,11 @@
-//! One monitored group: a primary by name, its replicas, the other sentinels that watch it, and the
-//! failover that may be under way.
+//! A monitored group: a named primary, its replicas, the other sentinels that monitor it, and any failover in progress.
 
 use crate::instance::InstanceId;
 use crate::settings::GroupSettings;
 use base::{HostPort, Millis, RunId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Replicas and sentinels known per group at most; later ones are ignored and logged.
+/// The maximum number of replicas, and of sentinels, per group. Further ones are ignored and logged.
 pub const MEMBERS_MAX: usize = 1_000;
 
 /// A step of a failover, in order.
@@ -15,39 +14,39 @@ pub(crate) enum Step {
     /// Waiting to be elected.
     WaitStart,
     SelectReplica,
-    /// The primary is handing its role over itself.
-    HandOver,
+    /// The primary is performing a switchover.
+    Switchover,
     SendPromotion,
     WaitPromotion,
-    /// Moving the other replicas.
+    /// Reconfiguring the other replicas.
     Reconfigure,
-    /// Done; the new primary takes the group's name at the end of this turn.
+    /// Finished. The new primary is registered under the group's name at the end of this iteration.
     UpdateConfig,
 }
 
 impl Step {
-    /// As `SENTINEL MASTER` shows it.
+    /// Returns the name shown by `SENTINEL MASTER`.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Step::WaitStart => "wait_start",
             Step::SelectReplica => "select_slave",
             Step::SendPromotion => "send_slaveof_noone",
-            // To whoever watches they are one.
-            Step::HandOver | Step::WaitPromotion => "wait_promotion",
+            // Clients see both steps as one.
+            Step::Switchover | Step::WaitPromotion => "wait_promotion",
             Step::Reconfigure => "reconf_slaves",
             Step::UpdateConfig => "update_config",
         }
     }
 }
 
-/// Why a sentinel wants to lead.
+/// The reason why a sentinel starts a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The primary is down.
     Down,
-    /// A user ordered it: needs no election.
-    Order,
-    /// Another sentinel names another primary in the same epoch (`dispute.rs`). The primary stays.
+    /// A user requested the failover, so no election is needed.
+    Manual,
+    /// Another sentinel reports a different primary for the same epoch (`dispute.rs`). The primary is not replaced.
     Dispute,
 }
 
@@ -60,17 +59,17 @@ pub(crate) struct Failover {
     pub(crate) step_since: Millis,
     pub(crate) cause: Cause,
     pub(crate) promoted: Option<InstanceId>,
-    /// The old primary was told to follow that one.
-    pub(crate) old_is_told: bool,
+    /// Whether the old primary has been reconfigured as a replica of the promoted one.
+    pub(crate) is_old_reconfigured: bool,
 }
 
-/// A primary that came back with another run id; see `guard.rs`.
+/// The state of a primary that has restarted with a new run ID; see `guard.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reboot {
-    /// Seen at this time; the replicas' reports are awaited.
-    Judging(Millis),
-    /// It holds less than a replica: it counts as down.
-    Poorer,
+    /// The restart was detected at this time, and fresh INFO from the replicas is pending.
+    Checking(Millis),
+    /// The primary has less data than a replica, and is treated as down.
+    LostData,
 }
 
 /// One monitored group.
@@ -87,25 +86,25 @@ pub(crate) struct Group {
     pub(crate) leader_epoch: u64,
     pub(crate) objectively_down: Option<Millis>,
     pub(crate) failover: Option<Failover>,
-    /// To whom the primary has said to have handed its role over, and when.
-    pub(crate) handed_over: Option<(HostPort, Millis)>,
-    /// No failover of our own before this time.
+    /// The target and time of a switchover that the primary has reported.
+    pub(crate) switched_over: Option<(HostPort, Millis)>,
+    /// The earliest time at which this sentinel may start a failover.
     pub(crate) not_before: Millis,
-    /// Until then the candidate we voted for is left alone.
+    /// The time until which this sentinel defers to the candidate that it voted for.
     pub(crate) deferred_until: Millis,
     /// The delay that was last logged.
     pub(crate) delay_logged: Option<Millis>,
-    /// Our own start drawn after the primary was found down, to keep candidates apart.
+    /// The randomized start time of this sentinel's election, which keeps candidates apart.
     pub(crate) start_at: Option<Millis>,
-    /// Elections lost in a row, for the back-off.
+    /// The number of consecutive lost elections, for the backoff.
     pub(crate) lost_elections: u32,
     pub(crate) reboot: Option<Reboot>,
-    /// Replicas that were passed over for their names; the log has told of them.
+    /// Replicas that were ignored because they have a hostname, and have already been logged.
     pub(crate) refused: BTreeSet<HostPort>,
 }
 
 impl Group {
-    /// A group that has just been configured.
+    /// Creates a newly configured group.
     pub(crate) fn new(settings: GroupSettings, primary: InstanceId) -> Group {
         Group {
             settings,
@@ -117,7 +116,7 @@ impl Group {
             leader_epoch: 0,
             objectively_down: None,
             failover: None,
-            handed_over: None,
+            switched_over: None,
             not_before: Millis(0),
             deferred_until: Millis(0),
             delay_logged: None,
@@ -128,30 +127,30 @@ impl Group {
         }
     }
 
-    /// Every instance: the primary, then replicas, then sentinels.
+    /// Returns all instances: the primary, then the replicas, then the sentinels.
     pub(crate) fn members(&self) -> Vec<InstanceId> {
         let others = self.replicas.values().chain(self.sentinels.values());
         std::iter::once(self.primary).chain(others.copied()).collect()
     }
 
-    /// The step of the failover under way.
+    /// Returns the step of the failover in progress.
     pub(crate) fn step(&self) -> Option<Step> {
         self.failover.map(|failover| failover.step)
     }
 
-    /// The promoted replica, once it is a primary and other sentinels are told of it.
+    /// Returns the promoted replica, once it is a primary and is announced to other sentinels.
     pub(crate) fn announced_promotion(&self) -> Option<InstanceId> {
         let failover = self.failover?;
-        let told = matches!(failover.step, Step::Reconfigure | Step::UpdateConfig);
-        failover.promoted.filter(|_| told)
+        let reported = matches!(failover.step, Step::Reconfigure | Step::UpdateConfig);
+        failover.promoted.filter(|_| reported)
     }
 
-    /// The primary as clients are told it: during the last steps of a failover the promoted one.
+    /// Returns the primary that is reported to clients. In the last steps of a failover, this is the promoted replica.
     pub(crate) fn current_primary(&self) -> InstanceId {
         self.announced_promotion().unwrap_or(self.primary)
     }
 
-    /// True if `id` is the replica being promoted.
+    /// Returns whether `id` is the replica being promoted.
     pub(crate) fn is_promoted(&self, id: InstanceId) -> bool {
         self.failover.is_some_and(|failover| failover.promoted == Some(id))
     }

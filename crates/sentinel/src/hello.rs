@@ -1,39 +1,39 @@
-//! The hello that sentinels publish on `__sentinel__:hello` of every instance:
+//! The hello message that sentinels publish on `__sentinel__:hello` of every instance:
 //!
 //! ```text
 //! ip,port,runid,current_epoch,master_name,master_ip,master_port,master_config_epoch
 //! ```
 //!
-//! Exactly eight tokens: stock ignores a hello with any other number, so nothing is added here.
-//! What Redoubt nodes tell each other beyond it (group id, node id) is in INFO of the servers.
+//! The message has exactly 8 fields, because Redis ignores it otherwise. Additional Redoubt data (group ID, node ID) is
+//! in the INFO of the servers.
 
 use crate::setting::text_number;
 pub use base::HELLO_CHANNEL;
 use base::RunId;
 use base::host_port::{HostPort, parse_host, parse_port};
 
-/// The longest hello that is read, in bytes.
+/// The maximum accepted length of a hello message, in bytes.
 pub const HELLO_BYTES_MAX: usize = 1_024;
 
-/// One hello.
+/// A hello message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Where its sender can be reached.
+    /// The address of the sender.
     pub sender: HostPort,
-    /// Who sent it.
+    /// The ID of the sender.
     pub id: RunId,
     /// The sender's current epoch.
     pub current_epoch: u64,
-    /// The group it is about.
+    /// The name of the group.
     pub group: String,
-    /// The group's primary as the sender knows it.
+    /// The group's primary in the sender's configuration.
     pub primary: HostPort,
-    /// The epoch of that knowledge.
+    /// The epoch of the sender's configuration.
     pub config_epoch: u64,
 }
 
 impl Hello {
-    /// The text to publish.
+    /// Returns the text to publish.
     pub fn to_text(&self) -> String {
         format!(
             "{},{},{},{},{},{},{},{}",
@@ -48,7 +48,7 @@ impl Hello {
         )
     }
 
-    /// Reads a hello; `None` for anything malformed. `names` allows host names.
+    /// Parses a hello message, or returns `None` if it is malformed. `names` allows hostnames.
     pub fn parse(text: &[u8], names: bool) -> Option<Hello> {
         if text.len() > HELLO_BYTES_MAX {
             return None;
@@ -74,22 +74,22 @@ impl Hello {
 mod tests {
     use super::*;
 
-    const STOCK: &str = "127.0.0.1,7104,6aece6c90e8228a0de7657afdc7a1d93446e15d0,3,mymaster,\
+    const REDIS_HELLO: &str = "127.0.0.1,7104,6aece6c90e8228a0de7657afdc7a1d93446e15d0,3,mymaster,\
                          127.0.0.1,7101,2";
 
     #[test]
-    fn what_stock_publishes_is_read_and_written_alike() {
-        let hello = Hello::parse(STOCK.as_bytes(), false).unwrap();
+    fn redis_hello_round_trips() {
+        let hello = Hello::parse(REDIS_HELLO.as_bytes(), false).unwrap();
         assert_eq!((hello.current_epoch, hello.config_epoch), (3, 2));
         assert_eq!(hello.primary, HostPort::new("127.0.0.1", 7101));
-        assert_eq!(hello.to_text(), STOCK);
+        assert_eq!(hello.to_text(), REDIS_HELLO);
     }
 
     #[test]
-    fn other_texts_are_refused() {
-        let more = format!("{STOCK},x");
-        let name = STOCK.replace("127.0.0.1", "localhost");
-        for text in ["", "a,b", more.as_str(), &name, &STOCK.replace("7104", "99999")] {
+    fn malformed_messages_are_rejected() {
+        let more = format!("{REDIS_HELLO},x");
+        let name = REDIS_HELLO.replace("127.0.0.1", "localhost");
+        for text in ["", "a,b", more.as_str(), &name, &REDIS_HELLO.replace("7104", "99999")] {
             assert_eq!(Hello::parse(text.as_bytes(), false), None, "{text}");
         }
         assert!(Hello::parse(name.as_bytes(), true).is_some());

@@ -1,6 +1,6 @@
-//! Reading the INFO reply of a primary or replica: the facts a sentinel uses, nothing else.
+//! Parses the fields that a sentinel uses from the INFO reply of a primary or replica.
 //!
-//! Foreign text: unknown lines and malformed values are skipped, lists are bounded.
+//! The input is untrusted: unknown lines and malformed values are skipped, and lists are bounded.
 
 use crate::group::MEMBERS_MAX;
 use crate::instance::Role;
@@ -8,15 +8,15 @@ use crate::setting::text_number;
 use base::RunId;
 use base::host_port::{HostPort, parse_host, parse_port};
 
-/// What one INFO reply says.
+/// The parsed fields of an INFO reply.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) run_id: Option<RunId>,
     pub(crate) uptime_seconds: Option<u64>,
     pub(crate) role: Option<Role>,
-    /// Replicas a primary lists.
+    /// The replicas that a primary lists.
     pub(crate) replicas: Vec<HostPort>,
-    /// Whom a replica follows.
+    /// The host of a replica's primary.
     pub(crate) primary_host: Option<String>,
     pub(crate) primary_port: Option<u16>,
     pub(crate) link_up: Option<bool>,
@@ -28,16 +28,16 @@ pub(crate) struct Report {
     pub(crate) primary_offset: Option<u64>,
     /// `master_replid` and `master_replid2`.
     pub(crate) replids: Vec<RunId>,
-    /// The first offset at which the second of them is another's.
+    /// The first offset that is not shared with the secondary replication ID.
     pub(crate) second_repl_offset: Option<u64>,
-    /// The replica group and the newest epoch of it, which only Redoubt tells.
+    /// The ID of the replication group. Only Redoubt reports this and `epoch`.
     pub(crate) group: Option<RunId>,
     pub(crate) epoch: Option<u64>,
     pub(crate) loading: bool,
     pub(crate) keys: u64,
 }
 
-/// Reads `text`. O(bytes).
+/// Parses `text`. O(bytes).
 pub(crate) fn parse(text: &[u8]) -> Report {
     let mut report = Report::default();
     for line in text.split(|&byte| byte == b'\n') {
@@ -64,12 +64,13 @@ fn read_field(report: &mut Report, field: &[u8], value: &[u8]) {
         b"master_port" => report.primary_port = parse_port(value),
         b"master_link_status" => report.link_up = Some(value == b"up"),
         b"master_link_down_since_seconds" => report.link_down_seconds = text_number(value),
-        // The second comes behind the first, from a server of ours without data; a sentinel of stock's stays at 0.
+        // A Redoubt server without data sends the second field after the first. Redis Sentinel ignores it and sees
+        // priority 0.
         b"slave_priority" | b"slave_priority_once_synced" => report.priority = text_number(value),
         b"slave_repl_offset" => report.replica_offset = text_number(value),
         b"replica_announced" => report.announced = Some(value != b"0"),
         b"master_replid" | b"master_replid2" => {
-            // Zeros stand for no second history.
+            // All zeros means that there is no secondary ID.
             report.replids.extend(RunId::parse(value).filter(|id| *id != RunId::zero()));
         }
         b"second_repl_offset" => report.second_repl_offset = text_number(value),
@@ -88,20 +89,20 @@ fn read_field(report: &mut Report, field: &[u8], value: &[u8]) {
     }
 }
 
-/// True for `prefix` followed by digits only.
+/// Returns whether `field` is `prefix` followed only by digits.
 fn numbered(field: &[u8], prefix: &[u8]) -> bool {
     field
         .strip_prefix(prefix)
         .is_some_and(|rest| !rest.is_empty() && rest.iter().all(u8::is_ascii_digit))
 }
 
-/// The value of `name=value` in a comma-separated list.
+/// Returns the value of `name=value` in a comma-separated list.
 fn attribute<'a>(list: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     list.split(|&byte| byte == b',')
         .find_map(|item| item.strip_prefix(name).and_then(|rest| rest.strip_prefix(b"=")))
 }
 
-/// `ip=10.0.0.1,port=6379,state=online,...`, or `10.0.0.1,6379,online` of servers before 2.8.
+/// Parses `ip=10.0.0.1,port=6379,state=online,...`, or `10.0.0.1,6379,online` from servers older than 2.8.
 fn listed_replica(value: &[u8]) -> Option<HostPort> {
     let mut items = value.split(|&byte| byte == b',');
     let host = attribute(value, b"ip").or_else(|| items.next())?;
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_tells_whom_it_follows_and_how_well() {
+    fn replica_reports_its_primary_and_link_status() {
         let report = parse(
             b"role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:7101\r\nmaster_link_status:down\r\n\
               master_link_down_since_seconds:-1\r\nslave_repl_offset:1\r\nslave_priority:50\r\n\

@@ -1,22 +1,22 @@
-//! What this sentinel knows about one instance: a primary, a replica or another sentinel.
+//! The state that this sentinel tracks for an instance: a primary, a replica or another sentinel.
 //!
-//! Facts that only one kind has live in its variant of [`Kind`]. Every time is the machine's `now`;
-//! an [`Option`] means "never". A primary and a replica have two links (commands, and the hello
-//! channel), a sentinel has one.
+//! State that is specific to one kind is stored in its variant of [`Kind`]. All times are values of the state machine's
+//! `now`, and an empty [`Option`] means "never". A primary or replica has two links (commands and the hello channel); a
+//! sentinel has one.
 
 use crate::action::LinkId;
-use crate::waking::Word;
+use crate::tilt::PrimaryView;
 use base::{HostPort, Millis, RunId};
 use std::collections::VecDeque;
 
-/// Commands that may wait for their replies on one link before pings and INFO are held back.
+/// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
 pub const PENDING_MAX: usize = 100;
-/// How far apart two tries to connect must lie that find nobody, until the process is known to have ended.
+/// The minimum interval between two refused connection attempts that proves that the process has exited.
 pub const ENDED_APART: Millis = Millis(50);
-/// The longest INFO reply kept, in bytes.
+/// The maximum length of a cached INFO reply, in bytes.
 pub const INFO_BYTES_MAX: usize = 256 * 1024;
 
-/// Names an instance inside the machine. Never used twice.
+/// The ID of an instance within the state machine. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InstanceId(pub u64);
 
@@ -28,7 +28,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// As the wire and the events write it.
+    /// Returns the name used on the wire and in events.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Role::Primary => "master",
@@ -37,15 +37,15 @@ impl Role {
     }
 }
 
-/// What a reply on a command link answers.
+/// The request that a reply on a command link belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Ping,
     Info,
     Publish,
     AskDown,
-    HandOver,
-    WhoIsPrimary,
+    Switchover,
+    QueryPrimary,
     /// Reads the own vote of a sentinel that has requested a vote without authenticating.
     VerifyCandidate,
     /// AUTH with a sentinel that has rejected a hello message.
@@ -59,18 +59,18 @@ pub(crate) enum Purpose {
 pub(crate) struct Link {
     /// The connection, being opened or open.
     pub(crate) id: Option<LinkId>,
-    /// True once it is open.
+    /// Whether the connection is established.
     pub(crate) up: bool,
-    /// What the coming replies answer, oldest first.
+    /// The requests that await a reply, oldest first.
     pub(crate) pending: VecDeque<Purpose>,
-    /// Our own host as the other end sees it, told in hellos.
+    /// The local host address of the connection, which is announced in hello messages.
     pub(crate) local_host: String,
     pub(crate) connected_at: Millis,
     pub(crate) last_activity: Millis,
 }
 
 impl Link {
-    /// Forgets the connection; what was pending will not be answered.
+    /// Clears the connection and discards its pending requests.
     pub(crate) fn clear(&mut self) -> Option<LinkId> {
         self.up = false;
         self.pending.clear();
@@ -78,7 +78,7 @@ impl Link {
     }
 }
 
-/// How far a replica has been moved to the promoted one.
+/// The progress of reconfiguring a replica to replicate from the promoted one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Reconf {
     #[default]
@@ -88,110 +88,110 @@ pub(crate) enum Reconf {
     Done,
 }
 
-/// What only replicas have.
+/// The state that is specific to a replica.
 #[derive(Debug)]
-pub(crate) struct ReplicaFacts {
+pub(crate) struct ReplicaState {
     pub(crate) priority: u64,
     pub(crate) offset: u64,
-    /// The `master_host` and `master_port` it reports.
+    /// The `master_host` and `master_port` that the replica reports.
     pub(crate) follows: Option<HostPort>,
     pub(crate) link_up: bool,
-    /// Milliseconds the link to its primary has been down; `None` if it never was up.
+    /// How long the link to the primary has been down, or `None` if it has never been up.
     pub(crate) link_down_for: Option<Millis>,
-    /// `replica_announced`: false hides it from clients.
+    /// `replica_announced`. If false, the replica is hidden from clients.
     pub(crate) announced: bool,
     pub(crate) reconf: Reconf,
-    /// When what it follows, or its role, last changed.
+    /// The time at which the replica's primary or role last changed.
     pub(crate) conf_changed_at: Millis,
-    /// It was the group's primary, and has not said since that it follows anybody.
+    /// Whether the instance was the group's primary and has not reported the replica role since.
     pub(crate) was_primary: bool,
-    /// When it was last told to follow for that.
-    pub(crate) deposed_at: Option<Millis>,
+    /// The time at which the instance was last sent SLAVEOF as a stale primary.
+    pub(crate) demoted_at: Option<Millis>,
 }
 
-/// What only sentinels have.
+/// The state that is specific to another sentinel.
 #[derive(Debug, Default)]
-pub(crate) struct SentinelFacts {
-    /// It told us that the primary is down for it too.
-    pub(crate) says_down: bool,
-    pub(crate) last_answer: Option<Millis>,
-    pub(crate) last_asked: Option<Millis>,
-    /// Whom it voted for, and in which epoch.
+pub(crate) struct SentinelState {
+    /// Whether the sentinel reported the primary as down.
+    pub(crate) reports_down: bool,
+    pub(crate) last_reply: Option<Millis>,
+    pub(crate) last_queried: Option<Millis>,
+    /// The candidate that the sentinel voted for in `leader_epoch`.
     pub(crate) leader: Option<RunId>,
     pub(crate) leader_epoch: u64,
-    /// The epoch of its configuration and the highest that it knows, by its last hello.
+    /// The configuration epoch and current epoch in the sentinel's last hello message.
     pub(crate) epochs: Option<(u64, u64)>,
-    /// In which epoch it names another primary than we do, and since when.
+    /// The epoch for which the sentinel reports a different primary, and the time at which this was first seen.
     pub(crate) disputes: Option<(u64, Millis)>,
-    /// What it last said of the primary, being asked, and when.
-    pub(crate) word: Option<(Word, Millis)>,
+    /// The sentinel's last reply to a query about the primary, and its time.
+    pub(crate) word: Option<(PrimaryView, Millis)>,
 }
 
-/// The kind of an instance with what only that kind has.
+/// The kind of an instance, with the state that is specific to that kind.
 #[derive(Debug)]
 pub(crate) enum Kind {
     Primary,
-    Replica(ReplicaFacts),
-    Sentinel(SentinelFacts),
+    Replica(ReplicaState),
+    Sentinel(SentinelState),
 }
 
-/// One instance.
+/// A monitored instance.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) kind: Kind,
-    /// The name of its group.
+    /// The name of the instance's group.
     pub(crate) group: String,
     pub(crate) address: HostPort,
     pub(crate) run_id: Option<RunId>,
     pub(crate) command: Link,
     pub(crate) subscription: Link,
     pub(crate) last_reconnect: Option<Millis>,
-    /// When an open link was last closed by the other end.
+    /// The time at which the peer last closed an open link.
     pub(crate) closed_at: Millis,
-    /// True after an attempt to connect failed, until one succeeds: nobody is there.
+    /// Whether the last connection attempt failed.
     pub(crate) refused: bool,
-    /// When its machine first and last said that nobody listens, since a link was open.
-    pub(crate) deserted: Option<(Millis, Millis)>,
-    /// The oldest ping that has no valid answer.
+    /// The times of the first and last refused connection since a link was last open.
+    pub(crate) refused_between: Option<(Millis, Millis)>,
+    /// The send time of the oldest PING without a valid reply.
     pub(crate) unanswered_ping: Option<Millis>,
     pub(crate) last_ping: Millis,
-    /// Last valid answer to a ping: the instance can serve, or will soon.
+    /// The time of the last valid reply to PING, which shows that the instance can serve or will soon.
     pub(crate) last_available: Millis,
-    /// Last answer of any kind to a ping.
+    /// The time of the last reply of any kind to PING.
     pub(crate) last_pong: Millis,
     pub(crate) last_publish: Option<Millis>,
     pub(crate) last_hello: Millis,
     pub(crate) down_since: Option<Millis>,
-    /// When it last stopped being down, or this process woke up.
+    /// The time at which the instance last recovered, or this process resumed after a pause.
     pub(crate) up_since: Option<Millis>,
     pub(crate) script_kill_sent: bool,
-    /// When the INFO was asked for that was answered last: what it says is no older.
+    /// The request time of the last answered INFO. The reported data is at least this recent.
     pub(crate) info_at: Option<Millis>,
     pub(crate) info_sent: Option<Millis>,
     pub(crate) info: Vec<u8>,
-    /// For how long its process had run then.
+    /// The uptime in the last INFO.
     pub(crate) uptime_seconds: Option<u64>,
-    /// The histories it holds, the present one first, as INFO last gave them.
+    /// The replication IDs in the last INFO, current ID first.
     pub(crate) replids: Vec<RunId>,
-    /// The first offset at which the second of them is another's, if it has one.
+    /// The first offset that is not shared with the secondary replication ID, if there is one.
     pub(crate) second_repl_offset: Option<u64>,
-    /// The replica group that its data belongs to and the newest epoch of that which it has seen; only Redoubt tells.
-    pub(crate) kin: Option<RunId>,
+    /// The ID of the replication group that the instance's data belongs to. Only Redoubt reports this and `epoch`.
+    pub(crate) group_id: Option<RunId>,
     pub(crate) epoch: Option<u64>,
-    /// Sum of the keys of all databases, and the stream offset, as INFO last gave them.
+    /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
     pub(crate) stream_offset: u64,
     pub(crate) loading: bool,
-    /// Since when it has been loading after a restart that was noticed.
+    /// The time since which the instance has been loading after a detected restart.
     pub(crate) reloads_since: Option<Millis>,
     pub(crate) role: Role,
     pub(crate) role_since: Millis,
-    /// Whom a primary says to follow.
+    /// For a primary that reports the replica role, the server that it replicates from.
     pub(crate) successor: Option<HostPort>,
 }
 
 impl Instance {
-    /// An instance seen at `now` for the first time; it counts as available until proven down.
+    /// Creates an instance first seen at `now`. It is considered available until it is detected as down.
     pub(crate) fn new(kind: Kind, group: &str, address: HostPort, now: Millis) -> Instance {
         let role = if matches!(kind, Kind::Primary) { Role::Primary } else { Role::Replica };
         Instance {
@@ -204,7 +204,7 @@ impl Instance {
             last_reconnect: None,
             closed_at: now,
             refused: false,
-            deserted: None,
+            refused_between: None,
             unanswered_ping: None,
             last_ping: now,
             last_available: now,
@@ -220,7 +220,7 @@ impl Instance {
             uptime_seconds: None,
             replids: Vec::new(),
             second_repl_offset: None,
-            kin: None,
+            group_id: None,
             epoch: None,
             keys: 0,
             stream_offset: 0,
@@ -232,21 +232,20 @@ impl Instance {
         }
     }
 
-    /// True for another sentinel.
+    /// Returns whether the instance is another sentinel.
     pub(crate) fn is_sentinel(&self) -> bool {
         matches!(self.kind, Kind::Sentinel(_))
     }
 
-    /// True for the primary of its group.
+    /// Returns whether the instance is the primary of its group.
     pub(crate) fn is_primary(&self) -> bool {
         matches!(self.kind, Kind::Primary)
     }
 
-    /// Since when the instance has given no sign of life; `None` if it is not silent. A ping without
-    /// answer counts from when it was sent. A lost connection counts from the last answer if nobody
-    /// is there to connect to, otherwise from the loss: an instance that merely dropped its clients
-    /// answers again within milliseconds.
-    pub(crate) fn silent_since(&self) -> Option<Millis> {
+    /// Returns the time since which the instance has been unresponsive, or `None` if it is responsive. An unanswered
+    /// PING counts from its send time. A lost connection counts from the last reply if reconnecting fails, and
+    /// otherwise from the disconnection: an instance that only dropped its clients replies again within milliseconds.
+    pub(crate) fn unresponsive_since(&self) -> Option<Millis> {
         let lost = if self.refused {
             self.last_available
         } else {
@@ -255,44 +254,44 @@ impl Instance {
         self.unanswered_ping.or_else(|| self.disconnected().then_some(lost))
     }
 
-    /// True if its process has ended: its links were closed, and twice, some time apart, nobody listened. One that
-    /// drops its clients, or has too many, listens all the same.
-    pub(crate) fn has_ended(&self) -> bool {
+    /// Returns whether the process has exited: its links are closed, and two connection attempts some time apart were
+    /// refused. A server that drops its clients, or has too many, still listens.
+    pub(crate) fn has_exited(&self) -> bool {
         let is_sure = |(first, last): (Millis, Millis)| last.since(first) >= ENDED_APART;
-        !self.command.up && !self.subscription.up && self.deserted.is_some_and(is_sure)
+        !self.command.up && !self.subscription.up && self.refused_between.is_some_and(is_sure)
     }
 
-    /// True if a link that this kind needs is missing.
+    /// Returns whether a link that this kind of instance needs is down.
     pub(crate) fn disconnected(&self) -> bool {
         !self.command.up || (!self.is_sentinel() && !self.subscription.up)
     }
 
-    /// The facts of a replica.
-    pub(crate) fn replica(&self) -> Option<&ReplicaFacts> {
+    /// Returns the replica-specific state, if the instance is a replica.
+    pub(crate) fn replica(&self) -> Option<&ReplicaState> {
         match &self.kind {
             Kind::Replica(facts) => Some(facts),
             _ => None,
         }
     }
 
-    /// The facts of a replica, to change.
-    pub(crate) fn replica_mut(&mut self) -> Option<&mut ReplicaFacts> {
+    /// Returns the replica-specific state mutably, if the instance is a replica.
+    pub(crate) fn replica_mut(&mut self) -> Option<&mut ReplicaState> {
         match &mut self.kind {
             Kind::Replica(facts) => Some(facts),
             _ => None,
         }
     }
 
-    /// The facts of a sentinel.
-    pub(crate) fn peer(&self) -> Option<&SentinelFacts> {
+    /// Returns the sentinel-specific state, if the instance is a sentinel.
+    pub(crate) fn peer(&self) -> Option<&SentinelState> {
         match &self.kind {
             Kind::Sentinel(facts) => Some(facts),
             _ => None,
         }
     }
 
-    /// The facts of a sentinel, to change.
-    pub(crate) fn peer_mut(&mut self) -> Option<&mut SentinelFacts> {
+    /// Returns the sentinel-specific state mutably, if the instance is a sentinel.
+    pub(crate) fn peer_mut(&mut self) -> Option<&mut SentinelState> {
         match &mut self.kind {
             Kind::Sentinel(facts) => Some(facts),
             _ => None,
@@ -300,10 +299,10 @@ impl Instance {
     }
 }
 
-impl ReplicaFacts {
-    /// A replica that has reported nothing yet.
-    pub(crate) fn new(now: Millis) -> ReplicaFacts {
-        ReplicaFacts {
+impl ReplicaState {
+    /// Creates the state of a replica that has not reported anything yet.
+    pub(crate) fn new(now: Millis) -> ReplicaState {
+        ReplicaState {
             priority: 100,
             offset: 0,
             follows: None,
@@ -313,7 +312,7 @@ impl ReplicaFacts {
             reconf: Reconf::None,
             conf_changed_at: now,
             was_primary: false,
-            deposed_at: None,
+            demoted_at: None,
         }
     }
 }

@@ -1,21 +1,19 @@
-//! Sentinel as a state machine without I/O, compatible with stock sentinels, servers and clients.
+//! Sentinel as a state machine without I/O, compatible with Redis sentinels, servers and clients.
 //!
-//! [`Sentinel`] takes events with their time and gives back actions to perform in order; a driver
-//! owns sockets, clock and disk, and the simulator runs the same machine by the thousand. How the
-//! protocol works, what is stricter than stock, and why, is in this crate's `README.md`.
+//! [`Sentinel`] receives timestamped events and returns actions to perform in order. A driver owns the sockets, clock
+//! and disk, and the simulator runs thousands of instances of the same state machine. This crate's `README.md`
+//! describes the protocol, and where and why it is stricter than in Redis.
 
 mod action;
 mod choose;
 mod command;
 mod config;
-mod deposed;
 mod dispute;
 mod down;
+mod external_switchover;
 mod failover;
 mod group;
 mod guard;
-mod handover;
-mod heir;
 mod hello;
 mod info;
 mod instance;
@@ -28,20 +26,22 @@ mod persist;
 mod scripts;
 mod setting;
 mod settings;
+mod stale_primary;
 pub mod start;
 mod switch;
+mod switchover;
+mod tilt;
 mod unverified;
 mod vote;
-mod waking;
 
 pub use action::{Action, ClientId, Event, Level, LinkId, Reply, ScriptId};
-pub use command::{ServerFacts, handles, subcommand_names};
+pub use command::{ServerInfo, handles, subcommand_names};
 pub use config::{Config, ConfigError, GroupConfig, Line, State};
-pub use handover::Handover;
 pub use hello::{HELLO_CHANNEL, Hello};
 pub use machine::{Options, Sentinel};
 pub use scripts::ScriptEnd;
 pub use settings::{GroupSettings, Periods, Settings};
+pub use switchover::SwitchoverStatus;
 
 #[cfg(test)]
 mod tests;

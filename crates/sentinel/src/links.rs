@@ -1,41 +1,41 @@
-//! The connections to instances: opening, the periodic commands, and the replies.
+//! Manages the connections to instances: connecting, periodic commands and replies.
 //!
-//! A primary or replica has a command link and a link subscribed to the hello channel; another
-//! sentinel has a command link. Replies come back in the order of the commands, so each link keeps
-//! what its coming replies answer. A link is retried every ping period or more often, and closed by us when it is
-//! old enough and silent.
+//! A primary or replica has a command link and a link that is subscribed to the hello channel. Another sentinel has
+//! only a command link. Replies arrive in request order, so each link has a queue of its pending requests. A failed
+//! link is retried at least once per ping period. An unresponsive link is closed once it has reached a minimum age.
 
 use crate::action::{Action, Level, LinkId, Reply};
 use crate::hello::{HELLO_CHANNEL, Hello};
-use crate::instance::{ENDED_APART, InstanceId, Link, PENDING_MAX, Purpose, Reconf, ReplicaFacts};
+use crate::instance::{ENDED_APART, InstanceId, Link, PENDING_MAX, Purpose, Reconf, ReplicaState};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
 
-/// So many pauses between two tries to open a link fit into `down-after-milliseconds`, or more.
+/// The minimum number of connection attempts within `down-after-milliseconds`.
 const RETRIES_PER_DOWN_AFTER: u64 = 5;
-/// How long a link may take to open, at least and at most; in between it is half of `down-after-milliseconds`. The
-/// system asks a host that does not answer ever more seldom, and would notice late that it is there again.
+/// The lower and upper bounds of the connect timeout, which is otherwise half of `down-after-milliseconds`. The kernel
+/// backs off exponentially for an unresponsive host, and would detect its recovery late.
 const OPENING_MAX_MS: [u64; 2] = [500, 3_000];
-/// A link to an instance that is down is given up when it is so old. A process that stands still gets no more new ones.
+/// The minimum age at which a link to an instance that is down is closed. It limits the rate of new connections to a
+/// stalled process.
 const DOWN_LINK_AGE_MIN: Millis = Millis(3_000);
 /// INFO period of a replica whose primary is down or being replaced, or whose link is down.
 pub const INFO_PERIOD_ALERT_MS: u64 = 1_000;
-/// INFO period of a replica that is being moved to the promoted one.
+/// INFO period of a replica that is being reconfigured to replicate from the promoted one.
 pub const INFO_PERIOD_MOVING_MS: u64 = 250;
 /// INFO period of the replica that is being promoted.
 pub const INFO_PERIOD_PROMOTION_MS: u64 = 100;
-/// Silent publish periods after which a subscription is opened anew.
+/// The number of publish periods without a message after which a subscription is reconnected.
 pub const SILENT_PUBLISH_PERIODS_MAX: u64 = 3;
 
 impl Sentinel {
-    /// Opens missing links, closes silent ones, sends what is due.
+    /// Closes unresponsive links, opens missing ones and sends the periodic commands that are due.
     pub(crate) fn tend_links(&mut self, id: InstanceId, now: Millis) {
-        self.close_silent_links(id, now);
+        self.close_unresponsive_links(id, now);
         self.reconnect(id, now);
         self.send_periodic(id, now);
     }
 
-    /// A link was closed, or could not be opened. A lost one is opened anew at once.
+    /// Handles a link that was closed or could not be opened. A lost link is reconnected immediately.
     pub(crate) fn link_closed(&mut self, id: InstanceId, link: LinkId, now: Millis) {
         let is_command = self.at(id).command.id == Some(link);
         let state = self.link_mut(id, is_command);
@@ -62,10 +62,11 @@ impl Sentinel {
         if !wants_command && !wants_subscription {
             return;
         }
-        // Several tries within `down-after`: a server that starts a moment after its sentinel is not
-        // to be called down for having refused the first.
+        // Retry several times within `down-after`, so that a server that starts just after its sentinel is not marked
+        // as down because it refused the first attempt.
         let pause = self.periods.ping.min(Millis(self.down_after(id).0 / RETRIES_PER_DOWN_AFTER));
-        let is_in_doubt = instance.deserted.is_some() && !instance.has_ended() && self.is_fast(id);
+        let is_in_doubt =
+            instance.refused_between.is_some() && !instance.has_exited() && self.is_fast(id);
         let pause = if is_in_doubt { ENDED_APART } else { pause };
         if instance.last_reconnect.is_some_and(|last| now.since(last) < pause) {
             return;
@@ -89,10 +90,10 @@ impl Sentinel {
         link
     }
 
-    /// A link is open: authenticate, say who we are, and ask or subscribe at once.
+    /// Handles an established link: authenticates, sets the client name, then queries or subscribes.
     pub(crate) fn link_opened(&mut self, id: InstanceId, link: LinkId, host: &str, now: Millis) {
         let is_command = self.at(id).command.id == Some(link);
-        (self.at_mut(id).refused, self.at_mut(id).deserted) = (false, None);
+        (self.at_mut(id).refused, self.at_mut(id).refused_between) = (false, None);
         let state = self.link_mut(id, is_command);
         state.up = true;
         host.clone_into(&mut state.local_host);
@@ -112,10 +113,10 @@ impl Sentinel {
             self.send_ping(id, now);
             self.request_info(id, now);
             if self.at(id).is_sentinel() {
-                // One of the two may have missed a failover while they did not hear each other.
+                // Either sentinel may have missed a failover while they were disconnected.
                 self.send_hello(id, now);
                 let group = self.at(id).group.clone();
-                self.ask_who_is_primary(&group);
+                self.query_primary(&group);
             }
         } else {
             let subscribe = self.command_name(id, "SUBSCRIBE");
@@ -169,7 +170,7 @@ impl Sentinel {
         self.send_on(id, is_command, why, command);
     }
 
-    /// A reply came on one of the links.
+    /// Handles a reply on one of the links.
     pub(crate) fn reply_arrived(
         &mut self,
         id: InstanceId,
@@ -184,7 +185,8 @@ impl Sentinel {
                 let text = text.to_vec();
                 self.hello_arrived(&text, now);
             } else if matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH")) {
-                // It hears nothing. Without it the instance counts as disconnected, which tells the user.
+                // The subscription receives nothing. Closing it shows the instance as disconnected, which alerts the
+                // user.
                 self.drop_link(link);
             }
             return;
@@ -198,10 +200,10 @@ impl Sentinel {
                 self.pong_arrived(id, reply, now);
             }
             Some(Purpose::Info) => self.info_arrived(id, reply, now),
-            Some(Purpose::AskDown) => self.down_answer_arrived(id, reply, now),
-            Some(Purpose::HandOver) => self.hand_over_answered(id, reply, now),
-            Some(Purpose::WhoIsPrimary) => self.primary_told(id, reply, now),
-            Some(Purpose::VerifyCandidate) => self.candidate_answered(id, reply, now),
+            Some(Purpose::AskDown) => self.down_reply_arrived(id, reply, now),
+            Some(Purpose::Switchover) => self.handle_switchover_reply(id, reply, now),
+            Some(Purpose::QueryPrimary) => self.primary_reply_arrived(id, reply, now),
+            Some(Purpose::VerifyCandidate) => self.candidate_replied(id, reply, now),
             Some(Purpose::Publish) => match reply {
                 Reply::Error(text) if text.starts_with("NOAUTH") => {
                     self.authenticate_on_request(id);
@@ -216,7 +218,7 @@ impl Sentinel {
                 }
             }
             Some(Purpose::Ignored) => {}
-            // A reply nobody asked for: the stream cannot be trusted any longer.
+            // An unsolicited reply means that the connection is out of sync.
             None => self.drop_link(link),
         }
     }
@@ -277,7 +279,7 @@ impl Sentinel {
             return Millis(INFO_PERIOD_PROMOTION_MS);
         }
         let moving =
-            |facts: &ReplicaFacts| matches!(facts.reconf, Reconf::Sent(_) | Reconf::InProgress);
+            |facts: &ReplicaState| matches!(facts.reconf, Reconf::Sent(_) | Reconf::InProgress);
         if instance.replica().is_some_and(moving) {
             return Millis(INFO_PERIOD_MOVING_MS);
         }
@@ -287,8 +289,8 @@ impl Sentinel {
             || self.at(group.primary).down_since.is_some();
         let detached =
             instance.replica().is_some_and(|facts| facts.link_down_for != Some(Millis(0)));
-        // A primary is always asked often: were it lost before it names a replica, that could not be
-        // promoted, and it may hand its role over by itself. Stock learns of both up to ten seconds late.
+        // Always poll a primary frequently: a replica cannot be promoted unless the primary has listed it, and the
+        // primary may start a switchover. Redis detects both up to 10 s late.
         if instance.is_primary() || alert || detached {
             Millis(INFO_PERIOD_ALERT_MS).min(self.periods.info)
         } else {
@@ -296,7 +298,7 @@ impl Sentinel {
         }
     }
 
-    /// The silence after which an instance counts as down: its group's setting.
+    /// Returns how long an instance may be unresponsive before it is down, as set for its group.
     pub(crate) fn down_after(&self, id: InstanceId) -> Millis {
         let group = self.groups.get(&self.at(id).group);
         group.map_or(self.periods.default_down_after, |group| group.settings.down_after)
@@ -311,7 +313,7 @@ impl Sentinel {
         }
     }
 
-    /// Asks a primary or replica for INFO unless an answer is already on its way.
+    /// Requests INFO from a primary or replica, unless a request is already pending.
     pub(crate) fn request_info(&mut self, id: InstanceId, now: Millis) {
         let instance = self.at(id);
         if instance.is_sentinel() || instance.command.pending.contains(&Purpose::Info) {
@@ -323,7 +325,7 @@ impl Sentinel {
         }
     }
 
-    /// Publishes our hello on an instance. The time is noted now and again when it is confirmed.
+    /// Publishes this sentinel's hello message on an instance. The time is recorded now and again on confirmation.
     pub(crate) fn send_hello(&mut self, id: InstanceId, now: Millis) {
         let instance = self.at(id);
         let (Some(group), Some(primary)) =
@@ -334,7 +336,7 @@ impl Sentinel {
         let announced = &self.settings.announce_ip;
         let local = &instance.command.local_host;
         let host = if announced.is_empty() { local } else { announced };
-        let primary = self.told(&primary);
+        let primary = self.announced_address(&primary);
         let hello = Hello {
             sender: HostPort::new(host.clone(), self.announced_port()),
             id: self.my_id,
@@ -350,12 +352,12 @@ impl Sentinel {
         }
     }
 
-    /// The port that our hellos carry.
+    /// Returns the port that is announced in hello messages.
     pub(crate) fn announced_port(&self) -> u16 {
         if self.settings.announce_port == 0 { self.port } else { self.settings.announce_port }
     }
 
-    /// Publishes our hello everywhere at once: the configuration has changed.
+    /// Publishes a hello message on all members of a group immediately, after a configuration change.
     pub(crate) fn send_hello_to_all(&mut self, name: &str, now: Millis) {
         let members = self.groups.get(name).map(crate::group::Group::members).unwrap_or_default();
         for id in members {
@@ -363,13 +365,13 @@ impl Sentinel {
         }
     }
 
-    fn close_silent_links(&mut self, id: InstanceId, now: Millis) {
+    fn close_unresponsive_links(&mut self, id: InstanceId, now: Millis) {
         let instance = self.at(id);
         let half = Millis(self.down_after(id).0 / 2);
         let [least, most] = OPENING_MAX_MS;
         let opening_max = Millis(half.0.clamp(least, most));
         let is_late = instance.last_reconnect.is_some_and(|at| now.since(at) > opening_max);
-        // One that is down may be behind a cut, where the system sends again ever more seldom what waits in a connection.
+        // An instance that is down may be partitioned, and TCP retransmissions on its link back off exponentially.
         let is_down = instance.down_since.is_some();
         let age_min = if is_down { DOWN_LINK_AGE_MIN } else { Millis(u64::MAX) };
         let age_min = age_min.min(self.periods.min_link_reconnect);
@@ -380,16 +382,16 @@ impl Sentinel {
         let quiet =
             is_down && unanswered || now.since(instance.subscription.last_activity) > quiet_max;
         let hangs = |link: &Link| !link.up && is_late;
-        let is_given_up = |link: &Link, is_silent: bool| hangs(link) || old(link) && is_silent;
-        let command = instance.command.id.filter(|_| is_given_up(&instance.command, unanswered));
+        let should_close = |link: &Link, is_silent: bool| hangs(link) || old(link) && is_silent;
+        let command = instance.command.id.filter(|_| should_close(&instance.command, unanswered));
         let subscription =
-            instance.subscription.id.filter(|_| is_given_up(&instance.subscription, quiet));
+            instance.subscription.id.filter(|_| should_close(&instance.subscription, quiet));
         for link in [command, subscription].into_iter().flatten() {
             self.drop_link(link);
         }
     }
 
-    /// Sends a command on the command link. False if it is not open.
+    /// Sends a command on the command link. Returns false if the link is not open.
     pub(crate) fn send(&mut self, id: InstanceId, why: Purpose, command: Vec<Vec<u8>>) -> bool {
         self.send_on(id, true, why, command)
     }
@@ -415,7 +417,7 @@ impl Sentinel {
         if is_command { &mut instance.command } else { &mut instance.subscription }
     }
 
-    /// What the instance calls a command: servers may have renamed it, sentinels never do.
+    /// Returns the instance's name for a command. Servers may have renamed commands; sentinels never do.
     pub(crate) fn command_name(&self, id: InstanceId, command: &str) -> Vec<u8> {
         let instance = self.at(id);
         let group = self.groups.get(&instance.group).filter(|_| !instance.is_sentinel());
@@ -423,10 +425,11 @@ impl Sentinel {
     }
 }
 
-/// The payload of a message on the hello channel.
+/// Returns the payload of a message on the hello channel.
 fn hello_of(reply: &Reply) -> Option<&[u8]> {
     let Reply::Array(items) = reply else { return None };
     let [kind, channel, payload] = items.as_slice() else { return None };
-    let ours = kind.as_bytes()? == b"message" && channel.as_bytes()? == HELLO_CHANNEL.as_bytes();
-    payload.as_bytes().filter(|_| ours)
+    let is_hello =
+        kind.as_bytes()? == b"message" && channel.as_bytes()? == HELLO_CHANNEL.as_bytes();
+    payload.as_bytes().filter(|_| is_hello)
 }

@@ -1,18 +1,19 @@
-//! The sentinel as a state machine: what goes in, what comes out, and who owns which instance.
+//! The sentinel state machine: its inputs, its outputs and the ownership of instances.
 //!
-//! Inputs are `handle_*` calls with the time of the event; outputs are the actions of
-//! [`Sentinel::poll_action`], to be performed strictly in order, and the time of the next
-//! [`Sentinel::handle_timeout`]. No clock, socket, disk or random source is read, and all maps are
-//! ordered: the same inputs and seed give the same outputs, byte for byte.
+//! Inputs are `handle_*` calls with the time of the event. Outputs are the actions of [`Sentinel::poll_action`], which
+//! must be performed strictly in order, and the deadline for the next [`Sentinel::handle_timeout`]. The state machine
+//! accesses no clock, socket, disk or system random source, and all maps are ordered, so the same inputs and seed
+//! produce identical outputs.
 //!
-//! Invariants: an [`InstanceId`] held by a group is in `instances`; a [`LinkId`] in `links` is the
-//! `id` of exactly one link of that instance; a vote or an epoch that leaves in an action has a
-//! `Persist` before it.
+//! Invariants:
+//! - An [`InstanceId`] held by a group is in `instances`.
+//! - A [`LinkId`] in `links` is the `id` of exactly one link of that instance.
+//! - A `Persist` precedes every action that contains a new vote or epoch.
 
 use crate::action::{Action, Event, Level, LinkId, Reply};
 use crate::config::{Config, GroupConfig};
 use crate::group::{Group, MEMBERS_MAX, Reboot};
-use crate::instance::{ENDED_APART, Instance, InstanceId, Kind, ReplicaFacts, SentinelFacts};
+use crate::instance::{ENDED_APART, Instance, InstanceId, Kind, ReplicaState, SentinelState};
 use crate::names::Names;
 use crate::scripts::Job;
 use crate::settings::{Periods, Settings};
@@ -21,24 +22,23 @@ use base::{HostPort, Millis, RunId};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
-/// The shortest time between two turns of the timers.
+/// The minimum interval between timer ticks.
 pub const TICK_MIN_MS: u64 = 50;
-/// The random part of it, which keeps several sentinels from acting in step.
+/// The random jitter added to the tick interval, which keeps sentinels from acting in lockstep.
 pub const TICK_SPREAD_MS: u64 = 50;
 
-/// What a machine starts from.
+/// The initial options of a state machine.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The configuration with the remembered state.
+    /// The configuration, including the saved state.
     pub config: Config,
-    /// What host names of the configuration stand for, as far as that is known.
+    /// The already resolved addresses of hostnames in the configuration.
     pub names: Vec<(String, IpAddr)>,
     /// The port this sentinel listens on.
     pub port: u16,
-    /// This sentinel's own password: sent to other sentinels where `sentinel-pass` is not set, as
-    /// stock does.
+    /// This sentinel's own password. As in Redis, it is sent to other sentinels if `sentinel-pass` is not set.
     pub own_password: Vec<u8>,
-    /// Whether the script at a path can be run; without this, all can.
+    /// Checks whether the script at a path is executable. If `None`, all scripts are accepted.
     pub can_run: Option<fn(&[u8]) -> bool>,
 }
 
@@ -57,7 +57,7 @@ pub struct Sentinel {
     pub(crate) links: BTreeMap<LinkId, InstanceId>,
     pub(crate) names: Names,
     pub(crate) actions: VecDeque<Action>,
-    /// Calls of scripts that wait or run, the oldest first.
+    /// Queued and running scripts, oldest first.
     pub(crate) scripts: VecDeque<Job>,
     pub(crate) random: Random,
     pub(crate) simulate_failure: u8,
@@ -66,16 +66,16 @@ pub struct Sentinel {
     pub(crate) next_tick: Millis,
     /// When the timers last ran.
     pub(crate) last_tick: Millis,
-    /// Since when silence is judged afresh, if some of it cannot be judged yet.
+    /// The start of TILT mode, while it lasts.
     pub(crate) tilt_since: Option<Millis>,
-    /// Since when it is not known whether there are other primaries by now.
+    /// The time since which the known primaries have been unconfirmed, after a pause or a server start.
     pub(crate) woke_at: Option<Millis>,
-    /// The last `Persist` failed; tried again at this time, and no vote is given until it works.
+    /// The retry time of a failed `Persist`. No vote is granted until a retry succeeds.
     pub(crate) unsaved: Option<Millis>,
 }
 
 impl Sentinel {
-    /// A sentinel that starts at `now`; all its chance comes from `random`.
+    /// Creates a sentinel that starts at `now`. `random` is its only source of randomness.
     pub fn new(options: Options, random: Random, now: Millis) -> Sentinel {
         let mut random = random;
         let config = options.config;
@@ -115,54 +115,54 @@ impl Sentinel {
         sentinel
     }
 
-    /// This sentinel's identity.
+    /// Returns this sentinel's ID.
     pub fn my_id(&self) -> RunId {
         self.my_id
     }
 
-    /// The highest epoch this sentinel has seen.
+    /// Returns the highest epoch that this sentinel has seen.
     pub fn current_epoch(&self) -> u64 {
         self.current_epoch
     }
 
-    /// The primary of `group` as clients are told it, and the epoch of that knowledge.
+    /// Returns the primary of `group` as reported to clients, and the configuration epoch.
     pub fn primary_of(&self, group: &str) -> Option<(HostPort, u64)> {
         let epoch = self.groups.get(group)?.config_epoch;
-        Some((self.told(&self.current_address(group)?), epoch))
+        Some((self.announced_address(&self.current_address(group)?), epoch))
     }
 
-    /// The names of the monitored groups.
+    /// Returns the names of the monitored groups.
     pub fn group_names(&self) -> Vec<String> {
         self.groups.keys().cloned().collect()
     }
 
-    /// The connections to instances that this sentinel has or wants to have. O(instances).
-    pub fn links_wanted(&self) -> usize {
+    /// Returns the number of connections that this sentinel needs for its instances. O(instances).
+    pub fn links_needed(&self) -> usize {
         let links = |instance: &Instance| if instance.is_sentinel() { 1 } else { 2 };
         self.instances.values().map(links).sum()
     }
 
-    /// True while this sentinel leads, or tries to lead, a failover of `group`.
+    /// Returns whether this sentinel leads, or is a candidate to lead, a failover of `group`.
     pub fn failover_in_progress(&self, group: &str) -> bool {
         self.groups.get(group).is_some_and(|group| group.failover.is_some())
     }
 
-    /// The settings of the sentinel itself.
+    /// Returns the global settings of the sentinel.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The process logs no less than that, in the words of `loglevel`. SENTINEL CONFIG may say something else.
-    pub fn know_log_level(&mut self, word: &'static str) {
+    /// Sets the log level of the process, as a value of `loglevel`. SENTINEL CONFIG SET may change it later.
+    pub fn set_log_level(&mut self, word: &'static str) {
         self.settings.log_level = word;
     }
 
-    /// The next action to perform. O(1).
+    /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    /// When [`Sentinel::handle_timeout`] wants to be called next.
+    /// Returns the next deadline for [`Sentinel::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Millis> {
         let starts = self.groups.values().filter_map(|group| group.start_at);
         Some(starts.fold(self.next_tick, Millis::min))
@@ -170,7 +170,7 @@ impl Sentinel {
 
     /// Runs every timer that is due. O(instances).
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.forgive_own_sleep(now);
+        self.handle_pause(now);
         self.next_tick = now + Millis(TICK_MIN_MS + self.random.below(TICK_SPREAD_MS));
         self.last_tick = now;
         self.end_tilt(now);
@@ -185,47 +185,47 @@ impl Sentinel {
                 self.tend_links(id, now);
                 self.check_subjective(id, now);
             }
-            self.ask_who_is_primary(&name);
-            self.judge_reboot(&name, now);
-            self.confirm_heir(&name, now);
+            self.query_primary(&name);
+            self.check_reboot(&name, now);
+            self.confirm_switchover(&name, now);
             self.check_primary(&name, now);
             self.settle_disputes(&name, now);
         }
         self.tend_scripts(now);
     }
 
-    /// A connection that `Connect` asked for is open; `local_host` is our end of it.
+    /// Handles an established connection that `Connect` requested. `local_host` is its local address.
     pub fn handle_connected(&mut self, now: Millis, link: LinkId, local_host: &str) {
         match self.links.get(&link) {
             Some(&id) => self.link_opened(id, link, local_host, now),
-            // It was given up while its name was being looked up, when there was nothing to close yet.
+            // The link was dropped during name resolution, when there was no socket to close yet.
             None => self.actions.push_back(Action::Disconnect(link)),
         }
     }
 
-    /// A connection was closed by the other end, or could not be opened.
+    /// Handles a connection that was closed by the peer or could not be opened.
     pub fn handle_closed(&mut self, now: Millis, link: LinkId) {
         if let Some(id) = self.links.remove(&link) {
             self.link_closed(id, link, now);
         }
     }
 
-    /// As [`Sentinel::handle_closed`], for a connection that could not be opened since nobody listens there.
+    /// Like [`Sentinel::handle_closed`], for a connection that was refused because no process is listening.
     pub fn handle_refused(&mut self, now: Millis, link: LinkId) {
         if let Some(&id) = self.links.get(&link) {
             let instance = self.at_mut(id);
-            let first = instance.deserted.map_or(now, |(first, _)| first);
-            instance.deserted = Some((first, now));
+            let first = instance.refused_between.map_or(now, |(first, _)| first);
+            instance.refused_between = Some((first, now));
             if self.is_fast(id) {
-                // To try again, or to say that it is down.
-                let pause = if self.at(id).has_ended() { Millis(0) } else { ENDED_APART };
+                // Schedule a tick to retry, or to mark the instance as down.
+                let pause = if self.at(id).has_exited() { Millis(0) } else { ENDED_APART };
                 self.next_tick = self.next_tick.min(now + pause);
             }
         }
         self.handle_closed(now, link);
     }
 
-    /// A reply, or a pushed message, arrived on `link`.
+    /// Handles a reply or a push message on `link`.
     pub fn handle_reply(&mut self, now: Millis, link: LinkId, reply: &Reply) {
         if let Some(&id) = self.links.get(&link) {
             self.reply_arrived(id, link, reply, now);
@@ -237,42 +237,44 @@ impl Sentinel {
     }
 
     /// Announces an event that concerns no group.
-    pub(crate) fn tell(&mut self, level: Level, name: &'static str, text: String) {
+    pub(crate) fn emit(&mut self, level: Level, name: &'static str, text: String) {
         self.actions.push_back(Action::Announce(Event { level, name, text }));
     }
 
-    /// Announces an event of a group, whose user may want to be called for it.
+    /// Announces an event of a group. A warning also triggers the group's notification script.
     pub(crate) fn announce(&mut self, group: &str, level: Level, name: &'static str, text: String) {
         if level == Level::Warning {
             self.notify(group, name, &text);
         }
-        self.tell(level, name, text);
+        self.emit(level, name, text);
     }
 
-    /// Announces an event about an instance, which stands first in the message.
+    /// Announces an event whose message is the description of an instance.
     pub(crate) fn event(&mut self, level: Level, name: &'static str, id: InstanceId) {
         let (text, group) = (self.describe(id), self.at(id).group.clone());
         self.announce(&group, level, name, text);
     }
 
-    /// An instance as events write it: kind, name and address, then its primary.
+    /// Formats an instance for events: its kind, name and address, followed by its primary.
     pub(crate) fn describe(&self, id: InstanceId) -> String {
         let instance = self.at(id);
         let name = self.display_name(id);
         let kind = kind_word(instance);
-        let address = self.told(&instance.address).words();
+        let address = self.announced_address(&instance.address).words();
         if instance.is_primary() {
             return format!("{kind} {name} {address}");
         }
-        let primary = self.groups.get(&instance.group).map(|group| self.told_of(group.primary));
+        let primary =
+            self.groups.get(&instance.group).map(|group| self.announced_address_of(group.primary));
         let of = primary.map_or_else(String::new, |primary| primary.words());
         format!("{kind} {name} {address} @ {} {of}", instance.group)
     }
 
-    /// The name of an instance: its group's, its address, or its run id.
+    /// Returns the name of an instance: the group name for a primary, the address for a replica, or the run ID for a
+    /// sentinel.
     pub(crate) fn display_name(&self, id: InstanceId) -> String {
         let instance = self.at(id);
-        let address = || self.told(&instance.address).to_string();
+        let address = || self.announced_address(&instance.address).to_string();
         match instance.kind {
             Kind::Primary => instance.group.clone(),
             Kind::Replica(_) => address(),
@@ -293,19 +295,19 @@ impl Sentinel {
         self.next_id
     }
 
-    /// The primary of a group that clients and other sentinels are told of.
+    /// Returns the address of the primary that is reported to clients and other sentinels.
     pub(crate) fn current_address(&self, name: &str) -> Option<HostPort> {
         Some(self.at(self.groups.get(name)?.current_primary()).address.clone())
     }
 
-    /// Begins to monitor a group.
+    /// Starts monitoring a group.
     pub(crate) fn add_group(&mut self, config: GroupConfig, now: Millis) {
         let primary = self.add_instance(Kind::Primary, &config.name, config.primary, now);
         let mut group = Group::new(config.settings, primary);
         group.config_epoch = config.config_epoch;
         group.leader_epoch = config.leader_epoch;
-        // The primary may have been restarted while nobody looked, as this sentinel was.
-        group.reboot = (!config.replicas.is_empty()).then_some(Reboot::Judging(now));
+        // The primary may have restarted while this sentinel was not running.
+        group.reboot = (!config.replicas.is_empty()).then_some(Reboot::Checking(now));
         let name = config.name;
         self.groups.insert(name.clone(), group);
         for address in config.replicas {
@@ -340,7 +342,7 @@ impl Sentinel {
         id
     }
 
-    /// Adds a replica; `None` if it is known, is the primary, or there are too many.
+    /// Adds a replica. Returns `None` if it is already known, is the primary, or exceeds the limit.
     pub(crate) fn add_replica(
         &mut self,
         name: &str,
@@ -354,13 +356,13 @@ impl Sentinel {
         {
             return None;
         }
-        let kind = Kind::Replica(ReplicaFacts::new(now));
+        let kind = Kind::Replica(ReplicaState::new(now));
         let id = self.add_instance(kind, name, address.clone(), now);
         self.groups.get_mut(name)?.replicas.insert(address, id);
         Some(id)
     }
 
-    /// Adds another sentinel; `None` if its identity is known or there are too many.
+    /// Adds another sentinel. Returns `None` if its ID is already known or it exceeds the limit.
     pub(crate) fn add_peer(
         &mut self,
         name: &str,
@@ -372,20 +374,20 @@ impl Sentinel {
         if group.sentinels.contains_key(&run_id) || group.sentinels.len() >= MEMBERS_MAX {
             return None;
         }
-        let kind = Kind::Sentinel(SentinelFacts::default());
+        let kind = Kind::Sentinel(SentinelState::default());
         let id = self.add_instance(kind, name, address, now);
         self.at_mut(id).run_id = Some(run_id);
         self.groups.get_mut(name)?.sentinels.insert(run_id, id);
         Some(id)
     }
 
-    /// Forgets an instance and closes its links. The caller has taken it out of its group.
+    /// Removes an instance and closes its links. The caller must remove it from its group.
     pub(crate) fn remove_instance(&mut self, id: InstanceId) {
         self.close_links(id);
         self.instances.remove(&id);
     }
 
-    /// Closes whatever links an instance has.
+    /// Closes all links of an instance.
     pub(crate) fn close_links(&mut self, id: InstanceId) {
         let instance = self.at_mut(id);
         let open = [instance.command.clear(), instance.subscription.clear()];
@@ -408,7 +410,7 @@ impl Sentinel {
     }
 }
 
-/// The kind of an instance as events and flags write it.
+/// Returns the name of an instance's kind, as used in events and flags.
 pub(crate) fn kind_word(instance: &Instance) -> &'static str {
     match instance.kind {
         Kind::Primary => "master",

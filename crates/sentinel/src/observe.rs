@@ -1,8 +1,8 @@
-//! Acting on an INFO reply: new replicas, changed roles, finished promotions, strays brought back.
+//! Handles INFO replies: new replicas, role changes, completed promotions and misconfigured servers.
 //!
-//! A server that contradicts the configuration is corrected only after [`STRAY_PUBLISH_PERIODS`]
-//! hello periods, so that news of a later configuration, which would explain it, arrives first. A primary that
-//! was replaced does not get that long (`deposed.rs`).
+//! A server that contradicts the configuration is corrected only after [`STRAY_PUBLISH_PERIODS`] hello periods, so that
+//! a newer configuration that explains its state can arrive first. A stale primary is corrected sooner
+//! (`stale_primary.rs`).
 
 use crate::action::{Level, Reply};
 use crate::group::{Group, MEMBERS_MAX, Reboot, Step};
@@ -11,11 +11,11 @@ use crate::instance::{INFO_BYTES_MAX, Instance, InstanceId, Kind, Reconf, Role};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
 
-/// Hello periods that a server may contradict the configuration before it is corrected.
+/// The number of hello periods for which a server may contradict the configuration before it is corrected.
 pub const STRAY_PUBLISH_PERIODS: u64 = 4;
 
 impl Sentinel {
-    /// An instance answered INFO.
+    /// Handles an instance's reply to INFO.
     pub(crate) fn info_arrived(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let text = match reply {
             Reply::Bulk(bytes) => bytes.as_slice(),
@@ -30,7 +30,7 @@ impl Sentinel {
         (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
         instance.replids.clone_from(&report.replids);
         instance.second_repl_offset = report.second_repl_offset;
-        (instance.kin, instance.epoch) = (report.group, report.epoch);
+        (instance.group_id, instance.epoch) = (report.group, report.epoch);
         instance.stream_offset = report.primary_offset.unwrap_or(0);
         let group = instance.group.clone();
         if !report.loading {
@@ -45,7 +45,7 @@ impl Sentinel {
         self.note_role(id, &report, now);
         self.note_successor(id, &report, now);
         self.act_on_role(id, now);
-        self.judge_reboot(&group, now);
+        self.check_reboot(&group, now);
         self.advance_failover(&group, now);
     }
 
@@ -55,7 +55,7 @@ impl Sentinel {
         let known = instance.run_id.replace(new);
         let (primary, group) = (instance.is_primary(), instance.group.clone());
         if known.is_none() && report.epoch.is_none() && primary {
-            // Without epochs what a former primary wrote alone would look like more.
+            // Without epochs, a former primary with unreplicated writes would appear to be ahead.
             if let Some(group) = self.groups.get_mut(&group) {
                 group.reboot = None;
             }
@@ -66,13 +66,13 @@ impl Sentinel {
         let instance = self.at_mut(id);
         instance.reloads_since = report.loading.then_some(now);
         if let Some(facts) = instance.replica_mut() {
-            // That is what the process before this one held.
+            // The stored offset belongs to the previous process.
             facts.offset = 0;
         }
         self.event(Level::Notice, "+reboot", id);
-        self.forget_order(id, now);
+        self.abort_promotion(id, now);
         if primary && let Some(group) = self.groups.get_mut(&group) {
-            group.reboot = Some(Reboot::Judging(now));
+            group.reboot = Some(Reboot::Checking(now));
             let replicas: Vec<InstanceId> = group.replicas.values().copied().collect();
             for replica in replicas {
                 self.request_info(replica, now);
@@ -91,8 +91,8 @@ impl Sentinel {
                 continue;
             }
             self.learn_name(&address.host);
-            if self.is_asked(&address.host) {
-                // It may be known by its address; the answer brings the next look.
+            if self.is_resolving(&address.host) {
+                // The replica may be known by its IP address. The lookup result triggers another INFO.
                 continue;
             }
             if let Some(replica) = self.add_replica(&group, address.clone(), now) {
@@ -102,14 +102,14 @@ impl Sentinel {
         }
     }
 
-    /// A primary lists a replica by a name that may not be resolved: it is passed over, as in stock,
-    /// and the log says so once.
+    /// Ignores a replica that is listed by hostname while `resolve-hostnames` is disabled, as Redis does, and logs this
+    /// once.
     fn refuse_name(&mut self, group: &str, address: &HostPort) {
         let Some(group) = self.groups.get_mut(group) else { return };
         if group.refused.len() < MEMBERS_MAX && group.refused.insert(address.clone()) {
             let host = &address.host;
             let text = format!(
-                "Replica {address} is not monitored: '{host}' is a name, and resolve-hostnames is off"
+                "Cannot monitor replica {address}: '{host}' is a hostname and resolve-hostnames is off"
             );
             self.log(Level::Warning, text);
         }
@@ -139,7 +139,7 @@ impl Sentinel {
             return;
         }
         match instance.role {
-            Role::Primary => self.replica_says_primary(id, now),
+            Role::Primary => self.replica_reports_primary(id, now),
             Role::Replica => {
                 self.correct_followed(id, now);
                 self.note_reconfiguration(id);
@@ -147,20 +147,20 @@ impl Sentinel {
         }
     }
 
-    fn replica_says_primary(&mut self, id: InstanceId, now: Millis) {
+    fn replica_reports_primary(&mut self, id: InstanceId, now: Millis) {
         let name = self.at(id).group.clone();
         let Some(group) = self.groups.get(&name) else { return };
         if group.is_promoted(id) {
             let step = group.step();
-            if step == Some(Step::HandOver) {
-                self.write_down_role(id);
+            if step == Some(Step::Switchover) {
+                self.persist_role(id);
             }
-            if matches!(step, Some(Step::HandOver | Step::WaitPromotion)) {
+            if matches!(step, Some(Step::Switchover | Step::WaitPromotion)) {
                 self.promotion_seen(&name, id, now);
             }
             return;
         }
-        self.depose(&name, now);
+        self.demote_stale_primaries(&name, now);
         let Some(group) = self.groups.get(&name) else { return };
         let wait = Millis(self.periods.publish.0 * STRAY_PUBLISH_PERIODS);
         if self.primary_looks_sane(group, now)
@@ -196,7 +196,8 @@ impl Sentinel {
         }
     }
 
-    /// A replica told to follow the promoted one reports that it does, then that it is in sync.
+    /// Tracks the reconfiguration of a replica, which first reports the promoted server as its primary and then reports
+    /// its link as up.
     fn note_reconfiguration(&mut self, id: InstanceId) {
         let instance = self.at(id);
         let (Some(facts), Some(group)) = (instance.replica(), self.groups.get(&instance.group))
@@ -224,7 +225,7 @@ impl Sentinel {
         self.event(Level::Notice, event, id);
     }
 
-    /// True if the primary plainly is one: up, says so, and has said so lately.
+    /// Returns whether the primary is up and has recently reported the primary role.
     pub(crate) fn primary_looks_sane(&self, group: &Group, now: Millis) -> bool {
         let primary = self.at(group.primary);
         let fresh = Millis(self.periods.info.0 * 2);
@@ -234,7 +235,7 @@ impl Sentinel {
             && primary.info_at.is_some_and(|at| now.since(at) < fresh)
     }
 
-    /// True if the instance has not been down within the last `span`.
+    /// Returns whether the instance has been up for longer than `span`.
     fn reachable_for(&self, id: InstanceId, span: Millis, now: Millis) -> bool {
         let instance = self.at(id);
         instance.down_since.is_none()
@@ -243,7 +244,7 @@ impl Sentinel {
 }
 
 impl Group {
-    /// The address `followed` if it is the replica being promoted.
+    /// Returns `followed` if it is the address of the replica being promoted.
     fn promoted_or_none<'a>(&self, followed: &'a HostPort, of: &Sentinel) -> Option<&'a HostPort> {
         let promoted = self.failover.and_then(|failover| failover.promoted)?;
         of.is_same(&of.at(promoted).address, followed).then_some(followed)

@@ -1,8 +1,8 @@
-//! Acting on a hello of another sentinel: who watches with us, and whose configuration is newer.
+//! Handles hello messages from other sentinels: peer discovery and the adoption of newer configurations.
 //!
-//! A sentinel is its run id; its address is only where it was last seen. A hello with a known run
-//! id and another address moves the sentinel; a hello with another run id from a known address takes
-//! the place of whoever was there: its disk was replaced, or its state was lost.
+//! A sentinel is identified by its run ID, not by its address. A hello message with a known run ID and a new address
+//! updates the address. A message with a new run ID from a known address replaces the previous sentinel at that
+//! address, which has lost its disk or its state.
 
 use crate::action::Level;
 use crate::hello::Hello;
@@ -11,11 +11,11 @@ use crate::machine::Sentinel;
 use crate::scripts::Caller;
 use base::{HostPort, Millis, RunId};
 
-/// Epochs may not jump further than this at once: one corrupt message must not use them all up.
+/// The maximum increase of the epoch in one message, so that a corrupt message cannot exhaust the epochs.
 pub const EPOCH_JUMP_MAX: u64 = 1 << 32;
 
 impl Sentinel {
-    /// A hello came in, by the channel of an instance or by PUBLISH.
+    /// Handles a hello message received through an instance's channel or by PUBLISH.
     pub(crate) fn hello_arrived(&mut self, text: &[u8], now: Millis) {
         let Some(hello) = Hello::parse(text, self.settings.resolve_hostnames) else { return };
         if hello.id == self.my_id || !self.groups.contains_key(&hello.group) {
@@ -43,18 +43,18 @@ impl Sentinel {
             }
         }
         self.note_dispute(&hello, now);
-        self.depose(&hello.group, now);
+        self.demote_stale_primaries(&hello.group, now);
     }
 
-    /// True while it is open whether the two that a hello names are those that are known: a name is still
-    /// being looked up. The hello comes again.
+    /// Returns whether a pending hostname lookup prevents matching the sender and primary of a hello message with the
+    /// known instances. The message can be dropped, because it is repeated.
     fn awaits_names(&self, hello: &Hello) -> bool {
         let Some(group) = self.groups.get(&hello.group) else { return false };
         let known = group.sentinels.get(&hello.id).into_iter().chain([&group.primary]);
         let mut hosts = known
             .map(|&id| &self.at(id).address.host)
             .chain([&hello.sender.host, &hello.primary.host]);
-        hosts.any(|host| self.is_asked(host))
+        hosts.any(|host| self.is_resolving(host))
     }
 
     fn meet(&mut self, hello: &Hello, now: Millis) {
@@ -67,7 +67,7 @@ impl Sentinel {
             return;
         }
         if known.is_none() && self.is_own_address(&hello.sender) {
-            // What the sentinel said that was here before this one, and that was late.
+            // A delayed message from the previous sentinel at this address.
             return;
         }
         let primary = group.primary;
@@ -96,7 +96,7 @@ impl Sentinel {
         self.persist();
     }
 
-    /// True for the address that our hellos carry. O(instances).
+    /// Returns whether `address` is the one that this sentinel announces. O(instances).
     fn is_own_address(&self, address: &HostPort) -> bool {
         let own = |host: &str| self.is_same(&HostPort::new(host, self.announced_port()), address);
         let announced = &self.settings.announce_ip;
@@ -104,8 +104,8 @@ impl Sentinel {
         if announced.is_empty() { seen.any(|host| own(host)) } else { own(announced) }
     }
 
-    /// Another sentinel has taken the place of this one, which `name` tells of: it counts no more, in
-    /// any group. Otherwise each replaced node would be one more voter that never votes.
+    /// Removes a replaced sentinel from all groups, and emits the event for the group `name`. Otherwise, each replaced
+    /// node would remain as a voter that never votes.
     fn forget_peer(&mut self, name: &str, id: RunId, now: Millis) {
         let peer = self.groups.get(name).and_then(|group| group.sentinels.get(&id)).copied();
         if let Some(peer) = peer {
@@ -123,7 +123,7 @@ impl Sentinel {
         }
     }
 
-    /// Epochs only grow, and are on disk before anything is said under them.
+    /// Adopts `epoch` if it is newer. The epoch is persisted before any message uses it.
     pub(crate) fn adopt_epoch(&mut self, name: &str, epoch: u64) {
         if epoch > self.current_epoch {
             self.current_epoch = epoch;
@@ -137,7 +137,7 @@ impl Sentinel {
         let Some(&peer) = group.sentinels.get(&hello.id) else { return };
         if group.config_epoch >= hello.config_epoch {
             if group.config_epoch > hello.config_epoch {
-                // It has missed a failover, and perhaps its server is the old primary.
+                // The sender has missed a failover, and its server may be the old primary.
                 self.send_hello(peer, now);
             }
             return;
@@ -147,7 +147,7 @@ impl Sentinel {
         let old = self.at(primary).address.clone();
         if self.is_same(&old, &hello.primary) {
             self.abandon_failover(hello);
-            // Whom we voted for has done what it was elected for.
+            // The candidate that this sentinel voted for has finished.
             if let Some(group) = self.groups.get_mut(&hello.group)
                 && group.leader_epoch <= hello.config_epoch
             {
@@ -156,18 +156,18 @@ impl Sentinel {
             self.persist();
             return;
         }
-        // Clients may know the one that a failover of our own has promoted.
-        let (from, to) = (self.told_of(current), self.told(&hello.primary));
+        // Clients may be using the replica that this sentinel's own failover promoted.
+        let (from, to) =
+            (self.announced_address_of(current), self.announced_address(&hello.primary));
         self.event(Level::Warning, "+config-update-from", peer);
         self.announce_switch(&hello.group, &old, &hello.primary);
         self.switch_primary(&hello.group, &hello.primary, now);
         self.reconfigure_clients(&hello.group, Caller::Observer, &from, &to);
-        self.ask_who_is_primary(&hello.group);
+        self.query_primary(&hello.group);
     }
 
-    /// A newer configuration keeps the primary that a failover of ours would replace: another leader
-    /// came later and promoted it. What we promoted is not the primary, and must not be named as such
-    /// under the newer epoch.
+    /// Aborts this sentinel's failover because a later leader has promoted the primary that it was replacing. The
+    /// replica that this sentinel promoted is not the primary, and must not be announced under the newer epoch.
     fn abandon_failover(&mut self, hello: &Hello) {
         let Some(group) = self.groups.get_mut(&hello.group) else { return };
         let Some(failover) = group.failover else { return };
@@ -175,13 +175,14 @@ impl Sentinel {
         group.failover = None;
         group.start_at = None;
         let text = format!(
-            "The failover of epoch {} is overtaken by the configuration of epoch {}",
+            "Aborting the failover of epoch {}: superseded by the configuration of epoch {}",
             failover.epoch, hello.config_epoch
         );
         self.log(Level::Warning, text);
         if let Some(promoted) = promoted {
-            // Clients were told of it.
-            let (from, to) = (self.told_of(promoted), self.told_of(primary));
+            // The promoted replica was already announced to clients.
+            let (from, to) =
+                (self.announced_address_of(promoted), self.announced_address_of(primary));
             self.reconfigure_clients(&hello.group, Caller::Observer, &from, &to);
         }
         for id in self.replicas_of(&hello.group) {

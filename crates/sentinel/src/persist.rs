@@ -1,4 +1,4 @@
-//! The state that must outlive the process, and what happens while it cannot be saved.
+//! Persists the sentinel's state, and handles failures to save it.
 
 use crate::action::{Action, Reply};
 use crate::config::{Config, GroupConfig};
@@ -6,26 +6,25 @@ use crate::group::{Group, Step};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
 
-/// After a failed `Persist`, the time until it is tried again.
+/// The delay before a failed `Persist` is retried.
 pub const PERSIST_RETRY_MS: u64 = 1_000;
-/// The answer in place of one that vouched for what could not be saved.
+/// The error that replaces a reply that would confirm unsaved state.
 pub(crate) const NOT_SAVED: &str = "ERR Failed to save config file. Check server logs.";
 
 impl Sentinel {
-    /// The `Persist` taken last could not be made durable. Nothing that vouches for its state may
-    /// leave: answers that say it is saved become errors, questions of a candidate are withheld by
-    /// closing their links, failovers that have only begun are given up, and the write is tried again
-    /// after [`PERSIST_RETRY_MS`].
+    /// Handles a failure of the last `Persist`. Nothing that depends on its state may be sent: replies that confirm it
+    /// become errors, vote requests are dropped by closing their links, and failovers that have only just started are
+    /// aborted. The write is retried after [`PERSIST_RETRY_MS`].
     pub fn handle_persist_failed(&mut self, now: Millis) {
         self.unsaved = Some(now + Millis(PERSIST_RETRY_MS));
         let queued = std::mem::take(&mut self.actions);
         for action in queued {
             match action {
-                Action::Reply { client, vouches: true, .. } => {
+                Action::Reply { client, needs_persist: true, .. } => {
                     let reply = Reply::Error(NOT_SAVED.to_owned());
-                    self.actions.push_back(Action::Reply { client, reply, vouches: false });
+                    self.actions.push_back(Action::Reply { client, reply, needs_persist: false });
                 }
-                Action::Send { link, ref command } if is_candidates_question(command) => {
+                Action::Send { link, ref command } if is_vote_request(command) => {
                     self.drop_link(link);
                 }
                 Action::Persist(_) => {}
@@ -40,12 +39,12 @@ impl Sentinel {
         }
     }
 
-    /// True while the state on disk is behind: no vote is given and no failover started.
+    /// Returns whether the state on disk is out of date. While it is, no vote is granted and no failover starts.
     pub(crate) fn is_unsaved(&self) -> bool {
         self.unsaved.is_some()
     }
 
-    /// The state as configuration lines would carry it.
+    /// Returns the current state as a configuration.
     pub fn config(&self) -> Config {
         let group = |(name, group): (&String, &Group)| {
             let replicas = self.known_replicas(group);
@@ -70,7 +69,7 @@ impl Sentinel {
         }
     }
 
-    /// Queues the whole state to be made durable before whatever is queued next.
+    /// Queues the complete state to be made durable before any later action.
     pub(crate) fn persist(&mut self) {
         let state = self.config().to_state();
         if let Some(Action::Persist(last)) = self.actions.back_mut() {
@@ -80,8 +79,8 @@ impl Sentinel {
         }
     }
 
-    /// The replicas to write down: while the promoted one is already told to clients, the old
-    /// primary takes its place in the list.
+    /// Returns the replicas to persist. Once the promoted replica is announced to clients, the old primary replaces it
+    /// in the list.
     fn known_replicas(&self, group: &Group) -> Vec<HostPort> {
         let primary = &self.at(group.primary).address;
         let current = self.promoted_address(group);
@@ -93,14 +92,14 @@ impl Sentinel {
         replicas
     }
 
-    /// The promoted replica, once other sentinels are told of it.
+    /// Returns the address of the promoted replica, once it is announced to other sentinels.
     fn promoted_address(&self, group: &Group) -> Option<&HostPort> {
         group.announced_promotion().map(|id| &self.at(id).address)
     }
 }
 
-/// True for `SENTINEL is-master-down-by-addr ip port epoch runid` with a run id: a plea for votes.
-fn is_candidates_question(command: &[Vec<u8>]) -> bool {
+/// Returns whether `command` is a vote request: `SENTINEL is-master-down-by-addr ip port epoch runid` with a run ID.
+fn is_vote_request(command: &[Vec<u8>]) -> bool {
     command.get(1).is_some_and(|word| word == b"is-master-down-by-addr")
         && command.get(5).is_some_and(|id| id != b"*")
 }

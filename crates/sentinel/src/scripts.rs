@@ -1,32 +1,32 @@
-//! The user's scripts: which are called, when, and what becomes of a run that fails. The driver runs them.
+//! Queues and retries user scripts. The driver runs them.
 //!
-//! A `notification-script` is called for every event of warning level that concerns its group, with the
-//! event's name and text. A `client-reconfig-script` is called when the group has another primary:
+//! A `notification-script` is called for every warning-level event of its group, with the event's name and text. A
+//! `client-reconfig-script` is called when the group's primary changes:
 //!
 //! ```text
 //! <group> <leader|observer> start <from-ip> <from-port> <to-ip> <to-port>
 //! ```
 //!
-//! Limits are stock's. A run that ends with exit code 1 or by a signal, that for taking too long
-//! included, is repeated after `script-retry-delay`, which doubles each time; any other code is final.
+//! The limits are those of Redis. A script that exits with code 1 or is terminated by a signal, including after a
+//! timeout, is retried after `script-retry-delay`, which doubles each time. Any other exit code is final.
 
 use crate::action::{Action, Level, Reply, ScriptId};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
 
-/// Scripts that wait or run at once; the one that waits longest makes room for another.
+/// The maximum number of queued and running scripts. When the queue is full, the oldest waiting script is dropped.
 pub const QUEUE_MAX: usize = 256;
-/// Scripts that run at once.
+/// The maximum number of scripts that run concurrently.
 pub const RUNNING_MAX: usize = 16;
-/// How often one call is tried.
+/// The maximum number of attempts per call.
 pub const RUNS_MAX: u32 = 10;
-/// The exit code that asks for another try.
+/// The exit code that requests a retry.
 const CODE_RETRY: i32 = 1;
 
-/// How a run ended.
+/// The exit status of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScriptEnd {
-    /// The exit code; 0 if a signal ended it.
+    /// The exit code, or 0 if a signal terminated the script.
     pub code: i32,
     /// The signal; 0 if there was none.
     pub signal: i32,
@@ -36,25 +36,25 @@ pub struct ScriptEnd {
 #[derive(Debug)]
 pub(crate) struct Job {
     /// The path of the script, then its arguments.
-    words: Vec<Vec<u8>>,
+    argv: Vec<Vec<u8>>,
     runs: u32,
     phase: Phase,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// Not before this time.
+    /// Waiting until this time.
     Waiting(Millis),
     Running {
         id: ScriptId,
         since: Millis,
-        /// 0 until the driver has told it.
+        /// The process ID, or 0 until the driver reports it.
         process: u32,
         is_killed: bool,
     },
 }
 
-/// What a sentinel was to the failover of which it tells clients.
+/// This sentinel's role in the failover that a script reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     Leader,
@@ -71,7 +71,7 @@ impl Job {
     }
 
     fn path(&self) -> String {
-        let path = self.words.first().map(|path| String::from_utf8_lossy(path).into_owned());
+        let path = self.argv.first().map(|path| String::from_utf8_lossy(path).into_owned());
         path.unwrap_or_default()
     }
 }
@@ -85,7 +85,7 @@ impl Sentinel {
         }
     }
 
-    /// Calls the script that tells clients of a new primary, if the group has one and they do not know it yet.
+    /// Calls the group's `client-reconfig-script`, if it has one and the address has changed.
     pub(crate) fn reconfigure_clients(
         &mut self,
         group: &str,
@@ -98,21 +98,21 @@ impl Sentinel {
         let Some(script) = script.cloned() else { return };
         let caller = if caller == Caller::Leader { "leader" } else { "observer" };
         let (from_port, to_port) = (from.port.to_string(), to.port.to_string());
-        let words = [group, caller, "start", &from.host, &from_port, &to.host, &to_port];
-        let words = words.iter().map(|word| word.as_bytes().to_vec());
-        self.call_script(std::iter::once(script).chain(words).collect());
+        let argv = [group, caller, "start", &from.host, &from_port, &to.host, &to_port];
+        let argv = argv.iter().map(|word| word.as_bytes().to_vec());
+        self.call_script(std::iter::once(script).chain(argv).collect());
     }
 
-    fn call_script(&mut self, words: Vec<Vec<u8>>) {
+    fn call_script(&mut self, argv: Vec<Vec<u8>>) {
         if self.scripts.len() >= QUEUE_MAX
             && let Some(oldest) = self.scripts.iter().position(|job| !job.is_running())
         {
             self.scripts.remove(oldest);
         }
-        self.scripts.push_back(Job { words, runs: 0, phase: Phase::Waiting(Millis(0)) });
+        self.scripts.push_back(Job { argv, runs: 0, phase: Phase::Waiting(Millis(0)) });
     }
 
-    /// Starts what is due and ends what takes too long.
+    /// Starts the scripts that are due and kills those that have timed out.
     pub(crate) fn tend_scripts(&mut self, now: Millis) {
         let mut running = self.running_scripts();
         for at in 0..self.scripts.len() {
@@ -123,7 +123,7 @@ impl Sentinel {
                     running += 1;
                     job.runs += 1;
                     job.phase = Phase::Running { id, since: now, process: 0, is_killed: false };
-                    self.actions.push_back(Action::RunScript(id, job.words.clone()));
+                    self.actions.push_back(Action::RunScript(id, job.argv.clone()));
                 }
                 Phase::Running { id, since, process, is_killed }
                     if !*is_killed && now.since(*since) > self.periods.script_max_runtime =>
@@ -132,23 +132,23 @@ impl Sentinel {
                     let (id, process) = (*id, *process);
                     let text = format!("{} {process}", job.path());
                     self.actions.push_back(Action::KillScript(id));
-                    self.tell(Level::Warning, "-script-timeout", text);
+                    self.emit(Level::Warning, "-script-timeout", text);
                 }
                 _ => {}
             }
         }
     }
 
-    /// A script runs as this process.
+    /// Records the process ID of a started script.
     pub fn handle_script_started(&mut self, script: ScriptId, started: u32) {
         let job = self.scripts.iter_mut().find(|job| job.runs_as(script));
         if let Some(Phase::Running { process, .. }) = job.map(|job| &mut job.phase) {
             *process = started;
-            self.tell(Level::Debug, "+script-child", started.to_string());
+            self.emit(Level::Debug, "+script-child", started.to_string());
         }
     }
 
-    /// A script has ended, or could not be started.
+    /// Handles a script that has exited or could not be started.
     pub fn handle_script_ended(&mut self, now: Millis, script: ScriptId, end: ScriptEnd) {
         let Some(at) = self.scripts.iter().position(|job| job.runs_as(script)) else { return };
         let Some(job) = self.scripts.get_mut(at) else { return };
@@ -163,9 +163,9 @@ impl Sentinel {
         } else {
             self.scripts.remove(at);
         }
-        self.tell(Level::Debug, "-script-child", format!("{process} {code} {signal}"));
+        self.emit(Level::Debug, "-script-child", format!("{process} {code} {signal}"));
         if !is_repeated && (signal != 0 || code != 0) {
-            self.tell(Level::Warning, "-script-error", format!("{path} {signal} {code}"));
+            self.emit(Level::Warning, "-script-error", format!("{path} {signal} {code}"));
         }
     }
 
@@ -173,7 +173,7 @@ impl Sentinel {
         self.scripts.iter().filter(|job| job.is_running()).count()
     }
 
-    /// `SENTINEL PENDING-SCRIPTS`.
+    /// Returns the reply to `SENTINEL PENDING-SCRIPTS`.
     pub(crate) fn pending_scripts(&self, now: Millis) -> Reply {
         let row = |job: &Job| {
             let (state, process, time) = match job.phase {
@@ -182,9 +182,9 @@ impl Sentinel {
                     ("running", process, ("run-time", now.since(since)))
                 }
             };
-            let words = job.words.iter().map(Reply::bulk).collect();
+            let argv = job.argv.iter().map(Reply::bulk).collect();
             Reply::Map(vec![
-                (Reply::bulk("argv"), Reply::Array(words)),
+                (Reply::bulk("argv"), Reply::Array(argv)),
                 (Reply::bulk("flags"), Reply::bulk(state)),
                 (Reply::bulk("pid"), Reply::bulk(process.to_string())),
                 (Reply::bulk(time.0), Reply::bulk(time.1.to_string())),

@@ -1,21 +1,20 @@
-//! One setting under its name: how its text is read, checked and shown, wherever it stands: a line of a
-//! file, SENTINEL SET or SENTINEL CONFIG.
+//! Parses, validates and formats a named setting, for configuration files, SENTINEL SET and SENTINEL CONFIG.
 
 use crate::config::ConfigError;
 use base::Millis;
 use base::host_port::parse_host;
 
-/// The longest span that can be set: ten years. Sums and products of a few never overflow.
+/// The maximum configurable duration: 10 years. Sums and small multiples of it do not overflow.
 pub const TIME_MAX_MS: u64 = 10 * 365 * 86_400_000;
 
 /// Where a setting may be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Scope {
     /// In files and by commands.
     Anywhere,
-    /// In files alone.
+    /// Only in files.
     Files,
-    /// By commands alone; files say it otherwise.
+    /// Only by commands. Files use a different directive.
     Commands,
 }
 
@@ -26,49 +25,49 @@ pub(crate) enum Value<'a> {
     Flag(&'a mut bool),
     /// A host to be announced; empty for none.
     Host(&'a mut String),
-    /// A port to be announced; 0 for the one that is listened on.
+    /// A port to be announced; 0 for the listening port.
     Port(&'a mut u16),
-    /// How many instances. Files may say 0, as in stock.
+    /// A number of instances. As in Redis, 0 is allowed in files.
     Count(&'a mut u32),
-    /// A span that is not zero.
+    /// A nonzero duration.
     Time(&'a mut Millis),
-    /// A span, or 0 for none.
+    /// A duration, or 0 for none.
     TimeOrNone(&'a mut Millis),
-    /// One of some words.
+    /// One of a fixed set of keywords.
     Word(&'a mut &'static str, &'static [&'static str]),
     /// Any bytes; empty for none.
     Text(&'a mut Vec<u8>),
-    /// The same, not to be told.
+    /// Any bytes, masked in events; empty for none.
     Secret(&'a mut Vec<u8>),
-    /// The path of a script, which `deny-scripts-reconfig` keeps as it is; empty for none. Then what it is for,
-    /// as errors say it.
+    /// The path of a script (empty for none), which `deny-scripts-reconfig` protects from changes, and the script's
+    /// purpose for error messages.
     Script(&'a mut Vec<u8>, &'static str),
 }
 
 /// A setting.
 #[derive(Debug)]
 pub(crate) struct Setting<'a> {
-    /// Its name, in lower case.
+    /// The lowercase name.
     pub name: &'static str,
-    /// Where it may be changed.
-    pub place: Place,
-    /// Its value.
+    /// Where the setting may be changed.
+    pub scope: Scope,
+    /// The value.
     pub value: Value<'a>,
 }
 
 impl<'a> Setting<'a> {
     pub(crate) fn new(name: &'static str, value: Value<'a>) -> Setting<'a> {
-        Setting { name, place: Place::Anywhere, value }
+        Setting { name, scope: Scope::Anywhere, value }
     }
 
-    pub(crate) fn only(self, place: Place) -> Setting<'a> {
-        Setting { place, ..self }
+    pub(crate) fn only(self, scope: Scope) -> Setting<'a> {
+        Setting { scope, ..self }
     }
 
-    /// Reads what a file says.
+    /// Parses and stores a value from a file.
     ///
     /// # Errors
-    /// Why it is no value of this setting.
+    /// Returns an error if the value is invalid for this setting.
     pub(crate) fn read(&mut self, text: &[u8]) -> Result<(), ConfigError> {
         match &mut self.value {
             Value::Flag(flag) => **flag = yes_no(text).ok_or(ConfigError::YesNo(self.name))?,
@@ -80,8 +79,8 @@ impl<'a> Setting<'a> {
                 **time = Millis(text_number(text).ok_or(ConfigError::Number)?);
             }
             Value::Word(word, words) => {
-                let is_meant = |known: &&&str| known.as_bytes().eq_ignore_ascii_case(text);
-                **word = words.iter().find(is_meant).ok_or(ConfigError::Unrecognized)?;
+                let is_match = |known: &&&str| known.as_bytes().eq_ignore_ascii_case(text);
+                **word = words.iter().find(is_match).ok_or(ConfigError::Unrecognized)?;
             }
             Value::Text(bytes) | Value::Secret(bytes) | Value::Script(bytes, _) => {
                 text.clone_into(bytes);
@@ -90,7 +89,7 @@ impl<'a> Setting<'a> {
         Ok(())
     }
 
-    /// Takes what a command says, of which more is asked; `None` if that is no value of this setting.
+    /// Parses and stores a value from a command, with stricter validation. Returns `None` if the value is invalid.
     pub(crate) fn set(&mut self, text: &[u8]) -> Option<()> {
         let is_sound = match self.value {
             Value::Host(_) => text.is_empty() || parse_host(text, true).is_some(),
@@ -100,7 +99,7 @@ impl<'a> Setting<'a> {
         self.read(text).ok().filter(|()| is_sound)
     }
 
-    /// The value as files write it.
+    /// Returns the value in the format used in files.
     pub(crate) fn text(&self) -> Vec<u8> {
         match &self.value {
             Value::Flag(true) => b"yes".to_vec(),
@@ -115,24 +114,24 @@ impl<'a> Setting<'a> {
     }
 }
 
-/// The setting called `name`, if it may be changed in `place`.
+/// Returns the setting called `name`, if it may be changed in `scope`.
 pub(crate) fn find<'a>(
     table: impl IntoIterator<Item = Setting<'a>>,
     name: &[u8],
-    place: Place,
+    scope: Scope,
 ) -> Option<Setting<'a>> {
-    let is_meant = |setting: &Setting<'_>| {
-        setting.name.as_bytes() == name && [Place::Anywhere, place].contains(&setting.place)
+    let is_match = |setting: &Setting<'_>| {
+        setting.name.as_bytes() == name && [Scope::Anywhere, scope].contains(&setting.scope)
     };
-    table.into_iter().find(is_meant)
+    table.into_iter().find(is_match)
 }
 
-/// A number written in decimal digits.
+/// Parses a decimal number.
 pub(crate) fn text_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// A span of milliseconds, not zero and at most [`TIME_MAX_MS`].
+/// Parses a duration in milliseconds, from 1 to [`TIME_MAX_MS`].
 pub(crate) fn parse_time(text: &[u8]) -> Option<Millis> {
     text_number(text).filter(|time| (1..=TIME_MAX_MS).contains(time)).map(Millis)
 }

@@ -1,22 +1,22 @@
-//! What can be configured: per sentinel, per group, and the periods that `SENTINEL DEBUG` changes.
+//! Global settings, per-group settings, and the periods that `SENTINEL DEBUG` changes.
 //!
-//! The tables here are read by the configuration parser, the rewrite, `SENTINEL SET`, `SENTINEL
-//! CONFIG` and `SENTINEL DEBUG`, so that each setting is named once.
+//! The configuration parser, the rewrite, `SENTINEL SET`, `SENTINEL CONFIG` and `SENTINEL DEBUG` all use these tables,
+//! so each setting is named once.
 
-use crate::setting::{Place, Setting, Value};
+use crate::setting::{Scope, Setting, Value};
 use base::Millis;
 use std::collections::BTreeMap;
 
-/// Settings of the sentinel itself.
+/// The global settings of a sentinel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// The host that hellos carry instead of the one observed.
+    /// The host to announce in hello messages instead of the detected one.
     pub announce_ip: String,
-    /// The port that hellos carry; 0 for the listening port.
+    /// The port to announce in hello messages; 0 for the listening port.
     pub announce_port: u16,
     /// Accept host names as addresses.
     pub resolve_hostnames: bool,
-    /// Tell names instead of addresses where a name is known.
+    /// Announce hostnames instead of IP addresses where a hostname is known.
     pub announce_hostnames: bool,
     /// Refuse `SENTINEL SET` of script paths.
     pub deny_scripts_reconfig: bool,
@@ -24,22 +24,22 @@ pub struct Settings {
     pub sentinel_user: Vec<u8>,
     /// The password that this sentinel sends to other sentinels; empty for none.
     pub sentinel_pass: Vec<u8>,
-    /// The least that the process logs. That is a setting of the process, which tells it and takes it back.
+    /// The log level. This is a process setting: the driver sets it and reads back any changes.
     pub log_level: &'static str,
 }
 
-/// The words for how much is logged.
+/// The valid values of `loglevel`.
 pub(crate) const LOG_LEVELS: [&str; 5] = ["debug", "verbose", "notice", "warning", "nothing"];
 
 impl Settings {
-    /// The defaults of stock.
+    /// Returns the Redis defaults.
     pub fn new() -> Settings {
         Settings { deny_scripts_reconfig: true, log_level: "notice", ..Settings::default() }
     }
 
-    /// Every setting, in the order of files and of SENTINEL CONFIG GET.
+    /// Returns all settings, in the order used in files and by SENTINEL CONFIG GET.
     pub(crate) fn table(&mut self) -> [Setting<'_>; 8] {
-        // All fields by name, so that none can be forgotten.
+        // Destructure exhaustively, so that a new field cannot be missed.
         let Settings {
             announce_ip,
             announce_port,
@@ -52,50 +52,50 @@ impl Settings {
         } = self;
         [
             Setting::new("deny-scripts-reconfig", Value::Flag(deny_scripts_reconfig))
-                .only(Place::Files),
+                .only(Scope::Files),
             Setting::new("resolve-hostnames", Value::Flag(resolve_hostnames)),
             Setting::new("announce-hostnames", Value::Flag(announce_hostnames)),
             Setting::new("announce-ip", Value::Host(announce_ip)),
             Setting::new("announce-port", Value::Port(announce_port)),
             Setting::new("sentinel-user", Value::Text(sentinel_user)),
             Setting::new("sentinel-pass", Value::Secret(sentinel_pass)),
-            Setting::new("loglevel", Value::Word(log_level, &LOG_LEVELS)).only(Place::Commands),
+            Setting::new("loglevel", Value::Word(log_level, &LOG_LEVELS)).only(Scope::Commands),
         ]
     }
 }
 
-/// The setting of a group that takes two words: the name of a command, and the one that it has there.
+/// The group setting that takes two values: the original name of a command and its name on the servers.
 pub(crate) const RENAME_COMMAND: &str = "rename-command";
 
 /// Settings of one monitored group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// Sentinels that must find the primary down.
+    /// The number of sentinels that must agree that the primary is down.
     pub quorum: u32,
-    /// Silence after which an instance counts as down.
+    /// How long an instance may be unresponsive before it is marked as down.
     pub down_after: Millis,
-    /// The bound of each stage of a failover.
+    /// The timeout of each stage of a failover.
     pub failover_timeout: Millis,
-    /// Replicas moved to the new primary at once.
+    /// The number of replicas that are reconfigured for the new primary concurrently.
     pub parallel_syncs: u32,
     /// The user for AUTH with the group's servers; empty for the default user.
     pub auth_user: Vec<u8>,
     /// The password for AUTH with the group's servers; empty for none.
     pub auth_pass: Vec<u8>,
-    /// Called for every event of warning level; empty for none.
+    /// The script called for every warning-level event; empty for none.
     pub notification_script: Vec<u8>,
-    /// Called when the group has another primary; empty for none.
+    /// The script called when the group's primary changes; empty for none.
     pub client_reconfig_script: Vec<u8>,
-    /// Commands that the group's servers know by another name (upper case to other name).
+    /// Commands that are renamed on the group's servers, by uppercase original name.
     pub renamed_commands: BTreeMap<String, Vec<u8>>,
-    /// How long a primary that was restarted may load its data; 0 for as long as it takes.
+    /// How long a restarted primary may take to load its data; 0 for no limit.
     pub reboot_down_after: Millis,
-    /// A primary whose process has ended is not waited for.
+    /// Mark a primary as down as soon as its process has exited, without waiting for `down_after`.
     pub fast_failover: bool,
 }
 
 impl GroupSettings {
-    /// The defaults of stock, with `periods` as `SENTINEL DEBUG` may have changed them.
+    /// Returns the Redis defaults, including any changes to `periods` by `SENTINEL DEBUG`.
     pub fn new(quorum: u32, periods: &Periods) -> GroupSettings {
         GroupSettings {
             quorum,
@@ -112,9 +112,9 @@ impl GroupSettings {
         }
     }
 
-    /// Every setting that is one word, in the order of files.
+    /// Returns all single-value settings, in the order used in files.
     pub(crate) fn table(&mut self) -> [Setting<'_>; 10] {
-        // All fields by name, so that none can be forgotten.
+        // Destructure exhaustively, so that a new field cannot be missed.
         let GroupSettings {
             quorum,
             down_after,
@@ -129,7 +129,7 @@ impl GroupSettings {
             fast_failover,
         } = self;
         [
-            Setting::new("quorum", Value::Count(quorum)).only(Place::Commands),
+            Setting::new("quorum", Value::Count(quorum)).only(Scope::Commands),
             Setting::new("down-after-milliseconds", Value::Time(down_after)),
             Setting::new("failover-timeout", Value::Time(failover_timeout)),
             Setting::new("master-reboot-down-after-period", Value::TimeOrNone(reboot_down_after)),
@@ -145,7 +145,7 @@ impl GroupSettings {
         ]
     }
 
-    /// The group's servers know the command `from` as `to` from now on; `None` if one of them is no name.
+    /// Records that the command `from` is named `to` on the group's servers. Returns `None` if either name is empty.
     pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) -> Option<()> {
         let from = String::from_utf8_lossy(from).to_uppercase();
         if from.is_empty() || to.is_empty() {
@@ -159,40 +159,40 @@ impl GroupSettings {
         Some(())
     }
 
-    /// The name the group's servers know `command` by.
+    /// Returns the name of `command` on the group's servers.
     pub fn command_name(&self, command: &str) -> Vec<u8> {
         self.renamed_commands.get(command).cloned().unwrap_or_else(|| command.as_bytes().to_vec())
     }
 }
 
-/// Periods and bounds, as `SENTINEL DEBUG` names them.
+/// The periods and timeouts that `SENTINEL DEBUG` exposes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Periods {
-    /// Between two INFO of a healthy instance.
+    /// The interval between INFO requests to a healthy instance.
     pub info: Millis,
-    /// Between two PING.
+    /// The interval between PINGs.
     pub ping: Millis,
-    /// Between two questions about a primary that is down.
+    /// The interval between queries to other sentinels about a primary that is down.
     pub ask: Millis,
-    /// Between two hellos.
+    /// The interval between hello messages.
     pub publish: Millis,
     /// `down-after-milliseconds` of new groups.
     pub default_down_after: Millis,
     /// `failover-timeout` of new groups.
     pub default_failover_timeout: Millis,
-    /// Timers this late mean that the process slept: suspicion starts afresh.
+    /// A timer delay above this means that the process was paused, which restarts failure detection.
     pub tilt_trigger: Millis,
-    /// The longest time that TILT lasts.
+    /// The maximum duration of TILT mode.
     pub tilt_period: Millis,
-    /// How long a moved replica may take before the next one is moved.
+    /// How long the reconfiguration of a replica may take before the next one starts.
     pub replica_reconf_timeout: Millis,
-    /// A link younger than this is not closed for silence.
+    /// The minimum age at which an unresponsive link is closed.
     pub min_link_reconnect: Millis,
-    /// How long a candidate waits for votes at most.
+    /// The maximum time that a candidate waits for votes.
     pub election_timeout: Millis,
     /// How long a script may run before it is killed.
     pub script_max_runtime: Millis,
-    /// How long a script that failed waits for its second run; doubled for each further one.
+    /// The delay before the first retry of a failed script. It doubles with each further retry.
     pub script_retry_delay: Millis,
 }
 
@@ -217,12 +217,13 @@ impl Default for Periods {
 }
 
 impl Periods {
-    /// The time in which news of a later configuration arrives, which may explain what a server says of itself.
+    /// Returns two hello periods: the time within which a newer configuration that explains a server's role would
+    /// arrive.
     pub(crate) fn publish_twice(&self) -> Millis {
         Millis(self.publish.0 * 2)
     }
 
-    /// Every period with its name, in the order in which `SENTINEL DEBUG` lists them.
+    /// Returns all periods with their names, in the order in which `SENTINEL DEBUG` lists them.
     pub fn table(&mut self) -> [(&'static str, &mut Millis); 13] {
         [
             ("info-period", &mut self.info),

@@ -1,178 +1,181 @@
-//! What a server that is its own sentinel asks before it serves: who is the primary, and does anybody
-//! hold more?
+//! The startup check of a server with an embedded sentinel: determines the primary, and whether a replica has newer
+//! data.
 //!
-//! It asks all sentinels that it knows of its group. If they name another primary it follows that
-//! one, whatever its file says. If they name this server, it first compares its data with what the
-//! replicas hold: should one of them hold more (this server was killed and comes back before anyone
-//! noticed), it stays away, deaf, until the sentinels have elected another. Stock serves at once and
-//! its replicas are emptied. So does this server if somebody has restored a backup.
-//! Should the sentinels take it for dead already, it waits for what they are about to do: what it took meanwhile would be
-//! lost.
+//! The server queries all known sentinels of its group. If they report another primary, it becomes a replica of that
+//! primary, regardless of its configuration file. If they report this server, it first compares its data with that of
+//! the replicas. A replica can be ahead if this server was killed and restarted before the failure was detected. The
+//! server then does not accept connections until the sentinels have elected another primary. Redis starts serving
+//! immediately, which empties its replicas. This server does the same only if it was restored from a backup.
 //!
-//! The driver calls [`Start::next`] and does what the step says, until that is a verdict. Questions
-//! are asked in rounds, one after the other, and only those on whose answers the round depends:
-//! [`Start::conclude`] reads from the top what has been answered, and stops at what has not.
+//! If the sentinels have already marked the server as down, it waits for the outcome of their failover, because writes
+//! accepted in the meantime would be lost.
+//!
+//! The driver calls [`Start::next`] and performs each step until it receives a verdict. Queries are sent sequentially
+//! in rounds, and only if the round depends on their replies: [`Start::conclude`] re-evaluates the replies from the
+//! beginning, and stops at the first one that is missing.
 
-pub(crate) mod answers;
+pub(crate) mod replies;
 #[cfg(test)]
 mod tests;
 
 use crate::action::Reply;
 use crate::failover::NO_REPLICA_RETRY_MS;
-use answers::{Holding, Row, View, address_of, field, rows};
 use base::{HostPort, Millis, Offset, RunId};
+use replies::{DatasetSummary, Row, View, address_of, field, rows};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long a driver waits for a connection, and then for an answer.
-pub const ANSWER_MAX: Millis = Millis(300);
-/// How long peers that do not answer are waited for before they are taken to be gone.
-const SILENCE_MAX: Millis = Millis(3_000);
-/// Between two rounds of questions.
+/// The driver's timeout for connecting, and then for a reply.
+pub const REPLY_TIMEOUT: Millis = Millis(300);
+/// How long to wait for unresponsive peers before they are considered gone.
+const UNRESPONSIVE_MAX: Millis = Millis(3_000);
+/// The delay between two rounds of queries.
 const ROUND_PAUSE: Millis = Millis(50);
-/// So much of the time between two steps counts, of which a question takes twice [`ANSWER_MAX`] at most. When a clock jumps, or
-/// the host was asleep, nobody had as long to answer or to elect somebody as it shows.
+/// The maximum time between two steps that counts towards timeouts. A query takes at most twice [`REPLY_TIMEOUT`]. After a
+/// clock jump or a host suspension, peers had less time to reply or hold an election than the clock shows.
 const STEP_MAX: Millis = Millis(700);
-/// How much longer sentinels are given that are enough to elect somebody, and want to: time for two more tries. A replica that
-/// they find unfit, since it has long been without its primary, they take once they have seen that this server holds less.
+/// The additional wait if enough sentinels for an election have marked this server as down, which allows two more
+/// attempts. They reject a replica whose link has been down for too long, but accept it once they detect that this
+/// server is behind.
 const ELECTION_MAX: Millis = Millis(3 * NO_REPLICA_RETRY_MS);
-/// Between two lines in the log while a fuller peer keeps this server away.
-const SAY_EVERY: Millis = Millis(5_000);
+/// The interval between log lines while the server waits because a peer is ahead.
+const LOG_INTERVAL: Millis = Millis(5_000);
 
-/// What a data set says of itself before it is loaded.
+/// The metadata of a dataset, available before it is loaded.
 #[derive(Clone, Debug, Default)]
-pub struct Head {
-    /// The history it belongs to and its offset there.
+pub struct DatasetHeader {
+    /// The replication ID and offset of the dataset.
     pub history: Option<(RunId, Offset)>,
-    /// Whether it holds keys.
+    /// Whether the dataset contains keys.
     pub has_keys: bool,
-    /// Somebody has put it there, and wants it whatever others hold.
+    /// Whether the dataset was restored by a user, and must be served even if other nodes are ahead.
     pub is_restored: bool,
 }
 
-/// What a server is to start as.
+/// The role in which a server starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// What its configuration says.
+    /// The role in its configuration.
     AsConfigured,
     /// The primary.
     Primary,
-    /// A replica.
+    /// A replica of this primary.
     Follow(HostPort),
 }
 
-/// Who is asked.
+/// The recipient of a query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    /// The sentinel beside this server.
+    /// This server's embedded sentinel.
     OwnSentinel,
-    /// Another one.
+    /// Another sentinel.
     Sentinel(HostPort),
     /// Another server.
     Server(HostPort),
 }
 
-/// A command, and whom it is for.
+/// A command and its recipient.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Question {
-    /// Who is asked.
+pub struct Query {
+    /// The recipient.
     pub to: Peer,
     /// The command and its arguments.
-    pub words: Vec<String>,
+    pub command: Vec<String>,
 }
 
-/// What the driver is to do next.
+/// The next step for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Ask, and give the answer to [`Start::handle_answer`].
-    Ask(Question),
-    /// Find out whether this address is the server's own, and tell [`Start::handle_own`].
+    /// Send the query, and pass the reply to [`Start::handle_reply`].
+    SendQuery(Query),
+    /// Determine whether this address is the server's own, and pass the result to [`Start::handle_own`].
     LookUp(HostPort),
     /// Log a warning.
     Warn(String),
-    /// Do nothing before this time.
+    /// Wait until this time.
     Wait(Millis),
-    /// Start as this.
+    /// Start in this role.
     Begin(Verdict),
 }
 
-/// What one round of questions says.
+/// The result of one round of queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Round {
-    /// What to start as, and what the log is to say of it.
+    /// The role to start in, and an optional warning to log.
     Settled(Verdict, Option<String>),
-    /// This peer holds more, and may be promoted. The sentinels, whose configuration is of this
-    /// epoch, are given so long to do it; and longer if enough of them take this server for dead.
-    Fuller { peer: HostPort, epoch: u64, patience: Millis, is_missed: bool },
-    /// Somebody does not answer.
-    Silence,
-    /// Sentinels may be electing another primary.
-    Missed,
-    /// Our own sentinel does not answer.
-    Unasked,
+    /// A promotable peer is ahead. The sentinels, whose configuration has this epoch, get `timeout` to promote it, or
+    /// longer if enough of them have marked this server as down.
+    PeerAhead { peer: HostPort, epoch: u64, timeout: Millis, is_marked_down: bool },
+    /// A peer did not reply.
+    NoReply,
+    /// The sentinels may be electing another primary.
+    ElectionPending,
+    /// The embedded sentinel did not reply.
+    SentinelUnavailable,
 }
 
-/// Why a round's answers are not read to their end.
+/// The reason why the evaluation of a round stopped early.
 enum Stop {
-    /// This must be done first.
+    /// This step must be performed first.
     Missing(Step),
-    /// It is clear already what they say.
+    /// The result of the round is already known.
     Over(Round),
 }
 
-/// A fuller peer keeps this server away.
+/// The state of a server that waits for a failover because a peer is ahead.
 #[derive(Debug)]
-struct Away {
-    /// Each that has, and since when: one that is heard of late can be elected only from then on.
+struct FailoverWait {
+    /// The time at which each peer was first seen to be ahead. A peer that appears late can be elected only from then
+    /// on.
     since: BTreeMap<HostPort, Millis>,
     epoch: u64,
-    patience: Millis,
-    /// Enough sentinels for an election have taken this server for dead.
-    was_missed: bool,
-    said: Millis,
+    timeout: Millis,
+    /// Whether enough sentinels for an election have marked this server as down.
+    was_marked_down: bool,
+    logged_at: Millis,
 }
 
-/// The questions of one start, and what came of them.
+/// The state machine of the startup check.
 #[derive(Debug)]
 pub struct Start {
-    head: Head,
+    head: DatasetHeader,
     group: (RunId, u64),
     configured: Option<HostPort>,
-    /// The answers of this round; `None` for those that did not come.
-    answers: BTreeMap<Question, Option<Reply>>,
-    /// The addresses that were looked up in this round, and whether they are our own.
+    /// The replies of this round, with `None` for queries that got no reply.
+    replies: BTreeMap<Query, Option<Reply>>,
+    /// The addresses that were looked up in this round, and whether each is this server's own.
     own: BTreeMap<HostPort, bool>,
     next_round: Millis,
     last_step: Millis,
-    /// How long the rounds have gone on.
+    /// The total time spent in rounds.
     waited: Millis,
-    /// Since when somebody has not answered.
-    silent_since: Option<Millis>,
-    away: Option<Away>,
+    /// The time since which a peer has been unresponsive.
+    unresponsive_since: Option<Millis>,
+    failover_wait: Option<FailoverWait>,
     warnings: VecDeque<String>,
     verdict: Option<Verdict>,
 }
 
 impl Start {
-    /// The start of a server whose data says `head` of itself and belongs to the replica group `group`, with
-    /// the newest epoch that the server has seen of that; its file says to follow `configured`.
-    pub fn new(head: Head, group: (RunId, u64), configured: Option<HostPort>) -> Start {
+    /// Creates the startup check. `head` describes the server's dataset, `group` is its replication group with the
+    /// latest epoch that the server has seen, and `configured` is the primary in its configuration file.
+    pub fn new(head: DatasetHeader, group: (RunId, u64), configured: Option<HostPort>) -> Start {
         Start {
             head,
             group,
             configured,
-            answers: BTreeMap::new(),
+            replies: BTreeMap::new(),
             own: BTreeMap::new(),
             next_round: Millis(0),
             last_step: Millis(0),
             waited: Millis(0),
-            silent_since: None,
-            away: None,
+            unresponsive_since: None,
+            failover_wait: None,
             warnings: VecDeque::new(),
             verdict: None,
         }
     }
 
-    /// What to do now. The same again until that is done.
+    /// Returns the next step. The same step is returned until it has been performed.
     pub fn next(&mut self, now: Millis) -> Step {
         self.waited = self.waited + now.since(self.last_step).min(STEP_MAX);
         self.last_step = now;
@@ -181,7 +184,7 @@ impl Start {
                 Ok(round) | Err(Stop::Over(round)) => round,
                 Err(Stop::Missing(step)) => return step,
             };
-            self.answers.clear();
+            self.replies.clear();
             self.own.clear();
             self.next_round = now + ROUND_PAUSE;
             self.verdict = self.decide(self.waited, round);
@@ -192,63 +195,64 @@ impl Start {
         self.verdict.clone().map_or(Step::Wait(self.next_round), Step::Begin)
     }
 
-    /// What was answered, `None` if nothing was in [`ANSWER_MAX`].
-    pub fn handle_answer(&mut self, question: Question, answer: Option<Reply>) {
-        self.answers.insert(question, answer);
+    /// Records the reply to a query, or `None` if none arrived within [`REPLY_TIMEOUT`].
+    pub fn handle_reply(&mut self, query: Query, response: Option<Reply>) {
+        self.replies.insert(query, response);
     }
 
-    /// Whether an address is this server's own.
+    /// Records whether an address is this server's own.
     pub fn handle_own(&mut self, address: HostPort, is_own: bool) {
         self.own.insert(address, is_own);
     }
 
-    /// What this round's answers say.
+    /// Evaluates the replies of this round.
     fn conclude(&self) -> Result<Round, Stop> {
         let groups = self.ask_rows(&["SENTINEL", "MASTERS"])?;
         let Some(group) = self.group_of(&groups)? else {
             let warning = (!groups.is_empty()).then(|| {
                 format!(
-                    "This server's sentinel watches {} groups, and none of them knows this server: \
-                     the configuration decides",
+                    "The embedded sentinel monitors {} groups, and none of them includes this server; \
+                     starting in the configured role",
                     groups.len()
                 )
             });
             return Ok(Round::Settled(Verdict::AsConfigured, warning));
         };
         let name = field(group, "name").unwrap_or_default();
-        // First, for a replica that was elected meanwhile is none any more, and would not be asked.
+        // List the replicas first. One that is promoted during the round would otherwise be missing and not be queried.
         let replicas = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
         let others = self.ask_rows(&["SENTINEL", "SENTINELS", name])?;
         let others: Vec<_> = others.iter().filter_map(address_of).map(Peer::Sentinel).collect();
         let (mut views, mut missing) = (Vec::new(), 0);
         let one_more_is_a_majority = others.len().div_ceil(2).max(1);
         for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
-            // Our own one has heard nothing of this server yet.
+            // The embedded sentinel has not reached this server yet, so its down state does not count.
             let is_other = sentinel != Peer::OwnSentinel;
-            let answer = self.ask(sentinel, &["SENTINEL", "MASTER", name])?;
-            let view = answer.and_then(answers::row).and_then(|row| View::read(&row));
-            missing += usize::from(is_other && view.as_ref().is_some_and(|view| view.misses_it));
+            let response = self.ask(sentinel, &["SENTINEL", "MASTER", name])?;
+            let view = response.and_then(replies::row).and_then(|row| View::read(&row));
+            missing +=
+                usize::from(is_other && view.as_ref().is_some_and(|view| view.sees_primary_down));
             views.extend(view);
         }
-        let is_missed = missing >= one_more_is_a_majority && !self.head.is_restored;
+        let is_marked_down = missing >= one_more_is_a_majority && !self.head.is_restored;
         let Some(best) = views.into_iter().max_by_key(|view| (view.epoch, !view.may_be_old)) else {
-            return Ok(Round::Unasked);
+            return Ok(Round::SentinelUnavailable);
         };
         if !self.is_own(&best.primary)? {
             return Ok(Round::Settled(Verdict::Follow(best.primary), None));
         }
         if best.may_be_old {
-            return Ok(Round::Missed);
+            return Ok(Round::ElectionPending);
         }
         let mut peers = Vec::new();
         for address in replicas.iter().filter_map(address_of) {
             if !self.is_own(&address)? {
-                let answer = self.ask(Peer::Server(address.clone()), &["INFO"])?;
-                peers.push((address, answer.and_then(Holding::read)));
+                let response = self.ask(Peer::Server(address.clone()), &["INFO"])?;
+                peers.push((address, response.and_then(DatasetSummary::read)));
             }
         }
-        // One that has not had the data yet is not elected in its place.
-        let can_replace = |held: &Holding| {
+        // A replica that has never had the data cannot replace this server.
+        let can_replace = |held: &DatasetSummary| {
             held.priority != 0
                 && (held.keys > 0 || !self.head.has_keys)
                 && self.head.history.is_none_or(|(replid, _)| {
@@ -257,15 +261,15 @@ impl Start {
                 })
         };
         let can_be_replaced = peers.iter().any(|(_, held)| held.as_ref().is_some_and(can_replace));
-        match self.weigh(&best, &peers, is_missed) {
-            Round::Settled(..) if is_missed && can_be_replaced => Ok(Round::Missed),
+        match self.weigh(&best, &peers, is_marked_down) {
+            Round::Settled(..) if is_marked_down && can_be_replaced => Ok(Round::ElectionPending),
             round => Ok(round),
         }
     }
 
-    /// The group that this server belongs to, of those that our sentinel watches: the only one, or the
-    /// one whose primary it is, whose primary or replica it is configured to follow, or that knows it
-    /// as a replica. In that order, because sentinels do not forget a replica that has left.
+    /// Returns the monitored group that this server belongs to. This is the only group, or else the group whose primary
+    /// is this server, that contains its configured primary, or that lists it as a replica. The order matters, because
+    /// sentinels still list a replica that has left.
     fn group_of<'g>(&self, groups: &'g [Row]) -> Result<Option<&'g Row>, Stop> {
         if let [only] = groups {
             return Ok(Some(only));
@@ -293,122 +297,134 @@ impl Start {
         Ok(known)
     }
 
-    /// Decides for a server that the sentinels name as primary, the best view of them being `named`.
-    fn weigh(&self, named: &View, peers: &[(HostPort, Option<Holding>)], is_missed: bool) -> Round {
-        let heard = || peers.iter().filter_map(|(peer, held)| Some((peer, held.as_ref()?)));
-        let mut fuller = heard().filter(|(_, held)| self.is_less_than(held));
-        if let Some((peer, _)) = fuller.clone().find(|(_, held)| held.priority != 0) {
-            let (peer, epoch, patience) = (peer.clone(), named.epoch, named.patience);
-            return Round::Fuller { peer, epoch, patience, is_missed };
+    /// Decides the round for a server that the sentinels report as the primary. `named` is the most recent of their
+    /// views.
+    fn weigh(
+        &self,
+        named: &View,
+        peers: &[(HostPort, Option<DatasetSummary>)],
+        is_marked_down: bool,
+    ) -> Round {
+        let responded = || peers.iter().filter_map(|(peer, held)| Some((peer, held.as_ref()?)));
+        let mut ahead = responded().filter(|(_, held)| self.is_less_than(held));
+        if let Some((peer, _)) = ahead.clone().find(|(_, held)| held.priority != 0) {
+            let (peer, epoch, timeout) = (peer.clone(), named.epoch, named.timeout);
+            return Round::PeerAhead { peer, epoch, timeout, is_marked_down };
         }
         if peers.iter().any(|(_, held)| held.is_none()) {
-            return Round::Silence;
+            return Round::NoReply;
         }
-        let warning = fuller.next().map(|(peer, _)| {
+        let warning = ahead.next().map(|(peer, _)| {
             format!(
-                "{peer} holds more than this node's snapshot, but may not be promoted \
-                 (replica-priority 0): serving without what it holds"
+                "{peer} has newer data than this node, but cannot be promoted \
+                 (replica-priority 0); starting as the primary without that data"
             )
         });
         Round::Settled(Verdict::Primary, warning)
     }
 
-    /// Whether a peer holds more than our data.
-    fn is_less_than(&self, held: &Holding) -> bool {
-        // A history gets another name with each promotion, and only the last two are known; offsets go
-        // on counting as long as the group is the same. Who has not seen our epoch may count what the
-        // group has given up.
+    /// Returns whether a peer is ahead of the local data.
+    fn is_less_than(&self, held: &DatasetSummary) -> bool {
+        // Each promotion creates a new replication ID and only the last two are reported, but offsets continue within a
+        // group. The offset of a peer with an older epoch may include writes that the group has discarded.
         let (group, epoch) = self.group;
-        let is_kin = held.group.is_some_and(|(id, seen)| id == group && seen >= epoch);
+        let is_same_group = held.group.is_some_and(|(id, seen)| id == group && seen >= epoch);
         match self.head.history {
-            // Whoever restores a backup knows that there was more.
+            // A restore discards newer data on purpose.
             _ if self.head.is_restored => false,
-            Some((replid, offset)) if is_kin || held.replids.contains(&replid) => {
+            Some((replid, offset)) if is_same_group || held.replids.contains(&replid) => {
                 held.offset > offset.0
             }
-            // Different histories cannot be compared by offset; a server with data does not yield to that.
+            // Offsets of different histories are not comparable, so only a server without data yields.
             Some(_) => !self.head.has_keys && held.keys > 0,
             None => held.keys > 0,
         }
     }
 
-    /// Takes what a round says that ended `now`, as [`Start::waited`] counts; `None` if there is to be another one.
+    /// Handles the result of a round that ended at `now`, measured by [`Start::waited`]. Returns `None` if another
+    /// round is needed.
     fn decide(&mut self, now: Millis, round: Round) -> Option<Verdict> {
         let unanswered = match round {
             Round::Settled(verdict, warning) => {
                 self.warnings.extend(warning);
                 return Some(verdict);
             }
-            Round::Fuller { peer, epoch, patience, is_missed } => {
-                self.silent_since = None;
-                return self.stay_away(now, &peer, epoch, patience, is_missed);
+            Round::PeerAhead { peer, epoch, timeout, is_marked_down } => {
+                self.unresponsive_since = None;
+                return self.wait_for_failover(now, &peer, epoch, timeout, is_marked_down);
             }
-            Round::Silence | Round::Missed => Verdict::Primary,
-            Round::Unasked => Verdict::AsConfigured,
+            Round::NoReply | Round::ElectionPending => Verdict::Primary,
+            Round::SentinelUnavailable => Verdict::AsConfigured,
         };
-        // Whoever held more does so still, and may be elected where this server cannot hear of it.
-        let patience =
-            self.away.as_ref().map_or(SILENCE_MAX, |away| away.patience.max(SILENCE_MAX));
-        if now.since(*self.silent_since.get_or_insert(now)) < patience {
+        // A peer that was ahead still is, and may be elected while it is unreachable from this server.
+        let timeout = self
+            .failover_wait
+            .as_ref()
+            .map_or(UNRESPONSIVE_MAX, |failover_wait| failover_wait.timeout.max(UNRESPONSIVE_MAX));
+        if now.since(*self.unresponsive_since.get_or_insert(now)) < timeout {
             return None;
         }
         if unanswered == Verdict::AsConfigured {
             self.warnings.push_back(
-                "This server's own sentinel does not say who the primary is: the configuration \
-                 decides, and another primary may be there already"
+                "Cannot get the primary from the embedded sentinel; starting in the configured \
+                 role, although another primary may already exist"
                     .to_owned(),
             );
         }
         Some(unanswered)
     }
 
-    fn stay_away(
+    fn wait_for_failover(
         &mut self,
         now: Millis,
         peer: &HostPort,
         epoch: u64,
-        patience: Millis,
-        is_missed: bool,
+        timeout: Millis,
+        is_marked_down: bool,
     ) -> Option<Verdict> {
-        let last = self.away.take();
-        let said = last.as_ref().map(|away| away.said);
-        let was_missed = is_missed || last.as_ref().is_some_and(|away| away.was_missed);
-        let limit = if was_missed { patience + ELECTION_MAX } else { patience };
-        // Another configuration is a sign that the sentinels are at work.
-        let mut since =
-            last.filter(|away| away.epoch == epoch).map_or_else(BTreeMap::new, |away| away.since);
+        let last = self.failover_wait.take();
+        let logged_at = last.as_ref().map(|failover_wait| failover_wait.logged_at);
+        let was_marked_down = is_marked_down
+            || last.as_ref().is_some_and(|failover_wait| failover_wait.was_marked_down);
+        let limit = if was_marked_down { timeout + ELECTION_MAX } else { timeout };
+        // A new configuration epoch shows that the sentinels are making progress, so restart the timers.
+        let mut since = last
+            .filter(|failover_wait| failover_wait.epoch == epoch)
+            .map_or_else(BTreeMap::new, |failover_wait| failover_wait.since);
         if now.since(*since.entry(peer.clone()).or_insert(now)) >= limit {
             self.warnings.push_back(format!(
-                "{peer} holds more than this node's snapshot, but the sentinels have not elected \
-                 another primary for {limit} ms: serving without what it holds"
+                "{peer} has newer data than this node, but the sentinels have not elected \
+                 another primary within {limit} ms; starting as the primary without that data"
             ));
             return Some(Verdict::Primary);
         }
-        let is_due = said.is_none_or(|at| now.since(at) >= SAY_EVERY);
+        let is_due = logged_at.is_none_or(|at| now.since(at) >= LOG_INTERVAL);
         if is_due {
             self.warnings.push_back(format!(
-                "{peer} holds more than this node's snapshot; staying away until the sentinels \
+                "{peer} has newer data than this node; not accepting connections until the sentinels \
                  have elected a primary"
             ));
         }
-        let said = said.filter(|_| !is_due).unwrap_or(now);
-        self.away = Some(Away { since, epoch, patience, was_missed, said });
+        let logged_at = logged_at.filter(|_| !is_due).unwrap_or(now);
+        self.failover_wait =
+            Some(FailoverWait { since, epoch, timeout, was_marked_down, logged_at });
         None
     }
 
-    /// An answer of this round, `None` if there was none.
-    fn ask(&self, to: Peer, words: &[&str]) -> Result<Option<&Reply>, Stop> {
-        let question = Question { to, words: words.iter().map(|&word| word.to_owned()).collect() };
-        match self.answers.get(&question) {
-            Some(answer) => Ok(answer.as_ref()),
-            None => Err(Stop::Missing(Step::Ask(question))),
+    /// Returns the reply to a query in this round, or `None` if the peer did not reply.
+    fn ask(&self, to: Peer, command: &[&str]) -> Result<Option<&Reply>, Stop> {
+        let query = Query { to, command: command.iter().map(|&word| word.to_owned()).collect() };
+        match self.replies.get(&query) {
+            Some(response) => Ok(response.as_ref()),
+            None => Err(Stop::Missing(Step::SendQuery(query))),
         }
     }
 
-    /// The rows that our own sentinel answers. If it gives none, that does not mean that there are none.
-    fn ask_rows(&self, words: &[&str]) -> Result<Vec<Row>, Stop> {
-        let answer = self.ask(Peer::OwnSentinel, words)?;
-        answer.and_then(rows).ok_or(Stop::Over(Round::Unasked))
+    /// Returns the rows in the embedded sentinel's reply. A missing reply ends the round; it is not treated as an empty
+    /// list.
+    fn ask_rows(&self, command: &[&str]) -> Result<Vec<Row>, Stop> {
+        let response = self.ask(Peer::OwnSentinel, command)?;
+        response.and_then(rows).ok_or(Stop::Over(Round::SentinelUnavailable))
     }
 
     fn is_own(&self, address: &HostPort) -> Result<bool, Stop> {

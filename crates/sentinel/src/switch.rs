@@ -1,38 +1,38 @@
-//! Giving a group's name to another primary, and telling servers whom to follow.
+//! Switches a group to another primary, and reconfigures servers.
 //!
-//! A switch keeps the connections: the instances change their kinds and forget what they reported,
-//! not how they are reached. A leader tells the old primary to follow the new one if it can be reached,
-//! as soon as the other sentinels know of that (`handover.rs`): a primary that was only paused, or replaced by a user's
-//! order, then stops taking writes when it wakes instead of after the eight seconds that a stray is given.
+//! A switch retains the connections: the instances change their kinds and discard their reported state. A leader
+//! reconfigures a reachable old primary as soon as the other sentinels have the new configuration (`switchover.rs`). A
+//! primary that was only paused, or was replaced by a manual failover, therefore stops accepting writes as soon as it
+//! resumes, instead of after the 8 s that apply to other misconfigured servers.
 
 use crate::action::Level;
 use crate::group::{Cause, Failover};
-use crate::instance::{Instance, InstanceId, Kind, Purpose, ReplicaFacts, Role};
+use crate::instance::{Instance, InstanceId, Kind, Purpose, ReplicaState, Role};
 use crate::machine::Sentinel;
 use base::{HostPort, Millis};
 
 impl Sentinel {
-    /// The last step of a failover.
+    /// Performs the last step of a failover.
     pub(crate) fn finish_failover(&mut self, name: &str, failover: Failover, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let Some(promoted) = failover.promoted else { return };
         let old_id = group.primary;
         let (old, new) = (self.at(old_id).address.clone(), self.at(promoted).address.clone());
-        // One that came back meanwhile may have been told by another sentinel. Its clients were closed then.
-        let follows = failover.cause != Cause::Order && self.at(old_id).role == Role::Replica;
+        // Another sentinel may already have reconfigured a recovered primary and disconnected its clients.
+        let follows = failover.cause != Cause::Manual && self.at(old_id).role == Role::Replica;
         self.announce_switch(name, &old, &new);
         self.switch_primary(name, &new, now);
         let old_id = self.groups.get(name).and_then(|group| group.replicas.get(&old)).copied();
         if let Some(old_id) = old_id
             && !follows
-            && (failover.old_is_told || self.send_follow(old_id, Some(&new)))
+            && (failover.is_old_reconfigured || self.send_follow(old_id, Some(&new)))
         {
             self.event(Level::Notice, "+convert-to-slave", old_id);
         }
     }
 
     pub(crate) fn announce_switch(&mut self, name: &str, old: &HostPort, new: &HostPort) {
-        let (old, new) = (self.told(old), self.told(new));
+        let (old, new) = (self.announced_address(old), self.announced_address(new));
         self.announce(
             name,
             Level::Warning,
@@ -41,14 +41,14 @@ impl Sentinel {
         );
     }
 
-    /// Makes `new` the primary of the group: the old one becomes a replica, and whatever was known
-    /// about roles, health and a failover is forgotten. The sentinels stay.
+    /// Makes `new` the primary of the group and the old primary a replica. Clears all role, health and failover state,
+    /// but retains the sentinels.
     pub(crate) fn switch_primary(&mut self, name: &str, new: &HostPort, now: Millis) {
         let known = self.replica_at(name, new);
         let Some(group) = self.groups.get_mut(name) else { return };
         group.objectively_down = None;
         group.failover = None;
-        group.handed_over = None;
+        group.switched_over = None;
         group.start_at = None;
         group.lost_elections = 0;
         group.reboot = None;
@@ -68,12 +68,12 @@ impl Sentinel {
         replicas.insert(old_address, old_primary);
         for &id in replicas.values() {
             let was_primary = id == old_primary;
-            let facts = ReplicaFacts { was_primary, ..ReplicaFacts::new(now) };
+            let facts = ReplicaState { was_primary, ..ReplicaState::new(now) };
             self.recast(id, Kind::Replica(facts), now);
         }
         for peer in sentinels {
             if let Some(facts) = self.at_mut(peer).peer_mut() {
-                facts.says_down = false;
+                facts.reports_down = false;
             }
         }
         let added: Vec<InstanceId> = replicas.values().copied().collect();
@@ -84,7 +84,7 @@ impl Sentinel {
         for id in added {
             self.event(Level::Notice, "+slave", id);
         }
-        // The old primary may have turned out to be the new one under another name.
+        // The old primary may be an alias of the new one.
         self.merge_members(name);
         self.persist();
         for id in self.replicas_of(name).into_iter().chain([primary]) {
@@ -93,25 +93,25 @@ impl Sentinel {
         self.send_hello_to_all(name, now);
     }
 
-    /// Gives an instance another kind; only its address and its connections stay.
+    /// Changes the kind of an instance, and retains only its address and connections.
     fn recast(&mut self, id: InstanceId, kind: Kind, now: Millis) {
         let old = self.at_mut(id);
         let mut fresh = Instance::new(kind, &old.group, old.address.clone(), now);
         fresh.command = std::mem::take(&mut old.command);
         fresh.subscription = std::mem::take(&mut old.subscription);
         fresh.last_reconnect = old.last_reconnect;
-        (fresh.refused, fresh.deserted) = (old.refused, old.deserted);
+        (fresh.refused, fresh.refused_between) = (old.refused, old.refused_between);
         fresh.last_ping = old.last_ping;
         *old = fresh;
     }
 
-    /// True for one instance, and for two that are one server under two addresses.
+    /// Returns whether two IDs refer to the same instance, or to the same server under two addresses.
     pub(crate) fn are_one_server(&self, one: InstanceId, other: InstanceId) -> bool {
         let run_id = self.at(one).run_id;
         one == other || (run_id.is_some() && run_id == self.at(other).run_id)
     }
 
-    /// True if `address` is that of a server which `id` is too, under another address.
+    /// Returns whether `address` refers to the same server as `id`, possibly under an alias.
     fn leads_to_itself(&self, id: InstanceId, address: &HostPort) -> bool {
         let Some(group) = self.groups.get(&self.at(id).group) else { return false };
         let mut members = group.replicas.values().chain([&group.primary]);
@@ -119,9 +119,9 @@ impl Sentinel {
         named.is_some_and(|&named| self.are_one_server(id, named))
     }
 
-    /// Tells a server to follow `primary`, or to be one. In a transaction, so that it cannot obey
-    /// half of it: it writes the order to its configuration and drops its clients, who then ask
-    /// a sentinel again. False if it cannot be reached, or is that primary itself.
+    /// Makes a server a replica of `primary`, or a primary if that is `None`. One transaction changes the role,
+    /// rewrites the configuration and disconnects the clients, which then query a sentinel again. Returns false if the
+    /// server is unreachable or is itself `primary`.
     pub(crate) fn send_follow(&mut self, id: InstanceId, primary: Option<&HostPort>) -> bool {
         if !self.at(id).command.up || primary.is_some_and(|at| self.leads_to_itself(id, at)) {
             return false;
@@ -129,7 +129,7 @@ impl Sentinel {
         let (host, port) = primary.map_or_else(
             || (b"NO".to_vec(), b"ONE".to_vec()),
             |primary| {
-                let HostPort { host, port } = self.told(primary);
+                let HostPort { host, port } = self.announced_address(primary);
                 (host.into_bytes(), port.to_string().into_bytes())
             },
         );
@@ -150,7 +150,7 @@ impl Sentinel {
         true
     }
 
-    /// Forgets replicas, sentinels and health of a group: `SENTINEL RESET`.
+    /// Clears the replicas, sentinels and health state of a group (`SENTINEL RESET`).
     pub(crate) fn reset_group(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get_mut(name) else { return };
         let others: Vec<InstanceId> =

@@ -1,21 +1,21 @@
-//! Scenarios: real machines on a hand-written network, told as what happens and what must follow.
+//! Scenario tests that run real state machines on a simulated network.
 
 mod commands;
 mod disputes;
-mod foreign;
 mod names;
 pub(crate) mod net;
-mod returns;
+mod recovery;
 mod scripts;
+mod untrusted_input;
 mod unverified;
 
-use crate::Handover;
+use crate::SwitchoverStatus;
 use crate::instance::Purpose;
 use base::Millis;
 use net::{Net, SENTINEL_PORT};
 use std::collections::BTreeSet;
 
-/// Long enough for everybody to know everybody.
+/// The time needed for all sentinels to discover all instances.
 const SETTLE_MS: u64 = 5_000;
 
 fn settled(seed: u64, sentinels: usize, replicas: u16) -> Net {
@@ -71,7 +71,7 @@ fn a_dead_primary_is_replaced_within_seconds_under_one_leader() {
 }
 
 #[test]
-fn a_process_that_has_ended_is_not_waited_for_if_so_configured() {
+fn fast_failover_starts_when_the_process_exits() {
     let mut times = Vec::new();
     for seed in 0..100 {
         let mut net = Net::new(seed, 3, 2, "sentinel fast-failover g yes");
@@ -88,27 +88,27 @@ fn a_process_that_has_ended_is_not_waited_for_if_so_configured() {
 }
 
 #[test]
-fn only_a_process_that_has_ended_is_not_waited_for() {
+fn fast_failover_requires_a_process_exit() {
     let mut net = Net::new(43, 3, 2, "sentinel fast-failover g yes");
     net.run(SETTLE_MS);
-    // It drops its clients, again and again.
+    // The primary repeatedly drops its clients.
     for _ in 0..20 {
         net.break_links(1);
         net.run(30);
     }
-    // It is started again at once.
+    // The primary restarts immediately.
     net.kill(1);
     net.restart(1);
     net.run(3_000);
     assert_eq!(net.count("+sdown"), 0);
-    // It hangs.
+    // The primary hangs.
     net.servers.get_mut(&1).unwrap().paused = true;
     assert!(!net.run_until(900, |net| net.count("+sdown") > 0));
     assert!(net.run_until(5_000, |net| net.moved_from(1)));
 }
 
 #[test]
-fn the_events_of_a_failover_are_stocks() {
+fn failover_events_match_redis() {
     let mut net = settled(7, 3, 1);
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
@@ -141,8 +141,8 @@ fn the_events_of_a_failover_are_stocks() {
     .iter()
     .enumerate()
     {
-        let told = |e: &&&str| !e.contains("sentinel ") && !e.contains("-reconnection ");
-        let seen = events.iter().filter(told).nth(index);
+        let reported = |e: &&&str| !e.contains("sentinel ") && !e.contains("-reconnection ");
+        let seen = events.iter().filter(reported).nth(index);
         assert!(seen.is_some_and(|seen| seen.starts_with(expected)), "{expected}: {events:#?}");
     }
     for follower in net.nodes.iter().filter(|node| node.machine.my_id() != id) {
@@ -153,11 +153,11 @@ fn the_events_of_a_failover_are_stocks() {
 
 #[test]
 fn candidates_that_start_together_do_not_stay_split() {
-    // Two of three sentinels are left with the primary gone: each must get the other's vote.
+    // The primary and one of three sentinels are down, so a candidate needs the other sentinel's vote.
     let mut splits = 0;
     for seed in 0..200 {
         let mut net = settled(seed, 3, 2);
-        // Slow links, so that pleas cross.
+        // Slow links make the vote requests cross.
         net.latency_ms = 60;
         net.kill_sentinel(2);
         net.kill(1);
@@ -188,9 +188,9 @@ fn a_minority_neither_fails_over_nor_spends_epochs() {
 }
 
 #[test]
-fn a_partitioned_minority_follows_when_healed() {
+fn partitioned_minority_converges_after_healing() {
     let mut net = settled(4, 3, 2);
-    // Sentinel 0 stays with the primary; the others see neither.
+    // Sentinel 0 is partitioned together with the primary.
     net.cut = [(0, 1), (0, 2), (1, 1001), (2, 1001), (0, 1002), (0, 1003)].into();
     assert!(
         net.run_until(30_000, |net| net.primary_seen_by(1) != 1 && net.primary_seen_by(2) != 1)
@@ -198,17 +198,17 @@ fn a_partitioned_minority_follows_when_healed() {
     assert_eq!(net.primary_seen_by(0), 1);
     net.run(10_000);
     net.cut.clear();
-    // What the old primary takes from now on is lost.
+    // Writes that the old primary accepts from now on are lost.
     assert!(net.run_until(1_000, |net| net.servers[&1].follows.is_some()));
     assert!(net.run_until(1_000, |net| net.moved_from(1)));
     assert_eq!(net.servers[&1].follows, Some(net.primary_seen_by(0)));
 }
 
 #[test]
-fn who_has_slept_does_not_know_the_primary_until_the_others_have_told() {
+fn paused_sentinel_needs_its_peers_to_confirm_the_primary() {
     for is_replaced in [true, false] {
         let mut net = settled(42, 3, 2);
-        // The machine with the primary and the first sentinel stands still.
+        // The host of the primary and the first sentinel is paused.
         net.nodes[0].paused = true;
         net.cut = [(0, 1), (0, 2), (0, 1001), (0, 1002), (0, 1003)].into();
         if is_replaced {
@@ -222,37 +222,37 @@ fn who_has_slept_does_not_know_the_primary_until_the_others_have_told() {
         (net.cut, net.nodes[0].paused) = (BTreeSet::new(), false);
         net.servers.get_mut(&1).unwrap().paused = false;
         let now = net.now;
-        assert!(net.nodes[0].machine.knows_the_primary(now));
-        net.nodes[0].machine.handle_turn(now);
-        assert!(!net.nodes[0].machine.knows_the_primary(now));
-        let knows = |net: &Net| net.nodes[0].machine.knows_the_primary(net.now);
+        assert!(net.nodes[0].machine.is_primary_confirmed(now));
+        net.nodes[0].machine.check_for_pause(now);
+        assert!(!net.nodes[0].machine.is_primary_confirmed(now));
+        let knows = |net: &Net| net.nodes[0].machine.is_primary_confirmed(net.now);
         assert!(net.run_until(1_500, knows));
         assert_eq!(net.servers[&1].follows.is_some(), is_replaced);
     }
 }
 
-/// One of the others has not heard yet, and agrees with the one that slept: that is a majority.
+/// One other sentinel still has the old configuration, and forms a majority with the paused one.
 #[test]
-fn one_that_knows_better_outweighs_a_majority_that_does_not() {
+fn newer_configuration_outweighs_an_outdated_majority() {
     let mut net = settled(43, 3, 2);
     net.nodes[0].paused = true;
     net.servers.get_mut(&1).unwrap().paused = true;
     net.cut = [(0, 1), (0, 2), (0, 1001), (0, 1002), (0, 1003)].into();
     let named = |net: &Net| [1, 2].map(|index| net.primary_seen_by(index) != 1);
-    // The leader's news reach nobody: not the other sentinel, and not by way of the servers.
+    // The leader's hello messages do not reach the other sentinel, directly or through the servers.
     assert!(net.run_until(9_000, |net| named(net) != [false, false]));
     let leader = if named(&net)[0] { 1 } else { 2 };
     let other = 3 - leader;
-    assert!(!named(&net)[other - 1], "the other one has heard");
+    assert!(!named(&net)[other - 1], "the other sentinel has the new configuration");
     let to_servers = [1001, 1002, 1003].map(|server| (leader, server));
     net.cut = [(leader.min(other), leader.max(other))].into_iter().chain(to_servers).collect();
     net.nodes[0].paused = false;
     net.servers.get_mut(&1).unwrap().paused = false;
     let now = net.now;
-    net.nodes[0].machine.handle_turn(now);
+    net.nodes[0].machine.check_for_pause(now);
     let is_replica = |net: &Net| net.servers[&1].follows.is_some();
     let takes_writes =
-        |net: &Net| net.nodes[0].machine.knows_the_primary(net.now) && !is_replica(net);
+        |net: &Net| net.nodes[0].machine.is_primary_confirmed(net.now) && !is_replica(net);
     assert!(!net.run_until(8_000, takes_writes));
     assert!(is_replica(&net));
 }
@@ -260,23 +260,23 @@ fn one_that_knows_better_outweighs_a_majority_that_does_not() {
 #[test]
 fn the_replica_with_most_data_is_promoted_and_an_empty_one_never() {
     let mut net = settled(5, 3, 3);
-    // It wrote a history of its own before it was told to follow.
+    // This server wrote its own history before it became a replica.
     let foreign = net.servers.get_mut(&2).unwrap();
     (foreign.never_linked, foreign.offset) = (true, 999);
     foreign.replid = base::RunId::parse(&[b'f'; 40]).unwrap();
     net.servers.get_mut(&3).unwrap().offset = 150;
     net.servers.get_mut(&4).unwrap().offset = 200;
     net.kill(1);
-    // Offsets changed after the last INFO: only a fresh look finds the right one.
+    // The offsets changed after the last INFO, so only a fresh INFO finds the right replica.
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
     assert_eq!(net.primary_seen_by(0), 4);
 }
 
-/// It wrote that end as a primary, before another one was promoted, and came back from its file.
+/// The replica wrote that tail as a primary before it was replaced, and restarted from its file.
 #[test]
-fn the_end_of_a_history_that_was_left_does_not_count() {
+fn tail_of_an_abandoned_history_is_ignored() {
     let id = |digit| base::RunId::parse(&[digit; 40]).unwrap();
-    // As stock names what it has loaded, and as Redoubt does.
+    // Redis retains the replication ID of the loaded data, and Redoubt generates a new one.
     for is_renamed in [false, true] {
         let mut net = settled(39, 3, 2);
         let old = net.servers[&1].replid;
@@ -334,7 +334,7 @@ fn a_primary_that_dies_before_its_replicas_have_moved_is_replaced_without_that_t
     assert!(net.run_until(10_000, |net| net.count("+slave-reconf-inprog") == 1));
     let promoted = if net.servers[&2].follows.is_none() { 2 } else { 3 };
     let leader = (0..3).find(|&index| net.nodes[index].machine.failover_in_progress("g")).unwrap();
-    // The one that is left needs the leader's vote.
+    // The remaining sentinel needs the leader's vote.
     net.kill_sentinel((leader + 1) % 3);
     net.kill(promoted);
     assert!(net.run_until(5_000, |net| net.primary_seen_by(leader) == 5 - promoted));
@@ -359,7 +359,7 @@ fn an_old_primary_that_comes_back_becomes_a_replica() {
 }
 
 #[test]
-fn a_paused_primary_is_told_before_its_clients_are_served_long() {
+fn paused_primary_is_demoted_soon_after_it_resumes() {
     let mut net = settled(10, 3, 2);
     net.servers.get_mut(&1).unwrap().paused = true;
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
@@ -369,7 +369,7 @@ fn a_paused_primary_is_told_before_its_clients_are_served_long() {
 }
 
 #[test]
-fn a_replica_that_follows_a_stranger_is_brought_back() {
+fn replica_of_the_wrong_primary_is_reconfigured() {
     let mut net = settled(11, 3, 2);
     net.servers.get_mut(&3).unwrap().follows = Some(2);
     assert!(net.run_until(60_000, |net| net.servers[&3].follows == Some(1)));
@@ -379,40 +379,40 @@ fn a_replica_that_follows_a_stranger_is_brought_back() {
 #[test]
 fn a_primary_that_turned_replica_is_down_in_time() {
     let mut net = settled(12, 3, 2);
-    // Its replica follows it still: nobody takes writes.
+    // The primary and its replica replicate from each other, so no server accepts writes.
     net.servers.get_mut(&1).unwrap().follows = Some(2);
     assert!(net.run_until(8_000, |net| net.moved_from(1)));
 }
 
 #[test]
-fn whoever_a_primary_has_handed_over_to_is_confirmed_soon() {
-    // It has what was written since, whether it may be promoted otherwise or not.
-    for (seed, heir, priority) in [(25, 2, 100), (26, 3, 100), (27, 2, 0), (28, 3, 0)] {
+fn target_of_an_external_switchover_is_confirmed_quickly() {
+    // The target has all writes since the switchover, so its priority does not matter.
+    for (seed, failover_target, priority) in [(25, 2, 100), (26, 3, 100), (27, 2, 0), (28, 3, 0)] {
         let mut net = settled(seed, 3, 2);
-        net.servers.get_mut(&heir).unwrap().priority = priority;
-        // FAILOVER: the other replica goes on behind the old primary.
-        net.servers.get_mut(&heir).unwrap().follows = None;
-        net.servers.get_mut(&1).unwrap().follows = Some(heir);
+        net.servers.get_mut(&failover_target).unwrap().priority = priority;
+        // After FAILOVER, the other replica still replicates from the old primary.
+        net.servers.get_mut(&failover_target).unwrap().follows = None;
+        net.servers.get_mut(&1).unwrap().follows = Some(failover_target);
         assert!(net.run_until(7_000, |net| net.moved_from(1)), "seed {seed}");
-        assert_eq!(net.primary_seen_by(0), heir, "seed {seed}");
+        assert_eq!(net.primary_seen_by(0), failover_target, "seed {seed}");
         net.run(20_000);
         assert!(net.servers.iter().all(|(&port, server)| match server.follows {
-            None => port == heir,
-            Some(followed) => followed == heir,
+            None => port == failover_target,
+            Some(followed) => followed == failover_target,
         }));
         assert_eq!(net.count("+elected-leader"), 1);
-        assert_eq!(net.count(&format!("+convert-to-slave slave 127.0.0.1:{heir}")), 0);
+        assert_eq!(net.count(&format!("+convert-to-slave slave 127.0.0.1:{failover_target}")), 0);
     }
 }
 
 #[test]
-fn an_ordered_failover_loses_no_write_of_a_primary_that_can_hand_over() {
-    for (hands_over, offset) in [(true, 500), (false, 100)] {
+fn manual_failover_loses_no_writes_if_the_primary_supports_switchover() {
+    for (supports_switchover, offset) in [(true, 500), (false, 100)] {
         let mut net = settled(40, 3, 2);
         let primary = net.servers.get_mut(&1).unwrap();
-        (primary.offset, primary.hands_over) = (500, hands_over);
+        (primary.offset, primary.supports_switchover) = (500, supports_switchover);
         net.order(0, "SENTINEL FAILOVER g");
-        assert!(net.run_until(5_000, |net| net.moved_from(1)), "{hands_over}");
+        assert!(net.run_until(5_000, |net| net.moved_from(1)), "{supports_switchover}");
         let new = net.primary_seen_by(0);
         assert_eq!(net.servers[&new].offset, offset);
         net.run(20_000);
@@ -423,24 +423,27 @@ fn an_ordered_failover_loses_no_write_of_a_primary_that_can_hand_over() {
 }
 
 #[test]
-fn a_server_that_is_about_to_end_hands_its_role_over_if_it_is_the_primary() {
-    for (port, replicas, first) in
-        [(1, 2, Handover::UnderWay), (2, 2, Handover::Done), (1, 0, Handover::Lacking)]
-    {
+fn primary_switches_over_before_shutdown() {
+    for (port, replicas, first) in [
+        (1, 2, SwitchoverStatus::InProgress),
+        (2, 2, SwitchoverStatus::Done),
+        (1, 0, SwitchoverStatus::NoEligibleReplica),
+    ] {
         let mut net = settled(41, 3, replicas);
-        net.servers.get_mut(&1).unwrap().hands_over = true;
+        net.servers.get_mut(&1).unwrap().supports_switchover = true;
         let server = net.servers[&port].run_id;
-        assert_eq!(net.hand_over(0, server), first, "{port} of {replicas}");
+        assert_eq!(net.switch_over(0, server), first, "{port} of {replicas}");
         net.run(5_000);
-        let then = if first == Handover::UnderWay { Handover::Done } else { first };
-        assert_eq!(net.hand_over(0, server), then, "{port} of {replicas}");
-        assert_eq!(net.moved_from(1), first == Handover::UnderWay);
+        let then =
+            if first == SwitchoverStatus::InProgress { SwitchoverStatus::Done } else { first };
+        assert_eq!(net.switch_over(0, server), then, "{port} of {replicas}");
+        assert_eq!(net.moved_from(1), first == SwitchoverStatus::InProgress);
     }
 }
 
 #[test]
-fn a_primary_that_restarts_empty_within_down_after_loses_its_office() {
-    // What a linked replica holds more is younger than what the primary said.
+fn primary_that_restarts_empty_within_down_after_is_replaced() {
+    // A connected replica appears to be ahead only because its INFO is more recent than the primary's.
     for (keys, offset, linked, expected) in [
         (0, 0, false, true),
         (10, 100, false, false),
@@ -463,7 +466,7 @@ fn a_primary_that_restarts_empty_within_down_after_loses_its_office() {
 }
 
 #[test]
-fn a_restarted_primary_may_load_for_as_long_as_its_user_says() {
+fn restarted_primary_may_load_for_the_configured_period() {
     for (period, moves) in [("0", false), ("4000", true)] {
         let setting = format!("sentinel master-reboot-down-after-period g {period}");
         let mut net = Net::new(24, 3, 2, &setting);
@@ -476,7 +479,7 @@ fn a_restarted_primary_may_load_for_as_long_as_its_user_says() {
         assert_eq!(net.count("+sdown"), 0);
         assert_eq!(net.run_until(30_000, |net| net.moved_from(1)), moves, "{period}");
     }
-    // One that has loaded in time is left alone.
+    // A primary that loads in time is not replaced.
     let mut net = Net::new(24, 3, 2, "sentinel master-reboot-down-after-period g 4000");
     net.run(SETTLE_MS);
     net.kill(1);
@@ -489,7 +492,7 @@ fn a_restarted_primary_may_load_for_as_long_as_its_user_says() {
 }
 
 #[test]
-fn an_ordered_failover_needs_no_votes_and_moves_the_old_primary_at_once() {
+fn manual_failover_needs_no_votes_and_demotes_the_old_primary_immediately() {
     let mut net = settled(14, 3, 2);
     net.order(0, "SENTINEL failover g");
     assert!(net.run_until(5_000, |net| net.moved_from(1)));
@@ -499,7 +502,7 @@ fn an_ordered_failover_needs_no_votes_and_moves_the_old_primary_at_once() {
 }
 
 #[test]
-fn an_ordered_failover_chooses_by_what_replicas_say_after_the_order() {
+fn manual_failover_selects_by_fresh_info() {
     for best in [2, 3] {
         let mut net = settled(38, 3, 2);
         let is_asked = |net: &Net| {
@@ -509,7 +512,7 @@ fn an_ordered_failover_chooses_by_what_replicas_say_after_the_order() {
                 .any(|one| one.address.port == best && one.command.pending.contains(&Purpose::Info))
         };
         assert!(net.run_until(20_000, is_asked));
-        // Its answer is on its way.
+        // The reply is in flight.
         net.run(net.latency_ms);
         net.servers.get_mut(&best).unwrap().offset = 200;
         net.order(0, "SENTINEL failover g");
@@ -519,28 +522,28 @@ fn an_ordered_failover_chooses_by_what_replicas_say_after_the_order() {
 }
 
 #[test]
-fn an_ordered_failover_whose_epoch_cannot_be_saved_is_refused() {
+fn manual_failover_is_rejected_if_its_epoch_cannot_be_saved() {
     let mut net = settled(36, 3, 2);
-    let (now, facts) = (net.now, crate::ServerFacts::default());
+    let (now, facts) = (net.now, crate::ServerInfo::default());
     let machine = &mut net.nodes[0].machine;
-    // Nothing newer can be heard of the replicas: one could be chosen at once.
+    // The replicas' INFO is current, so one could be selected immediately.
     for replica in machine.replicas_of("g") {
         machine.at_mut(replica).info_at = Some(now);
     }
     let order = ["SENTINEL", "failover", "g"].map(|word| word.as_bytes().to_vec());
-    // The second time the state on disk is known to be behind.
+    // In the second iteration, the state is already known to be unsaved.
     for _ in 0..2 {
         machine.handle_command(now, crate::ClientId(0), &order, &facts);
-        let mut told = None;
+        let mut reported = None;
         while let Some(action) = machine.poll_action() {
             match action {
                 crate::Action::Persist(_) => machine.handle_persist_failed(now),
-                crate::Action::Reply { reply, .. } => told = Some(reply),
+                crate::Action::Reply { reply, .. } => reported = Some(reply),
                 _ => {}
             }
         }
         let refused = "ERR Failed to save config file. Check server logs.";
-        assert_eq!(told, Some(crate::Reply::Error(refused.to_owned())));
+        assert_eq!(reported, Some(crate::Reply::Error(refused.to_owned())));
         assert!(!machine.failover_in_progress("g"));
     }
     net.run(10_000);
@@ -549,7 +552,7 @@ fn an_ordered_failover_whose_epoch_cannot_be_saved_is_refused() {
 }
 
 #[test]
-fn a_sentinel_that_needs_no_others_vote_leads_only_when_its_epoch_is_saved() {
+fn single_sentinel_leads_only_after_its_epoch_is_saved() {
     let mut net = settled(37, 1, 2);
     net.nodes[0].disk_fails = true;
     net.kill(1);
@@ -584,7 +587,7 @@ fn without_a_good_replica_nothing_is_promoted_until_there_is_one() {
 }
 
 #[test]
-fn a_restarted_sentinel_keeps_its_vote_and_its_knowledge() {
+fn restarted_sentinel_retains_its_vote_and_state() {
     let mut net = settled(17, 3, 2);
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
@@ -600,7 +603,7 @@ fn a_restarted_sentinel_keeps_its_vote_and_its_knowledge() {
 #[test]
 fn a_sentinel_that_moved_is_found_at_its_new_address() {
     let mut net = settled(18, 3, 1);
-    // The third sentinel's state turns up at a fourth address.
+    // The third sentinel's state is started at a fourth address.
     net.kill_sentinel(2);
     let disk = net.nodes[2].disk.clone();
     let id = net.nodes[2].machine.my_id();
@@ -625,7 +628,7 @@ fn replaced_sentinels_do_not_add_up() {
     for node in &net.nodes {
         assert_eq!(node.machine.config().groups["g"].sentinels.len(), 2);
     }
-    // Two of three are a majority, whoever was there before.
+    // Two of three are a majority, regardless of the replaced sentinels.
     net.kill_sentinel(2);
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
@@ -647,7 +650,7 @@ fn a_sentinel_whose_disk_fails_abstains_and_recovers() {
 }
 
 #[test]
-fn sentinels_that_slept_do_not_take_their_own_silence_for_the_primarys() {
+fn paused_sentinels_do_not_mark_the_primary_as_down() {
     let mut net = settled(21, 3, 2);
     for index in 0..3 {
         net.nodes[index].paused = true;
@@ -669,13 +672,13 @@ fn sentinels_that_slept_do_not_take_their_own_silence_for_the_primarys() {
 }
 
 #[test]
-fn sentinels_that_slept_judge_nothing_by_what_they_heard_before() {
+fn paused_sentinels_do_not_act_on_stale_reports() {
     let sleep = |net: &mut Net| {
         net.nodes.iter_mut().for_each(|node| node.paused = true);
         net.run(20_000);
         net.nodes.iter_mut().for_each(|node| node.paused = false);
     };
-    // The primary was loading, and may have finished long ago.
+    // The primary was loading, and may have finished during the pause.
     let mut net = Net::new(38, 3, 2, "sentinel master-reboot-down-after-period g 4000");
     net.run(SETTLE_MS);
     net.kill(1);
@@ -685,8 +688,8 @@ fn sentinels_that_slept_judge_nothing_by_what_they_heard_before() {
     sleep(&mut net);
     net.run(3_000);
     assert_eq!(net.count("+sdown"), 0);
-    assert!(net.run_until(10_000, |net| net.count("+sdown") > 0), "it loads for too long");
-    // A replica had become a primary, and others may know why.
+    assert!(net.run_until(10_000, |net| net.count("+sdown") > 0), "the primary loads for too long");
+    // A replica became a primary, and other sentinels may have a configuration that explains it.
     let mut net = settled(39, 1, 2);
     net.servers.get_mut(&2).unwrap().follows = None;
     assert!(net.run_until(12_000, |net| net.count("-role-change") == 1));
@@ -717,7 +720,7 @@ fn from_its_promotion_on_the_new_primary_is_shown() {
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
     let show = [b"SENTINEL".to_vec(), b"master".to_vec(), b"g".to_vec()];
-    let (now, facts) = (net.now, crate::ServerFacts::default());
+    let (now, facts) = (net.now, crate::ServerInfo::default());
     for index in 0..3 {
         let primary = net.primary_seen_by(index).to_string();
         let machine = &mut net.nodes[index].machine;
@@ -744,7 +747,7 @@ fn a_leader_that_dies_is_succeeded_soon() {
         let mut net = settled(seed, 5, 2);
         let words = ["SENTINEL", "simulate-failure", "crash-after-election"];
         let command = words.map(|word| word.as_bytes().to_vec());
-        let facts = crate::ServerFacts::default();
+        let facts = crate::ServerInfo::default();
         let now = net.now;
         for node in &mut net.nodes {
             node.machine.handle_command(now, crate::ClientId(0), &command, &facts);
@@ -764,8 +767,8 @@ fn a_leader_that_dies_is_succeeded_soon() {
 
 #[test]
 fn two_leaders_do_not_work_at_once() {
-    // Slow, crossing messages and candidates that start together: after every failover exactly one
-    // replica was promoted in the winning epoch, and no other server is left a primary.
+    // With slow, crossing messages and simultaneous candidates, each failover must promote exactly one replica in the
+    // winning epoch and leave no other primary.
     for seed in 0..150 {
         let mut net = settled(seed, 5, 3);
         net.latency_ms = 40 + seed % 60;
@@ -790,11 +793,11 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn who_hands_over_keeps_its_clients_until_every_sentinel_knows_the_successor() {
+fn old_primary_retains_its_clients_until_all_sentinels_have_switched() {
     for (seed, by_user) in [(50, true), (51, false), (52, true), (53, false)] {
         let mut net = settled(seed, 3, 2);
         if by_user {
-            net.handed_over(0, 3);
+            net.switched_over(0, 3);
         } else {
             net.order(0, "SENTINEL FAILOVER g");
         }
@@ -805,7 +808,7 @@ fn who_hands_over_keeps_its_clients_until_every_sentinel_knows_the_successor() {
         net.run(20_000);
         assert_eq!(net.primary_seen_by(1), successor, "{seed}");
         assert_eq!(net.count("+promoted-slave"), 1);
-        // CLIENT KILL of two kinds, once.
+        // One CLIENT KILL for each of the two client types.
         assert_eq!(net.kills.iter().filter(|(port, _)| *port == 1).count(), 2, "{:?}", net.kills);
     }
 }

@@ -28,7 +28,7 @@ impl Sentinel {
             group.map_or((None, 0), |group| (group.leader, group.leader_epoch))
         });
         let reply = reply.unwrap_or_else(Reply::Error);
-        self.actions.push_back(Action::Reply { client, reply, vouches: true });
+        self.actions.push_back(Action::Reply { client, reply, needs_persist: true });
     }
 
     /// Queries a known sentinel for its own vote, if the vote of `epoch` is still available.
@@ -40,15 +40,15 @@ impl Sentinel {
         if !is_available || self.at(peer).command.pending.contains(&Purpose::VerifyCandidate) {
             return;
         }
-        let primary = self.told_of(group.primary);
+        let primary = self.announced_address_of(group.primary);
         let port = primary.port.to_string();
-        let words =
+        let args =
             ["SENTINEL", "is-master-down-by-addr", &primary.host, &port, "0", candidate.as_str()];
-        self.send(peer, Purpose::VerifyCandidate, words.map(Into::into).into());
+        self.send(peer, Purpose::VerifyCandidate, args.map(Into::into).into());
     }
 
     /// Votes for the sentinel `id` if it reports that the primary is down and that it has voted for itself.
-    pub(crate) fn candidate_answered(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
+    pub(crate) fn candidate_replied(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let Reply::Array(items) = reply else { return };
         let [Reply::Integer(1), leader, Reply::Integer(epoch)] = items.as_slice() else { return };
         let name = self.at(id).group.clone();

@@ -1,13 +1,13 @@
-//! Votes: who may lead a failover.
+//! Leader election for failovers.
 //!
-//! A sentinel votes once per epoch and group, for the first that asks, and its vote is durable
-//! before it is told to anybody. A candidate leads if it has the votes of more than half of all known
-//! sentinels (itself included, reachable or not) and of at least `quorum` of them, all in the epoch
-//! of its candidacy. Two leaders in one epoch are thus impossible while sentinels keep their disks.
+//! A sentinel votes once per epoch and group, for the first candidate that requests its vote. The vote is durable
+//! before it is sent. A candidate becomes the leader if, in the epoch of its candidacy, it has at least `quorum` votes
+//! and the votes of a majority of all known sentinels (including itself and unreachable ones). Two leaders in one epoch
+//! are therefore impossible as long as sentinels do not lose their disks.
 //!
-//! One rule beyond stock: a sentinel that leads a failover and has not yet seen its replica promoted
-//! gives no vote in a later epoch, so that two leaders do not promote two replicas. It is bounded by
-//! the failover's own deadline, and withholding a vote is always safe.
+//! Redoubt adds one rule to those of Redis: a leader whose replica has not been promoted yet does not vote in a later
+//! epoch, so that two leaders do not promote two replicas. The failover's timeout limits this, and withholding a vote
+//! is always safe.
 
 use crate::action::Level;
 use crate::group::Step;
@@ -15,25 +15,26 @@ use crate::machine::Sentinel;
 use base::{Millis, RunId};
 use std::collections::BTreeMap;
 
-/// A voter leaves its candidate the failover timeout and this margin before it starts on its own.
+/// After voting for another candidate, a sentinel waits for the failover timeout plus this margin before it starts its
+/// own failover.
 pub const VOTER_MARGIN_MS: u64 = 2_000;
-/// Random part of every delay before a candidacy, so that candidates do not start in step.
+/// The random jitter added to every delay before an election, so that candidates do not start simultaneously.
 pub const DESYNC_MS: u64 = 1_000;
 
-/// How an election stands.
+/// The state of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tally {
     /// This candidate has the votes it needs.
     Elected(RunId),
-    /// Votes are still to come.
+    /// Votes are still outstanding.
     Open,
-    /// Everyone who can be reached has answered and nobody has enough.
+    /// All reachable sentinels have replied, and no candidate has enough votes.
     Split,
 }
 
 impl Sentinel {
-    /// Votes for `candidate` in `epoch` unless this epoch's vote is given. Answers the vote that
-    /// stands, with its epoch; none while the state on disk is behind.
+    /// Votes for `candidate` in `epoch`, unless this sentinel has already voted in that epoch. Returns the current vote
+    /// and its epoch, or no vote while the state is unsaved.
     pub(crate) fn vote(
         &mut self,
         name: &str,
@@ -41,7 +42,7 @@ impl Sentinel {
         candidate: RunId,
         now: Millis,
     ) -> (Option<RunId>, u64) {
-        // A vote that is only in memory would be forgotten by a crash, and given again.
+        // A vote that is only in memory would be lost in a crash, and could then be granted twice.
         if self.is_unsaved() {
             return (None, 0);
         }
@@ -57,7 +58,9 @@ impl Sentinel {
         let Some(group) = self.groups.get_mut(name) else { return };
         let leading = matches!(
             group.step(),
-            Some(Step::SelectReplica | Step::HandOver | Step::SendPromotion | Step::WaitPromotion)
+            Some(
+                Step::SelectReplica | Step::Switchover | Step::SendPromotion | Step::WaitPromotion
+            )
         );
         if group.leader_epoch >= epoch || epoch < self.current_epoch || leading {
             return;
@@ -65,8 +68,8 @@ impl Sentinel {
         group.leader = Some(candidate);
         group.leader_epoch = epoch;
         if candidate != self.my_id {
-            let patience = group.settings.failover_timeout + Millis(VOTER_MARGIN_MS);
-            group.deferred_until = now + patience + Millis(self.random.below(DESYNC_MS));
+            let timeout = group.settings.failover_timeout + Millis(VOTER_MARGIN_MS);
+            group.deferred_until = now + timeout + Millis(self.random.below(DESYNC_MS));
             group.start_at = None;
         }
         self.persist();
@@ -103,8 +106,8 @@ impl Sentinel {
         }
     }
 
-    /// When a failover of our own may start: not while a lost attempt is paid for, and not while the
-    /// candidate we voted for may be at work, unless its process is known to be gone.
+    /// Returns the earliest time at which this sentinel may start a failover. It waits for the backoff after a failed
+    /// attempt, and for the candidate that it voted for, unless that candidate's process has exited.
     pub(crate) fn may_start_at(&self, name: &str) -> Millis {
         let Some(group) = self.groups.get(name) else { return Millis(u64::MAX) };
         let elected = group.leader.and_then(|leader| group.sentinels.get(&leader));
@@ -115,7 +118,7 @@ impl Sentinel {
         if gone { group.not_before } else { group.not_before.max(group.deferred_until) }
     }
 
-    /// The votes a leader of `name` needs: more than half of all, and the quorum.
+    /// Returns the number of votes that a leader of `name` needs: a majority, and at least the quorum.
     pub(crate) fn votes_needed(&self, name: &str) -> usize {
         self.groups.get(name).map_or(usize::MAX, |group| {
             let voters = group.sentinels.len() + 1;
@@ -124,7 +127,7 @@ impl Sentinel {
         })
     }
 
-    /// The sentinels that can be reached now, ourselves included.
+    /// Returns the number of reachable sentinels, including this one.
     pub(crate) fn usable_sentinels(&self, name: &str) -> usize {
         self.groups.get(name).map_or(0, |group| {
             let usable = group.sentinels.values().filter(|&&id| {

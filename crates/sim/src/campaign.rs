@@ -1,21 +1,21 @@
-//! Many runs, until so many failovers were completed, and the table of what happened in them.
+//! A campaign: runs seeds until a given number of failovers have completed, and summarizes the results.
 
 use crate::mutation::Mutation;
-use crate::rounds::{Outcome, play};
+use crate::rounds::{Outcome, simulate};
 use crate::trace::Trace;
 use std::fmt;
 
 /// Partitions, pauses and split votes must each appear in at least this share of the runs.
 pub const SHARE_MIN_PERCENT: u64 = 10;
-/// Runs in a row without a failover after which a campaign gives up.
+/// The number of consecutive runs without a failover after which a campaign stops.
 pub const BARREN_RUNS_MAX: u64 = 200;
 
-/// The sum of many runs.
+/// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Campaign {
-    /// Runs that were played.
+    /// The number of runs.
     pub runs: u64,
-    /// The sum of their outcomes; the seed is the last one's, and so is the violation.
+    /// The sum of all outcomes. The seed and the violation are those of the last run.
     pub total: Outcome,
     /// Runs with partitions.
     pub with_partitions: u64,
@@ -23,15 +23,15 @@ pub struct Campaign {
     pub with_pauses: u64,
     /// Runs with crashes.
     pub with_crashes: u64,
-    /// Runs with clocks that jumped.
+    /// Runs with clock jumps.
     pub with_jumps: u64,
     /// Runs with split votes.
     pub with_split_votes: u64,
 }
 
 impl Campaign {
-    /// Plays seeds from `first` on until `failovers` were completed or an invariant did not hold.
-    /// `progress` is called after each run.
+    /// Runs seeds starting at `first` until `failovers` have completed or an invariant is violated. Calls `progress`
+    /// after each run.
     pub fn run(
         first: u64,
         failovers: u64,
@@ -42,7 +42,7 @@ impl Campaign {
         let mut barren = 0;
         let mut seed = first;
         while campaign.total.failovers < failovers && barren < BARREN_RUNS_MAX {
-            let outcome = play(seed, mutation, Trace::none());
+            let outcome = simulate(seed, mutation, Trace::none());
             barren = if outcome.failovers == 0 { barren + 1 } else { 0 };
             campaign.add(outcome);
             progress(&campaign);
@@ -79,12 +79,12 @@ impl Campaign {
         total.replaced += outcome.replaced;
     }
 
-    /// What is wrong with the campaign itself: a share of faults that is too small.
+    /// Returns an error message if a type of fault occurred in too few runs.
     pub fn weakness(&self) -> Option<String> {
         let rows = [
             ("partitions", self.with_partitions),
             ("pauses", self.with_pauses),
-            ("clocks that jumped", self.with_jumps),
+            ("clock jumps", self.with_jumps),
             ("split votes", self.with_split_votes),
         ];
         let weak = rows.iter().find(|(_, runs)| percent(*runs, self.runs) < SHARE_MIN_PERCENT);
@@ -105,7 +105,7 @@ impl fmt::Display for Campaign {
         writeln!(f, "with partitions      {}", share(self.with_partitions))?;
         writeln!(f, "with pauses          {}", share(self.with_pauses))?;
         writeln!(f, "with crashes         {}", share(self.with_crashes))?;
-        writeln!(f, "with jumping clocks  {}", share(self.with_jumps))?;
+        writeln!(f, "with clock jumps     {}", share(self.with_jumps))?;
         writeln!(f, "with split votes     {}", share(self.with_split_votes))?;
         writeln!(f, "kill to new primary  {}", Spread(&total.failover_times))?;
         writeln!(f, "healed to agreement  {}", Spread(&total.recovery_times))?;
@@ -114,7 +114,7 @@ impl fmt::Display for Campaign {
         writeln!(f, "full syncs           {}", total.full_syncs)?;
         writeln!(
             f,
-            "writes               {} tried, {} acknowledged, {} lost ({} of them once held by all)",
+            "writes               {} tried, {} acknowledged, {} lost ({} of them were on all nodes)",
             total.tried, total.acknowledged, total.lost, total.lost_old
         )
     }

@@ -1,7 +1,7 @@
-//! Clients: ask a sentinel who is primary, write numbered values there, note what was acknowledged.
+//! Simulated clients, which query a sentinel for the primary, write numbered values and record the acknowledgements.
 //!
-//! As the client libraries do: any error, silence or lost connection sends them back to the
-//! sentinels. A write without an answer counts as neither written nor lost.
+//! Like real client libraries, they query the sentinels again after any error, timeout or lost connection. A write
+//! without a reply counts as neither acknowledged nor lost.
 
 use crate::event::Event;
 use crate::setup::{GROUP, NODES, between, host_of};
@@ -10,20 +10,20 @@ use crate::world::World;
 use base::Millis;
 use sentinel::Reply;
 
-/// How long a client waits for an answer.
+/// How long a client waits for a reply.
 const ANSWER_TIMEOUT_MS: u64 = 1_000;
-/// How long it waits before it asks again.
+/// How long a client waits before it retries.
 const RETRY_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     #[default]
     Idle,
-    /// The question to a sentinel is under way.
+    /// A query to a sentinel is in progress.
     Asking,
-    /// Connected to whom it believes primary; the time of the next write is planned.
+    /// The client is connected to the presumed primary, and its next write is scheduled.
     Ready,
-    /// A write is under way.
+    /// A write is in progress.
     Writing,
 }
 
@@ -32,21 +32,21 @@ enum State {
 pub(crate) struct Client {
     state: State,
     connection: Option<u64>,
-    /// Counts its timers, so that an old one is known as such.
+    /// The generation of the client's timer, used to detect stale timers.
     turn: u64,
-    /// The number of its last write.
+    /// The number of the client's last write.
     number: u64,
 }
 
 impl World {
-    /// Wakes a client after `span`, and not at any time planned before.
+    /// Schedules a client's timer after `span`, and cancels any earlier timer.
     pub(crate) fn client_wakes_at(&mut self, client: usize, span: u64) {
         self.clients[client].turn += 1;
         let turn = self.clients[client].turn;
         self.queue.plan(self.now + Millis(span), Event::ClientTurn { client, turn });
     }
 
-    /// A client's timer.
+    /// Handles a client's timer.
     pub(crate) fn client_turn(&mut self, client: usize, turn: u64) {
         if self.clients[client].turn != turn {
             return;
@@ -88,7 +88,7 @@ impl World {
         self.client_wakes_at(client, ANSWER_TIMEOUT_MS);
     }
 
-    /// Something happened on a client's connection.
+    /// Handles an event on a client's connection.
     pub(crate) fn client_notice(&mut self, client: usize, connection: u64, notice: Notice) {
         let here = &self.clients[client];
         if here.connection != Some(connection) {
@@ -107,7 +107,7 @@ impl World {
                 let connection = self.open(Party::Client(client), callee, Purpose::Client);
                 self.clients[client].connection = Some(connection);
                 self.clients[client].state = State::Ready;
-                // Replaced as soon as the connection is open.
+                // This timer is replaced as soon as the connection opens.
                 self.client_wakes_at(client, ANSWER_TIMEOUT_MS);
             }
             (State::Ready, Notice::Opened) => self.client_wakes_at(client, 1),
@@ -123,7 +123,7 @@ impl World {
     }
 }
 
-/// The key of a write: each is written once, so that its loss can be seen.
+/// Returns the key of a write. Each key is written once, so that a lost write can be detected.
 fn key_of(client: usize, number: u64) -> Vec<u8> {
     format!("client{client}:{number}").into_bytes()
 }

@@ -1,17 +1,18 @@
-//! Whole clusters in virtual time: the machine of `cluster` on a simulated network, with faults, and what must hold.
+//! Cluster simulation: runs the state machine of `cluster` in virtual time on a faulty network, and checks its
+//! invariants.
 //!
-//! A world has three to five primaries with one or two replicas each. In half of the worlds some nodes are a model of Redis
-//! 7.0.15. A round of faults begins once the cluster is up:
-//! at least one primary dies, stands still or is cut off, and some others with it. Then everything runs again, and within
-//! [`healing_bound`] all nodes must have the same map, with one living owner for each slot, who has its keys. Meanwhile slots
-//! move between the primaries, unless some are Redis. What is checked all the time stands in `checks.rs`.
+//! A world has 3 to 5 primaries with 1 or 2 replicas each. In half of the worlds, some nodes are a model of Redis
+//! 7.0.15. A round of faults starts once the cluster is up: at least one primary is killed, paused or partitioned,
+//! along with some other nodes. Then all faults end. Within [`healing_bound`], all nodes must agree on a slot map in
+//! which every slot has one running owner that has its keys. Slots migrate between the primaries during the faults,
+//! unless some nodes are Redis. `checks.rs` lists the invariants that are checked continuously.
 
 mod checks;
 mod faults;
 mod machine;
 mod mutation;
 mod network;
-mod stock;
+mod redis_node;
 mod transfers;
 mod world;
 
@@ -22,21 +23,21 @@ use crate::trace::Trace;
 use base::Millis;
 use world::World;
 
-/// Rounds of one world, at most.
+/// The maximum number of rounds in a run.
 const ROUNDS_MAX: u64 = 3;
-/// Within this time a cluster must have formed.
+/// The time within which a cluster must form.
 const FORMING_BOUND: Millis = Millis(30_000);
-/// When all agree, servers may have to do for so long with the keys of slots that have moved.
+/// The time allowed, after all nodes agree, for servers to process the keys of migrated slots.
 const SETTLING: Millis = Millis(5_000);
-/// Nothing happens for so long before the first fault of a round.
+/// The fault-free time at the start of a round.
 const CALM: Millis = Millis(1_000);
 
-/// What became of one run.
+/// The result of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The first rule that did not hold, if any.
+    /// The first invariant that was violated, if any.
     pub violation: Option<String>,
     /// Elections that were won.
     pub elections: u64,
@@ -46,21 +47,21 @@ pub struct Outcome {
     pub hash: u64,
 }
 
-/// The time within which a cluster without faults has one map.
+/// Returns the time within which a cluster without faults must agree on a slot map.
 ///
-/// A primary that is found failed at the last moment is missed for two node timeouts; its replicas ask for votes after
-/// a second and one for each rank, and again after four node timeouts if the votes were split. One that has started
-/// waits two seconds, and five if it was in a minority.
+/// Detecting a primary that fails at the last moment takes two node timeouts. Its replicas request votes after 1 s plus
+/// 1 s per rank, and retry after four node timeouts if the vote was split. A restarted primary waits 2 s, or 5 s if it
+/// was in a minority.
 pub fn healing_bound(timeout: Millis) -> Millis {
     Millis(timeout.0 * 14 + 12_000)
 }
 
-/// Plays the run of a seed.
-pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
+/// Runs the simulation for a seed.
+pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
     let mut world = World::new(seed, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     world.form();
-    if !world.run_until(FORMING_BOUND, World::is_whole) {
+    if !world.run_until(FORMING_BOUND, World::is_converged) {
         let state = world.describe();
         world.violate(format!("the cluster did not form:\n{state}"));
     }
@@ -68,7 +69,7 @@ pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
         if world.checks.violation.is_some() {
             break;
         }
-        world.moves_slots = !world.has_stock();
+        world.moves_slots = !world.has_redis();
         world.run(CALM);
         let span = world.plan_faults();
         world.run(span);
@@ -76,15 +77,17 @@ pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
         world.moves_slots = false;
         let healed = world.now;
         let bound = healing_bound(world.timeout);
-        if world.run_until(bound, |world| world.movers.is_empty() && world.is_whole()) {
+        if world.run_until(bound, |world| world.migrations.is_empty() && world.is_converged()) {
             outcome.healing_times.push(world.now.since(healed).0);
-            if !world.has_stock() {
-                world.run_until(SETTLING, |world| world.movers.is_empty() && !world.has_chores());
+            if !world.has_redis() {
+                world.run_until(SETTLING, |world| {
+                    world.migrations.is_empty() && !world.has_key_tasks()
+                });
                 world.check_keys();
             }
         } else {
             let state = world.describe();
-            world.violate(format!("not whole {bound} ms after the faults:\n{state}"));
+            world.violate(format!("not converged {bound} ms after the faults:\n{state}"));
         }
     }
     outcome.violation = world.checks.violation.take();
@@ -97,14 +100,14 @@ pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
 mod tests {
     use super::*;
 
-    /// Runs of a test.
+    /// The number of runs in a test.
     const SEEDS: u64 = 8;
 
     #[test]
     fn clusters_survive() {
         let mut elections = 0;
         for seed in 1..=SEEDS {
-            let outcome = play(seed, None, Trace::none());
+            let outcome = simulate(seed, None, Trace::none());
             assert_eq!(outcome.violation, None, "seed {seed}");
             elections += outcome.elections;
         }
@@ -112,16 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_is_one_run() {
-        let hash = || play(7, None, Trace::to(std::io::sink())).hash;
+    fn runs_are_deterministic() {
+        let hash = || simulate(7, None, Trace::to(std::io::sink())).hash;
         assert_eq!(hash(), hash());
     }
 
     #[test]
-    fn broken_rules_are_noticed() {
+    fn mutations_are_detected() {
         for mutation in Mutation::ALL {
             let is_noticed =
-                |seed: u64| play(seed, Some(mutation), Trace::none()).violation.is_some();
+                |seed: u64| simulate(seed, Some(mutation), Trace::none()).violation.is_some();
             assert!((1..=5 * SEEDS).any(is_noticed), "{}", mutation.name());
         }
     }

@@ -1,35 +1,35 @@
-//! What happens in the world of a group.
+//! The events of a replication group's simulation.
 
 use crate::fault::Fault;
 use crate::traffic::{Notice, Packet, Part, Party, Role, Side};
 
-/// Something that happens.
+/// A simulation event.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     /// A packet reaches a host.
     Packet { connection: u64, to: Side, packet: Packet },
-    /// The system tells a process of a connection.
+    /// The operating system notifies a process of a connection event.
     Notify { party: Party, life: u64, connection: u64, role: Role, notice: Notice },
-    /// A connection was not opened in time.
+    /// A connection attempt times out.
     ConnectTimeout { connection: u64 },
-    /// A machine's timer.
+    /// A state machine's timer fires.
     Timer { node: usize, part: Part, life: u64 },
-    /// The next piece of a snapshot may be sent to a replica.
+    /// The next chunk of a snapshot can be sent to a replica.
     Piece { node: usize, life: u64, replica: u64 },
-    /// A snapshot that was received is loaded.
+    /// A received snapshot finishes loading.
     Loaded { node: usize, life: u64, token: u64 },
-    /// A node that starts looks around.
+    /// The timer of a starting node fires.
     StartTurn { node: usize, life: u64 },
     /// A node saves its data set.
     Save { node: usize, life: u64 },
-    /// A client's timer; stale if `turn` is not its present one.
+    /// A client's timer fires. It is stale if `turn` is not the current generation.
     ClientTurn { client: usize, turn: u64 },
-    /// A fault begins.
+    /// A fault starts.
     Fault(Fault),
     /// A fault ends.
     Heal(Fault),
-    /// A process is killed (a trap that was sprung) and restarted later.
+    /// A process that has just voted is killed, and restarted later.
     KillSoon { node: usize, life: u64, down_for: u64 },
-    /// A dead node is started.
+    /// A killed node restarts.
     Restart { node: usize },
 }

@@ -1,57 +1,57 @@
-//! The faults: what they are, and what is drawn for a round.
+//! Fault types and their random selection.
 //!
-//! A round of a world has one fault that hits the primary and several others, at drawn times, so
-//! that they meet. Their spans are bounded: afterwards the network is whole and every thread runs.
+//! Each round has one fault on the primary and several other faults, at random times so that they overlap. Every fault
+//! has a bounded duration, after which the network is healthy and all threads run.
 
 use crate::setup::{NODES, Setup, between, pick};
 use base::random::Random;
 
-/// Faults begin within this time of a round.
+/// Faults start within this time of the start of a round.
 const ROUND_START_SPREAD_MS: u64 = 3_000;
-/// More faults than the one on the primary, at most.
+/// The maximum number of faults in addition to the one on the primary.
 const MORE_FAULTS_MAX: u64 = 5;
 
-/// The furthest that a clock jumps.
+/// The maximum size of a clock jump.
 const CLOCK_JUMP_MAX_MS: u64 = 60_000;
 
-/// What a killed node finds on its disk when it comes back.
+/// The data that a killed node has on disk when it restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Survives {
+pub(crate) enum DiskContents {
     /// The data set as it was last saved. The sentinel's state always survives.
     LastSave,
-    /// Nothing of the data set.
+    /// No data set.
     Nothing,
 }
 
-/// Whom a fault hits, found out when it begins.
+/// The node that a fault affects, resolved when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Primary,
-    /// The first or second of the others.
+    /// The first or second of the other nodes.
     Other(usize),
 }
 
-/// What a fault does.
+/// The type of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The process ends at once. `told`: its system closes the connections; otherwise its host has
-    /// lost power. `keep`: it is not started again before the group had to do without it.
-    Kill { told: bool, survives: Survives, keep: bool },
-    /// The server's, the sentinel's or both threads do not run.
+    /// The process is killed. If `host_up`, the operating system closes its connections; otherwise the host loses power.
+    /// If `keep`, the process stays down until the group has had to recover without it.
+    Kill { host_up: bool, survives: DiskContents, keep: bool },
+    /// The server thread, the sentinel thread or both are paused.
     Pause { parts: [bool; 2] },
-    /// The node is cut off, with some clients perhaps; one way only the packets it sends are lost.
+    /// The node is partitioned, possibly with some clients. If `one_way`, only its outgoing packets are lost.
     Isolate { clients: [bool; 2], one_way: bool },
     /// Packets from the node to another are lost.
-    Deaf { to: usize },
-    /// Its packets take longer.
+    OneWayBlock { to: usize },
+    /// The node's packets are delayed.
     Slow { extra: u64 },
-    /// Its connections to another node are reset.
+    /// The node's connections to another node are reset.
     Flap { with: usize },
-    /// Its clock jumps ahead.
+    /// The node's clock jumps forward.
     ClockJumps { by: u64 },
-    /// Its sentinel's state cannot be saved.
+    /// The node cannot save its sentinel's state.
     DiskFails,
-    /// The next sentinel that gives its vote to another is killed just after, and comes back soon.
+    /// The next sentinel that votes for another sentinel is killed just afterwards, and restarts soon.
     KillVoter,
 }
 
@@ -60,27 +60,30 @@ pub(crate) enum Kind {
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
     pub(crate) target: Target,
-    /// The node that was hit, once it has begun.
+    /// The affected node, once the fault has started.
     pub(crate) node: usize,
-    /// How long it lasts.
+    /// The duration of the fault.
     pub(crate) span: u64,
 }
 
-/// A vote will be followed by a crash.
+/// A pending crash that the next vote triggers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trap {
     pub(crate) down_for: u64,
 }
 
 /// The kinds of faults of one round or run, for the statistics.
-#[allow(clippy::struct_excessive_bools, reason = "they are independent facts to be counted")]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent and counted separately"
+)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kinds {
     /// Packets were blocked between hosts.
     pub partitions: bool,
-    /// Threads did not run.
+    /// Threads were paused.
     pub pauses: bool,
-    /// Processes died.
+    /// Processes were killed.
     pub crashes: bool,
     /// Disks failed.
     pub disks: bool,
@@ -89,7 +92,7 @@ pub struct Kinds {
 }
 
 impl Kinds {
-    /// Both together.
+    /// Returns the union of the two sets of fault types.
     pub(crate) fn and(self, other: Kinds) -> Kinds {
         Kinds {
             partitions: self.partitions || other.partitions,
@@ -111,7 +114,7 @@ impl Fault {
         match self.kind {
             Kind::Kill { .. } | Kind::KillVoter => kinds.crashes = true,
             Kind::Pause { .. } => kinds.pauses = true,
-            Kind::Isolate { .. } | Kind::Deaf { .. } => kinds.partitions = true,
+            Kind::Isolate { .. } | Kind::OneWayBlock { .. } => kinds.partitions = true,
             Kind::DiskFails => kinds.disks = true,
             Kind::ClockJumps { .. } => kinds.clocks = true,
             Kind::Slow { .. } | Kind::Flap { .. } => {}
@@ -120,45 +123,45 @@ impl Fault {
     }
 }
 
-/// The faults of a round, with the times at which they begin.
-pub(crate) fn draw_round(random: &mut Random, setup: &Setup) -> Vec<(u64, Fault)> {
-    let first = draw_on_primary(random, setup);
+/// Generates the random faults of a round, with their start times.
+pub(crate) fn random_round(random: &mut Random, setup: &Setup) -> Vec<(u64, Fault)> {
+    let first = random_primary_fault(random, setup);
     let mut faults = vec![(between(random, 0, ROUND_START_SPREAD_MS), first)];
     for _ in 0..between(random, 1, MORE_FAULTS_MAX) {
-        let fault = draw_other(random, setup);
+        let fault = random_other_fault(random, setup);
         faults.push((between(random, 0, ROUND_START_SPREAD_MS), fault));
     }
     faults
 }
 
-/// A fault that should make the group fail over.
-fn draw_on_primary(random: &mut Random, setup: &Setup) -> Fault {
+/// Generates a fault that should cause a failover.
+fn random_primary_fault(random: &mut Random, setup: &Setup) -> Fault {
     let enough = setup.down_after * 3 + 2_000;
     let kind = match random.below(10) {
-        0..6 => draw_kill(random),
+        0..6 => random_kill(random),
         6..8 => Kind::Pause { parts: pick(random, &[[true, true], [true, false]]) },
-        _ => draw_isolation(random),
+        _ => random_isolation(random),
     };
     let span = match kind {
-        // Now and then so quickly back that nobody notices.
+        // Sometimes the node restarts before its failure is detected.
         Kind::Kill { .. } if random.one_in(4) => between(random, 20, setup.down_after),
         _ => between(random, enough, enough * 3),
     };
     Fault::new(kind, Target::Primary, span)
 }
 
-fn draw_other(random: &mut Random, setup: &Setup) -> Fault {
+fn random_other_fault(random: &mut Random, setup: &Setup) -> Fault {
     let others = [Target::Primary, Target::Other(0), Target::Other(1), Target::Other(0)];
     let target = pick(random, &others);
     let peer = usize::try_from(random.below(NODES as u64)).unwrap_or(0);
     let kind = match random.below(13) {
         0 | 1 => Kind::Pause { parts: pick(random, &[[true, true], [true, false], [false, true]]) },
-        2 | 3 => draw_isolation(random),
-        4 | 5 => Kind::Deaf { to: peer },
+        2 | 3 => random_isolation(random),
+        4 | 5 => Kind::OneWayBlock { to: peer },
         6 => Kind::Slow { extra: between(random, 5, 300) },
         7 => Kind::Flap { with: peer },
         8 => Kind::DiskFails,
-        9 => draw_kill(random),
+        9 => random_kill(random),
         10 => Kind::ClockJumps { by: between(random, 100, CLOCK_JUMP_MAX_MS) },
         _ => Kind::KillVoter,
     };
@@ -170,15 +173,15 @@ fn draw_other(random: &mut Random, setup: &Setup) -> Fault {
     Fault::new(kind, target, span)
 }
 
-fn draw_kill(random: &mut Random) -> Kind {
+fn random_kill(random: &mut Random) -> Kind {
     Kind::Kill {
-        told: !random.one_in(3),
-        survives: pick(random, &[Survives::LastSave, Survives::Nothing]),
+        host_up: !random.one_in(3),
+        survives: pick(random, &[DiskContents::LastSave, DiskContents::Nothing]),
         keep: random.one_in(2),
     }
 }
 
-fn draw_isolation(random: &mut Random) -> Kind {
+fn random_isolation(random: &mut Random) -> Kind {
     let clients = [random.one_in(3), random.one_in(3)];
     Kind::Isolate { clients, one_way: random.one_in(3) }
 }

@@ -1,14 +1,14 @@
-//! What was seen from outside, and the invariants over it.
+//! A record of externally visible behavior, and the invariants that are checked on it.
 //!
-//! The ledger sees what crosses the wire and what is told to clients, never the inside of a machine:
+//! The ledger sees network traffic and replies to clients, never the internal state of a state machine. It checks that:
 //!
-//! - a sentinel votes for one candidate per epoch, over all its lives;
-//! - a promotion is ordered only by whoever has a majority of the votes of its epoch, and each epoch
-//!   has one leader and one promoted node;
-//! - whoever names a primary for an epoch names the node promoted in that epoch, or, if its leader promoted nobody,
-//!   the primary that there was; a stock sentinel may err, and others believe it, until a newer epoch tells them; a
-//!   sentinel's epochs do not go back;
-//! - whoever holds so many bytes of a history holds the same data.
+//! - A sentinel votes for one candidate per epoch, even across restarts.
+//! - Only a sentinel with a majority of an epoch's votes orders a promotion, and each epoch has one leader and one
+//!   promoted node.
+//! - The primary reported for an epoch is the node promoted in that epoch, or the previous primary if the leader
+//!   promoted none. A Redis sentinel may report a wrong one, which others may adopt until a newer epoch.
+//! - A sentinel's epochs never decrease.
+//! - Nodes at the same offset of a replication history have the same data.
 
 use crate::fault::Kinds;
 use crate::setup::NODES;
@@ -16,7 +16,7 @@ use base::{Millis, Offset, RunId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// The votes that make a leader.
+/// The number of votes needed to become the leader.
 const MAJORITY: usize = NODES / 2 + 1;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,41 +25,42 @@ struct Order {
     target: usize,
 }
 
-/// What was seen.
+/// The observations of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     pub(crate) violation: Option<String>,
-    /// Whoever got a new disk is another voter, but never counts twice: its former selves stand behind all nodes.
+    /// The votes by voter and epoch. A node with a new disk is a new voter, but is never counted twice: its earlier
+    /// votes move to an index above all nodes.
     votes: BTreeMap<(usize, u64), RunId>,
     orders: BTreeMap<u64, Order>,
-    /// The primary of each epoch that somebody named.
-    told: BTreeMap<u64, usize>,
-    /// Whom a stock sentinel named in an epoch that was another's.
+    /// The primary that sentinels have reported for each epoch.
+    reported: BTreeMap<u64, usize>,
+    /// The conflicting primaries that a Redis sentinel has reported, with their epochs.
     disputed: BTreeSet<(u64, usize)>,
-    /// The epoch that each sentinel last named.
-    last_told: [u64; NODES],
+    /// The epoch that each sentinel last reported.
+    last_reported: [u64; NODES],
     contents: BTreeMap<(RunId, Offset), u64>,
     /// Acknowledged writes of this round.
     pub(crate) acknowledged: Vec<Vec<u8>>,
     pub(crate) tried: u64,
     pub(crate) full_syncs: u64,
-    /// When the primary died, if nobody has taken its place.
+    /// When the primary was killed, if it has not been replaced yet.
     primary_died: Option<Millis>,
-    /// Milliseconds from a primary's death to the first sentinel that names another.
+    /// Milliseconds from each kill of a primary until the first sentinel reported a new one.
     pub(crate) failover_times: Vec<u64>,
     /// Kinds of faults in this round.
     pub(crate) kinds: Kinds,
-    /// Nodes that died in this round, each time.
+    /// The nodes killed in this round, with one entry per kill.
     pub(crate) deaths: Vec<usize>,
     pub(crate) emptied: Option<usize>,
-    /// Acknowledged writes that all nodes held when the first fault began; `None` before it.
+    /// Acknowledged writes that were on all nodes when the first fault started; `None` until then.
     pub(crate) held_by_all: Option<BTreeSet<Vec<u8>>>,
     /// Events of sentinels, counted by name.
     pub(crate) announced: BTreeMap<&'static str, u64>,
 }
 
 impl Ledger {
-    /// A vote was told, or a candidate pleaded and thereby voted for itself.
+    /// Records a vote, including a candidate's implicit vote for itself.
     pub(crate) fn note_vote(
         &mut self,
         voter: usize,
@@ -73,7 +74,7 @@ impl Ledger {
         Err(format!("sentinel {voter} voted twice in epoch {epoch}: {known} and {candidate}"))
     }
 
-    /// A leader orders a promotion. It asked for votes in these epochs, and leads in the first.
+    /// Records a leader's promotion order. The leader requested votes in `epochs` and leads the first of them.
     pub(crate) fn note_order(
         &mut self,
         epochs: RangeInclusive<u64>,
@@ -104,36 +105,36 @@ impl Ledger {
         ))
     }
 
-    /// A sentinel names `primary` for `epoch`. True if nobody did before.
-    pub(crate) fn note_told(
+    /// Records that a sentinel reports `primary` for `epoch`. Returns whether it is the first to do so.
+    pub(crate) fn record_report(
         &mut self,
         now: Millis,
         sentinel: usize,
         epoch: u64,
         primary: usize,
     ) -> Result<bool, String> {
-        let before = std::mem::replace(&mut self.last_told[sentinel], epoch);
+        let before = std::mem::replace(&mut self.last_reported[sentinel], epoch);
         if before > epoch {
             return Err(format!("sentinel {sentinel} went back from epoch {before} to {epoch}"));
         }
-        if let Some(&known) = self.told.get(&epoch) {
+        if let Some(&known) = self.reported.get(&epoch) {
             if known == primary || self.disputed.contains(&(epoch, primary)) {
                 return Ok(false);
             }
             return Err(format!(
-                "two primaries in epoch {epoch}: node {known} and, says sentinel {sentinel}, node \
+                "two primaries in epoch {epoch}: node {known} and, according to sentinel {sentinel}, node \
                  {primary}"
             ));
         }
         let promoted = self.orders.get(&epoch).map(|order| order.target);
-        let stays = || self.has_leader(epoch).then(|| self.told_before(epoch)).flatten();
+        let stays = || self.has_leader(epoch).then(|| self.reported_before(epoch)).flatten();
         if epoch > 0 && promoted.or_else(stays) != Some(primary) {
             return Err(format!(
-                "sentinel {sentinel} names node {primary} for epoch {epoch}, in which it was not \
+                "sentinel {sentinel} reports node {primary} for epoch {epoch}, in which it was not \
                  promoted"
             ));
         }
-        self.told.insert(epoch, primary);
+        self.reported.insert(epoch, primary);
         if promoted.is_some()
             && let Some(died) = self.primary_died.take()
         {
@@ -142,14 +143,14 @@ impl Ledger {
         Ok(true)
     }
 
-    /// A stock sentinel names `primary` for `epoch`, which may be another's.
-    pub(crate) fn note_stock_told(&mut self, epoch: u64, primary: usize) {
-        if self.told.get(&epoch).is_some_and(|&known| known != primary) {
+    /// Records that a Redis sentinel reports `primary` for `epoch`, which may conflict with other reports.
+    pub(crate) fn record_redis_report(&mut self, epoch: u64, primary: usize) {
+        if self.reported.get(&epoch).is_some_and(|&known| known != primary) {
             self.disputed.insert((epoch, primary));
         }
     }
 
-    /// Whether a candidate has most votes of `epoch`.
+    /// Returns whether a candidate has a majority of the votes of `epoch`.
     fn has_leader(&self, epoch: u64) -> bool {
         let votes = || self.votes.iter().filter(|((_, of), _)| *of == epoch);
         votes().any(|(_, leader)| {
@@ -159,12 +160,12 @@ impl Ledger {
         })
     }
 
-    /// The primary that was named last before `epoch`.
-    fn told_before(&self, epoch: u64) -> Option<usize> {
-        self.told.range(..epoch).next_back().map(|(_, &primary)| primary)
+    /// Returns the last primary that was reported before `epoch`.
+    fn reported_before(&self, epoch: u64) -> Option<usize> {
+        self.reported.range(..epoch).next_back().map(|(_, &primary)| primary)
     }
 
-    /// A node holds `offset` bytes of a history with this digest.
+    /// Records the digest of a node's data at `offset` of a replication history.
     pub(crate) fn note_contents(
         &mut self,
         node: usize,
@@ -176,7 +177,7 @@ impl Ledger {
         if known == digest {
             return Ok(());
         }
-        Err(format!("node {node} holds other data at {offset} of history {replid} than others did"))
+        Err(format!("node {node} has divergent data at offset {offset} of history {replid}"))
     }
 
     pub(crate) fn note_acknowledged(&mut self, key: Vec<u8>) {
@@ -190,7 +191,7 @@ impl Ledger {
         }
     }
 
-    /// A sentinel has a new disk, and knows nothing of its votes.
+    /// Records that a sentinel has a new disk and has lost its votes.
     pub(crate) fn note_new_disk(&mut self, sentinel: usize) {
         self.excuse(sentinel);
         let votes = std::mem::take(&mut self.votes).into_iter();
@@ -201,12 +202,13 @@ impl Ledger {
         self.votes = votes.collect();
     }
 
-    /// A sentinel starts again, and its disk may not have taken what it last said.
+    /// Allows the epoch of a restarted sentinel to decrease, because its last state may not have been saved.
     pub(crate) fn excuse(&mut self, sentinel: usize) {
-        self.last_told[sentinel] = 0;
+        self.last_reported[sentinel] = 0;
     }
 
-    /// A full sync has left nothing of a node's keys. Before anybody has died they were the first of an empty group.
+    /// Records that a full sync has erased all keys of a node. Before the first kill, this is just the initial sync of
+    /// an empty group.
     pub(crate) fn note_emptied(&mut self, node: usize) {
         if !self.deaths.is_empty() {
             self.emptied = Some(node);
@@ -221,18 +223,19 @@ impl Ledger {
         self.announced.get(name).copied().unwrap_or(0)
     }
 
-    /// Whether the last that was promoted had died in this round, and the sentinel `stock` had chosen it.
-    pub(crate) fn was_misled(&self, stock: Option<usize>) -> bool {
+    /// Returns whether the Redis sentinel ordered the last promotion, and the promoted node had been killed in this
+    /// round.
+    pub(crate) fn was_misled(&self, redis: Option<usize>) -> bool {
         let last = self.orders.values().next_back();
-        last.is_some_and(|order| Some(order.leader) == stock && self.deaths.contains(&order.target))
+        last.is_some_and(|order| Some(order.leader) == redis && self.deaths.contains(&order.target))
     }
 
-    /// The failovers that were completed: epochs in which somebody named whom their leader had promoted.
+    /// Returns the number of completed failovers: epochs whose promoted node was reported as the primary.
     pub(crate) fn failovers(&self) -> u64 {
-        self.told.keys().filter(|epoch| self.orders.contains_key(epoch)).count() as u64
+        self.reported.keys().filter(|epoch| self.orders.contains_key(epoch)).count() as u64
     }
 
-    /// Epochs whose votes went to more than one candidate.
+    /// Returns the number of epochs in which more than one candidate received votes.
     pub(crate) fn split_votes(&self) -> u64 {
         let mut candidates: BTreeMap<u64, BTreeSet<RunId>> = BTreeMap::new();
         for (&(_, epoch), &candidate) in &self.votes {
@@ -241,7 +244,7 @@ impl Ledger {
         candidates.values().filter(|candidates| candidates.len() > 1).count() as u64
     }
 
-    /// A round begins: what belonged to the last one is forgotten.
+    /// Clears the observations of the previous round.
     pub(crate) fn begin_round(&mut self) {
         self.acknowledged.clear();
         self.contents.clear();
@@ -288,42 +291,42 @@ mod tests {
         assert!(ledger.note_order(1..=1, 0, id(b'a'), 2).is_err(), "one vote of three");
         ledger.note_vote(1, 1, id(b'a')).unwrap();
         assert!(ledger.note_order(1..=1, 0, id(b'a'), 2).is_ok());
-        assert!(ledger.note_order(1..=1, 0, id(b'a'), 2).is_ok(), "said again");
+        assert!(ledger.note_order(1..=1, 0, id(b'a'), 2).is_ok(), "repeated order");
         assert!(ledger.note_order(1..=1, 0, id(b'a'), 1).is_err(), "another node");
         assert!(ledger.note_order(2..=2, 0, id(b'a'), 2).is_err(), "votes of another epoch");
     }
 
     #[test]
-    fn who_is_named_was_promoted_and_epochs_do_not_go_back() {
+    fn reported_primary_was_promoted_and_epochs_never_decrease() {
         let mut ledger = Ledger::default();
         let now = Millis(0);
-        assert_eq!(ledger.note_told(now, 0, 0, 0), Ok(true));
-        assert_eq!(ledger.note_told(now, 1, 0, 0), Ok(false));
-        assert!(ledger.note_told(now, 1, 0, 1).is_err(), "two primaries in one epoch");
-        assert!(ledger.note_told(now, 0, 1, 1).is_err(), "nobody was promoted");
+        assert_eq!(ledger.record_report(now, 0, 0, 0), Ok(true));
+        assert_eq!(ledger.record_report(now, 1, 0, 0), Ok(false));
+        assert!(ledger.record_report(now, 1, 0, 1).is_err(), "two primaries in one epoch");
+        assert!(ledger.record_report(now, 0, 1, 1).is_err(), "no node was promoted");
         for voter in 0..2 {
             ledger.note_vote(voter, 2, id(b'a')).unwrap();
         }
         ledger.note_order(2..=2, 0, id(b'a'), 1).unwrap();
-        assert!(ledger.note_told(now, 0, 2, 2).is_err(), "another one was promoted");
-        assert_eq!(ledger.note_told(now, 0, 2, 1), Ok(true));
-        assert!(ledger.note_told(now, 0, 0, 0).is_err(), "it knew better");
+        assert!(ledger.record_report(now, 0, 2, 2).is_err(), "another one was promoted");
+        assert_eq!(ledger.record_report(now, 0, 2, 1), Ok(true));
+        assert!(ledger.record_report(now, 0, 0, 0).is_err(), "the epoch decreased");
         assert_eq!(ledger.failovers(), 1);
     }
 
     #[test]
-    fn a_leader_may_name_the_primary_again_and_stock_may_err() {
+    fn leader_may_confirm_the_primary_and_redis_may_disagree() {
         let mut ledger = Ledger::default();
         let now = Millis(0);
-        ledger.note_told(now, 0, 0, 1).unwrap();
-        ledger.note_stock_told(0, 2);
-        assert_eq!(ledger.note_told(now, 2, 0, 2), Ok(false));
+        ledger.record_report(now, 0, 0, 1).unwrap();
+        ledger.record_redis_report(0, 2);
+        assert_eq!(ledger.record_report(now, 2, 0, 2), Ok(false));
         ledger.note_vote(0, 1, id(b'a')).unwrap();
-        assert!(ledger.note_told(now, 0, 1, 1).is_err(), "one vote of three");
+        assert!(ledger.record_report(now, 0, 1, 1).is_err(), "one vote of three");
         ledger.note_vote(1, 1, id(b'a')).unwrap();
-        assert!(ledger.note_told(now, 0, 1, 0).is_err(), "that was not the primary");
-        assert_eq!(ledger.note_told(now, 0, 1, 1), Ok(true));
-        assert!(ledger.note_told(now, 1, 1, 2).is_err(), "no stock sentinel says so");
+        assert!(ledger.record_report(now, 0, 1, 0).is_err(), "that was not the primary");
+        assert_eq!(ledger.record_report(now, 0, 1, 1), Ok(true));
+        assert!(ledger.record_report(now, 1, 1, 2).is_err(), "no Redis sentinel reported it");
         assert_eq!(ledger.failovers(), 0);
     }
 

@@ -1,8 +1,8 @@
-//! The seeded simulator: whole groups in virtual time, with faults, and the invariants they keep.
+//! A deterministic simulator that runs replication groups in virtual time, injects faults and checks invariants.
 //!
-//! The sentinel and replication machines and the log are the real ones; network, disks, clocks and
-//! clients are simulated, and nothing here does I/O. [`play`] runs one seed, [`campaign::Campaign`]
-//! many. `README.md` tells what is simulated, what is checked and what is left out.
+//! The Sentinel and replication state machines and the replication log are the production code. The network, disks,
+//! clocks and clients are simulated, and this library performs no I/O. [`simulate`] runs one seed, and
+//! [`campaign::Campaign`] runs many. `README.md` describes what is simulated, checked and omitted.
 
 pub mod campaign;
 mod client;
@@ -10,28 +10,28 @@ mod clock;
 pub mod cluster;
 mod event;
 mod fault;
+mod injection;
 mod ledger;
 mod machine;
 mod mutation;
 mod network;
 mod node;
 mod queue;
+mod redis_sentinel;
 mod replication;
 mod rounds;
+mod sentinel_driver;
 mod server;
 mod session;
 mod setup;
 mod start;
-mod stock;
-mod strike;
 mod trace;
 mod traffic;
-mod watcher;
 mod world;
 
 pub use fault::Kinds;
 pub use mutation::Mutation;
-pub use rounds::{Outcome, failover_bound, healing_bound, play};
+pub use rounds::{Outcome, failover_bound, healing_bound, simulate};
 pub use setup::Setup;
 pub use trace::Trace;
 pub use world::World;

@@ -1,50 +1,50 @@
-//! `sim`: plays drawn worlds until so many failovers were completed, and prints what happened.
+//! The `sim` binary: runs random simulations until a given number of failovers have completed, and prints the results.
 
-#![allow(clippy::print_stdout, reason = "the table is what the program is for")]
+#![allow(clippy::print_stdout, reason = "the results are printed to stdout")]
 
 use sim::campaign::Campaign;
-use sim::{Mutation, Outcome, Trace, cluster, play};
+use sim::{Mutation, Outcome, Trace, cluster, simulate};
 use std::io::{self, BufWriter};
 use std::process::ExitCode;
 
-/// A run allocates with nearly every event.
+/// Nearly every event allocates, so the allocator matters for speed.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A line of progress after so many runs.
+/// The number of runs between progress lines.
 const PROGRESS_RUNS: u64 = 250;
 
 const HELP: &str = "sim [--failovers N] [--seed S] [--runs-from S] [--mutation NAME|all] [--trace]
 
-  --failovers N      play until N failovers were completed (2000)
-  --seed S           play this one seed, and print what became of it
-  --runs-from S      the first seed of a campaign (1)
-  --mutation NAME    break a rule on purpose, and expect it to be noticed: no-epoch-check,
+  --failovers N      Run until N failovers have completed [default: 2000]
+  --seed S           Run only this seed and print the result
+  --runs-from S      First seed of a campaign [default: 1]
+  --mutation NAME    Break a protocol rule and expect a violation: no-epoch-check,
                      vote-twice, vote-not-durable, promote-without-quorum, believe-first-answer,
                      ignore-holdings, ignore-news, stay-primary, keep-history, continue-anything,
-                     continue-anywhere, skip-commands, or all of them
-  --clusters N       play N clusters instead, from --runs-from on; or the one of --seed, or until a broken
-                     rule is noticed: save-late, forget-votes, older-file, one-vote-for-all,
-                     deaf-to-winners, serve-asleep, old-claims, forget-slots, or all of them
-  --trace            with --seed: print every event
+                     continue-anywhere, skip-commands, or all
+  --clusters N       Simulate N clusters instead. Can be combined with --runs-from, --seed and
+                     these mutations: save-late, forget-votes, older-file, one-vote-for-all,
+                     deaf-to-winners, serve-asleep, old-claims, forget-slots, or all
+  --trace            With --seed, print every event
 
-Exit code 1: an invariant did not hold, a broken rule was not noticed, or the faults were too few.";
+Exits with 1 if an invariant is violated, a mutation is not detected, or too few faults occurred.";
 
-/// What the command line asks for.
+/// The command-line options.
 #[derive(Debug, Default)]
-struct Wish {
+struct Options {
     failovers: u64,
     seed: Option<u64>,
     first: u64,
     mutations: Vec<Mutation>,
-    /// How many clusters, if it is about them.
+    /// The number of clusters to simulate, in cluster mode.
     clusters: Option<u64>,
     cluster_mutations: Vec<cluster::Mutation>,
     trace: bool,
 }
 
-impl Wish {
-    /// The trace of a single run.
+impl Options {
+    /// Creates the trace for a single run.
     fn trace(&self) -> Trace {
         if self.trace { Trace::to(BufWriter::new(io::stdout())) } else { Trace::to(io::sink()) }
     }
@@ -56,58 +56,62 @@ fn main() -> ExitCode {
         println!("{HELP}");
         return ExitCode::SUCCESS;
     }
-    let wish = match parse(&arguments) {
-        Ok(wish) => wish,
+    let options = match parse(&arguments) {
+        Ok(options) => options,
         Err(what) => {
             eprintln!("sim: {what}\n\n{HELP}");
             return ExitCode::from(2);
         }
     };
-    let fine = match wish.seed {
-        _ if wish.clusters.is_some() => play_clusters(&wish),
-        Some(seed) => play_one(seed, &wish),
-        None if wish.mutations.is_empty() => play_many(&wish),
-        None => wish.mutations.iter().filter(|&&rule| !notices(rule, &wish)).count() == 0,
+    let passed = match options.seed {
+        _ if options.clusters.is_some() => run_clusters(&options),
+        Some(seed) => run_one(seed, &options),
+        None if options.mutations.is_empty() => run_many(&options),
+        None => options.mutations.iter().filter(|&&rule| !is_detected(rule, &options)).count() == 0,
     };
-    if fine { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn parse(arguments: &[String]) -> Result<Wish, String> {
-    let mut wish = Wish { failovers: 2_000, first: 1, ..Wish::default() };
+fn parse(arguments: &[String]) -> Result<Options, String> {
+    let mut options = Options { failovers: 2_000, first: 1, ..Options::default() };
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
         if word == "--trace" {
-            wish.trace = true;
+            options.trace = true;
             continue;
         }
-        let value = words.next().ok_or_else(|| format!("{word} wants a value"))?;
-        let number = || value.parse().map_err(|_| format!("{word} wants a number, not {value}"));
+        let value = words.next().ok_or_else(|| format!("{word} requires a value"))?;
+        let number = || {
+            value
+                .parse()
+                .map_err(|_| format!("invalid value '{value}' for {word}: expected a number"))
+        };
         match word.as_str() {
-            "--failovers" => wish.failovers = number()?,
-            "--seed" => wish.seed = Some(number()?),
-            "--runs-from" => wish.first = number()?,
-            "--clusters" => wish.clusters = Some(number()?),
+            "--failovers" => options.failovers = number()?,
+            "--seed" => options.seed = Some(number()?),
+            "--runs-from" => options.first = number()?,
+            "--clusters" => options.clusters = Some(number()?),
             "--mutation" if value == "all" => {
-                wish.mutations = Mutation::ALL.to_vec();
-                wish.cluster_mutations = cluster::Mutation::ALL.to_vec();
+                options.mutations = Mutation::ALL.to_vec();
+                options.cluster_mutations = cluster::Mutation::ALL.to_vec();
             }
             "--mutation" => {
                 let (rule, of_cluster) = (Mutation::parse(value), cluster::Mutation::parse(value));
                 if rule.is_none() && of_cluster.is_none() {
-                    return Err(format!("no rule {value}"));
+                    return Err(format!("unknown mutation '{value}'"));
                 }
-                wish.mutations.extend(rule);
-                wish.cluster_mutations.extend(of_cluster);
+                options.mutations.extend(rule);
+                options.cluster_mutations.extend(of_cluster);
             }
-            _ => return Err(format!("what is {word}?")),
+            _ => return Err(format!("unexpected argument '{word}'")),
         }
     }
-    Ok(wish)
+    Ok(options)
 }
 
-fn play_one(seed: u64, wish: &Wish) -> bool {
+fn run_one(seed: u64, options: &Options) -> bool {
     let Outcome { violation, failovers, events, hash, .. } =
-        play(seed, wish.mutations.first().copied(), wish.trace());
+        simulate(seed, options.mutations.first().copied(), options.trace());
     println!("seed {seed}: {failovers} failovers, {events} events, trace hash {hash:016x}");
     if let Some(what) = &violation {
         println!("violation: {what}");
@@ -115,33 +119,33 @@ fn play_one(seed: u64, wish: &Wish) -> bool {
     violation.is_none()
 }
 
-/// Clusters: one of them, many, or until broken rules are noticed.
-fn play_clusters(wish: &Wish) -> bool {
-    let count = wish.clusters.unwrap_or(0);
-    if let Some(seed) = wish.seed {
-        let rule = wish.cluster_mutations.first().copied();
-        let outcome = cluster::play(seed, rule, wish.trace());
+/// Simulates one cluster, many clusters, or clusters until each mutation is detected.
+fn run_clusters(options: &Options) -> bool {
+    let count = options.clusters.unwrap_or(0);
+    if let Some(seed) = options.seed {
+        let rule = options.cluster_mutations.first().copied();
+        let outcome = cluster::simulate(seed, rule, options.trace());
         println!("seed {seed}: {} elections, hash {:016x}", outcome.elections, outcome.hash);
         outcome.violation.iter().for_each(|what| println!("violation: {what}"));
         return outcome.violation.is_none();
     }
-    let mut fine = true;
-    for &rule in &wish.cluster_mutations {
-        let found = (wish.first..wish.first + count).find_map(|seed| {
-            Some((seed, cluster::play(seed, Some(rule), Trace::none()).violation?))
+    let mut passed = true;
+    for &rule in &options.cluster_mutations {
+        let found = (options.first..options.first + count).find_map(|seed| {
+            Some((seed, cluster::simulate(seed, Some(rule), Trace::none()).violation?))
         });
-        fine &= found.is_some();
+        passed &= found.is_some();
         match found {
             Some((seed, what)) => println!("{}: caught in seed {seed}: {what}", rule.name()),
             None => println!("{}: NOT caught in {count} runs", rule.name()),
         }
     }
-    if !wish.cluster_mutations.is_empty() {
-        return fine;
+    if !options.cluster_mutations.is_empty() {
+        return passed;
     }
     let (mut elections, mut times) = (0, Vec::new());
-    for seed in wish.first..wish.first + count {
-        let outcome = cluster::play(seed, None, Trace::none());
+    for seed in options.first..options.first + count {
+        let outcome = cluster::simulate(seed, None, Trace::none());
         elections += outcome.elections;
         times.extend(outcome.healing_times);
         if let Some(what) = outcome.violation {
@@ -151,13 +155,13 @@ fn play_clusters(wish: &Wish) -> bool {
     }
     times.sort_unstable();
     let longest = times.last().copied().unwrap_or(0);
-    println!("{count} clusters, {elections} elections, at most {longest} ms to one map");
+    println!("{count} clusters, {elections} elections, at most {longest} ms to converge");
     true
 }
 
-fn play_many(wish: &Wish) -> bool {
+fn run_many(options: &Options) -> bool {
     let started = base::clock::monotonic();
-    let campaign = Campaign::run(wish.first, wish.failovers, None, |campaign| {
+    let campaign = Campaign::run(options.first, options.failovers, None, |campaign| {
         if campaign.runs.is_multiple_of(PROGRESS_RUNS) {
             eprintln!("{} runs, {} failovers", campaign.runs, campaign.total.failovers);
         }
@@ -172,12 +176,12 @@ fn play_many(wish: &Wish) -> bool {
     if let Some(what) = &weakness {
         println!("{what}");
     }
-    weakness.is_none() && campaign.total.failovers >= wish.failovers
+    weakness.is_none() && campaign.total.failovers >= options.failovers
 }
 
-/// True if a broken rule is noticed within the failovers.
-fn notices(rule: Mutation, wish: &Wish) -> bool {
-    let campaign = Campaign::run(wish.first, wish.failovers, Some(rule), |_| {});
+/// Returns whether a mutation is detected within the configured number of failovers.
+fn is_detected(rule: Mutation, options: &Options) -> bool {
+    let campaign = Campaign::run(options.first, options.failovers, Some(rule), |_| {});
     let (name, total) = (rule.name(), &campaign.total);
     match &total.violation {
         Some(what) => {

@@ -1,45 +1,44 @@
-//! Rules broken on purpose, to see that the checks notice.
+//! Mutations that deliberately break protocol rules, to verify that the checks detect them.
 //!
-//! The machines are not changed: the driver between them and the world lies. It alters votes on
-//! their way out, replies and hellos on their way in, what replicas ask for and are sent, or what reaches the disk, so
-//! that the machine acts as one without the rule would.
+//! The state machines are unchanged. The driver alters outgoing votes, incoming replies and hellos, replication traffic
+//! or disk writes, so that a state machine behaves as if it did not implement the rule.
 
 use crate::setup::{GROUP, host_of};
 use base::RunId;
 use sentinel::start::Peer;
 use sentinel::{HELLO_CHANNEL, Hello, Line, Reply, Sentinel};
 
-/// A broken rule.
+/// A deliberately broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// A sentinel adopts a configuration whatever its epoch.
+    /// A sentinel adopts a configuration regardless of its epoch.
     NoEpochCheck,
-    /// A sentinel votes for everybody who asks.
+    /// A sentinel votes for every candidate.
     VoteTwice,
-    /// A vote is not on disk before it is told, only the next configuration is.
+    /// A vote is sent without being saved. It reaches the disk only with the next configuration.
     VoteNotDurable,
-    /// A sentinel believes that the others agree and vote for it.
+    /// A sentinel acts as if the others agreed and voted for it.
     PromoteWithoutQuorum,
-    /// A starting server believes the first sentinel that it asks.
+    /// A starting server trusts the first sentinel that it queries.
     BelieveFirstAnswer,
-    /// A starting server does not know what others hold.
+    /// A starting server ignores the data that other servers have.
     IgnoreHoldings,
-    /// A sentinel passes over newer configurations.
+    /// A sentinel ignores newer configurations.
     IgnoreNews,
-    /// A primary that was replaced does not follow.
+    /// A replaced primary does not become a replica.
     StayPrimary,
-    /// A promoted server goes on with the history of the old primary.
+    /// A promoted server keeps the replication ID of the old primary.
     KeepHistory,
-    /// A primary lets a replica of any history continue.
+    /// A primary accepts a partial sync for any replication ID.
     ContinueAnything,
-    /// A primary lets replicas continue where its log does not reach any more.
+    /// A primary accepts a partial sync from an offset that is no longer in its backlog.
     ContinueAnywhere,
-    /// A replica passes over some commands, as over those that it cannot apply.
+    /// A replica skips some commands, as if it could not apply them.
     SkipCommands,
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutations.
     pub const ALL: [Mutation; 12] = [
         Mutation::NoEpochCheck,
         Mutation::VoteTwice,
@@ -55,7 +54,7 @@ impl Mutation {
         Mutation::SkipCommands,
     ];
 
-    /// Its name on the command line.
+    /// Returns the mutation's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Mutation::NoEpochCheck => "no-epoch-check",
@@ -73,13 +72,13 @@ impl Mutation {
         }
     }
 
-    /// The mutation of that name.
+    /// Returns the mutation with the given name.
     pub fn parse(name: &str) -> Option<Mutation> {
         Mutation::ALL.into_iter().find(|mutation| mutation.name() == name)
     }
 }
 
-/// What is on disk if votes are not: the epochs of the last configuration.
+/// Returns the state to save if votes are not durable. It retains the epochs of the last configuration.
 pub(crate) fn without_vote(disk: &[Line], lines: Vec<Line>) -> Vec<Line> {
     let find = |lines: &[Line], name: &[u8]| {
         lines.iter().find(|line| line.get(1).is_some_and(|word| word == name)).cloned()
@@ -94,7 +93,7 @@ pub(crate) fn without_vote(disk: &[Line], lines: Vec<Line>) -> Vec<Line> {
     lines.into_iter().map(old).collect()
 }
 
-/// An answer to `is-master-down-by-addr` that agrees and votes for the one who asked.
+/// Replaces a reply to `is-master-down-by-addr` with one that agrees and votes for the requester.
 pub(crate) fn forged_vote(reply: Reply, own: (RunId, Option<u64>)) -> Reply {
     let Reply::Array(items) = &reply else { return reply };
     let [Reply::Integer(_), _, Reply::Integer(_)] = items.as_slice() else { return reply };
@@ -106,25 +105,30 @@ pub(crate) fn forged_vote(reply: Reply, own: (RunId, Option<u64>)) -> Reply {
     Reply::Array(vec![Reply::Integer(1), leader, Reply::Integer(epoch)])
 }
 
-/// What a sentinel hears instead of a hello; `None` if it hears that.
-type Hearing = fn(&[u8], &Sentinel) -> Option<String>;
+/// A function that rewrites an incoming hello, or returns `None` to leave it unchanged.
+type HelloRewrite = fn(&[u8], &Sentinel) -> Option<String>;
 
-/// How a broken rule changes hellos.
-pub(crate) fn hearing(mutation: Option<Mutation>) -> Option<Hearing> {
+/// Returns the function with which a mutation rewrites hellos, if any.
+pub(crate) fn hello_rewrite(mutation: Option<Mutation>) -> Option<HelloRewrite> {
     match mutation {
-        Some(Mutation::NoEpochCheck) => Some(ageless),
-        Some(Mutation::IgnoreNews) => Some(old_news),
+        Some(Mutation::NoEpochCheck) => Some(raise_stale_epoch),
+        Some(Mutation::IgnoreNews) => Some(suppress_update),
         _ => None,
     }
 }
 
-/// A message of the hello channel as the sentinel hears it.
-pub(crate) fn heard_message(reply: Reply, hearing: Hearing, sentinel: &Sentinel) -> Reply {
+/// Applies the rewrite to a message from the hello channel.
+pub(crate) fn rewrite_message(
+    reply: Reply,
+    hello_rewrite: HelloRewrite,
+    sentinel: &Sentinel,
+) -> Reply {
     match reply {
         Reply::Array(mut items) => {
             if let [kind, _, payload] = items.as_mut_slice()
                 && kind.as_bytes() == Some(b"message")
-                && let Some(text) = payload.as_bytes().and_then(|text| hearing(text, sentinel))
+                && let Some(text) =
+                    payload.as_bytes().and_then(|text| hello_rewrite(text, sentinel))
             {
                 *payload = Reply::bulk(text);
             }
@@ -134,23 +138,23 @@ pub(crate) fn heard_message(reply: Reply, hearing: Hearing, sentinel: &Sentinel)
     }
 }
 
-/// A PUBLISH to a sentinel, its hello as the sentinel hears it.
-pub(crate) fn heard_command(
+/// Applies the rewrite to a hello that is sent to a sentinel with PUBLISH.
+pub(crate) fn rewrite_command(
     mut command: Vec<Vec<u8>>,
-    hearing: Hearing,
+    hello_rewrite: HelloRewrite,
     sentinel: &Sentinel,
 ) -> Vec<Vec<u8>> {
     if let [_, channel, text] = command.as_mut_slice()
         && channel == HELLO_CHANNEL.as_bytes()
-        && let Some(heard) = hearing(text, sentinel)
+        && let Some(heard) = hello_rewrite(text, sentinel)
     {
         *text = heard.into_bytes();
     }
     command
 }
 
-/// What a starting server hears of an answer.
-pub(crate) fn misheard(mutation: Option<Mutation>, asked: &Peer, answer: Reply) -> Reply {
+/// Applies a mutation to a reply that a starting server receives.
+pub(crate) fn mutate_reply(mutation: Option<Mutation>, asked: &Peer, answer: Reply) -> Reply {
     match (mutation, asked) {
         (Some(Mutation::BelieveFirstAnswer), Peer::Sentinel(_)) => Reply::Null,
         (Some(Mutation::IgnoreHoldings), Peer::Server(_)) => {
@@ -160,16 +164,16 @@ pub(crate) fn misheard(mutation: Option<Mutation>, asked: &Peer, answer: Reply) 
     }
 }
 
-/// A hello with what the sentinel knows already in the place of what is newer.
-fn old_news(text: &[u8], sentinel: &Sentinel) -> Option<String> {
+/// Replaces a newer configuration in a hello with the one that the sentinel already has.
+fn suppress_update(text: &[u8], sentinel: &Sentinel) -> Option<String> {
     let (known, epoch) = sentinel.primary_of(GROUP)?;
     let hello = Hello::parse(text, false)?;
     let older = Hello { primary: known, config_epoch: epoch, ..hello.clone() };
     (hello.config_epoch > epoch).then(|| older.to_text())
 }
 
-/// A hello that is newer than what the sentinel knows.
-fn ageless(text: &[u8], sentinel: &Sentinel) -> Option<String> {
+/// Raises the epoch of a stale hello above the sentinel's own.
+fn raise_stale_epoch(text: &[u8], sentinel: &Sentinel) -> Option<String> {
     let (known, epoch) = sentinel.primary_of(GROUP)?;
     let mut hello = Hello::parse(text, false)?;
     if host_of(&hello.primary.host) == host_of(&known.host) || hello.config_epoch > epoch {
@@ -208,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn forged_votes_replace_answers_and_nothing_else() {
+    fn forged_votes_replace_only_vote_replies() {
         let own = (RunId::zero(), Some(3));
         let answer = |down, leader: Reply, epoch| {
             Reply::Array(vec![Reply::Integer(down), leader, Reply::Integer(epoch)])

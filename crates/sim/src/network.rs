@@ -1,10 +1,9 @@
-//! The simulated network: connections that behave as TCP does.
+//! The simulated network, whose connections behave like TCP.
 //!
-//! Within a direction of a connection bytes arrive in order, once or not at all; between connections
-//! there is no order. A lost packet is sent again and delays those behind it. A blocked path
-//! swallows packets until it opens, then they are sent again; nobody is told. A process that dies
-//! closes its connections, a host without power closes none, and whoever speaks to an end that is
-//! gone is told so by a reset, if the host is there to tell.
+//! In each direction of a connection, bytes arrive in order and at most once. There is no ordering between connections.
+//! A lost packet is retransmitted and delays later packets. A blocked path silently holds packets and retransmits them
+//! when it opens. A killed process closes its connections, but a host that loses power does not. Sending to a closed
+//! end causes a reset if its host is up.
 
 use crate::event::Event;
 use crate::setup::{HOSTS, between};
@@ -13,18 +12,18 @@ use crate::world::World;
 use base::Millis;
 use std::collections::BTreeMap;
 
-/// A connection that is not open after this time is given up by who opens it: what a driver owes
-/// machines whose link would otherwise hang for as long as the kernel tries.
+/// The connect timeout. A driver must enforce one, or a state machine's link would hang for as long as the kernel
+/// retries.
 pub(crate) const CONNECT_TIMEOUT_MS: u64 = 1_000;
-/// The shortest time after which a lost packet is sent again.
+/// The minimum retransmission delay of a lost packet.
 const RESEND_MIN_MS: u64 = 200;
-/// After a path opens, what was stalled on it is sent again within this time.
+/// The maximum retransmission delay of stalled packets after a path opens.
 const RESEND_AFTER_HEAL_MS: u64 = 800;
 
 #[derive(Clone, Debug)]
 struct Connection {
     parties: [Party; 2],
-    /// The lives of the processes that hold the ends.
+    /// The incarnations of the processes at the two ends.
     lives: [u64; 2],
     purpose: Purpose,
     opened: bool,
@@ -35,7 +34,7 @@ struct Connection {
 }
 
 #[derive(Clone, Debug)]
-struct Stalled {
+struct StalledPacket {
     connection: u64,
     to: Side,
     packet: Packet,
@@ -48,13 +47,13 @@ pub(crate) struct Network {
     next_connection: u64,
     /// How many faults block the path from one host to another.
     blocked: [[u32; HOSTS]; HOSTS],
-    stalled: BTreeMap<(usize, usize), Vec<Stalled>>,
+    stalled: BTreeMap<(usize, usize), Vec<StalledPacket>>,
     /// Extra latency of a host.
     pub(crate) slow: [u64; HOSTS],
 }
 
 impl World {
-    /// Opens a connection; the caller will be told.
+    /// Opens a connection. The caller is notified of the result.
     pub(crate) fn open(&mut self, caller: Party, callee: Party, purpose: Purpose) -> u64 {
         let id = self.network.next_connection;
         self.network.next_connection += 1;
@@ -73,7 +72,7 @@ impl World {
         id
     }
 
-    /// Sends something on a connection. Nothing happens if our end is gone.
+    /// Sends a payload on a connection. Does nothing if the sending end is closed.
     pub(crate) fn send(&mut self, connection: u64, to: Side, payload: Payload) {
         let open = self.network.connections.get(&connection);
         if open.is_some_and(|open| open.ends[to.other().index()]) {
@@ -81,7 +80,7 @@ impl World {
         }
     }
 
-    /// Closes our end of a connection; the process hears no more of it.
+    /// Closes one end of a connection. Its process receives no further events for it.
     pub(crate) fn close(&mut self, connection: u64, own: Side) {
         let Some(open) = self.network.connections.get_mut(&connection) else { return };
         if std::mem::take(&mut open.ends[own.index()]) {
@@ -94,7 +93,7 @@ impl World {
         let from = connection.parties[to.other().index()].host();
         let target = connection.parties[to.index()].host();
         if self.network.blocked[from][target] > 0 {
-            let stalled = Stalled { connection: id, to, packet };
+            let stalled = StalledPacket { connection: id, to, packet };
             self.network.stalled.entry((from, target)).or_default().push(stalled);
             return;
         }
@@ -127,7 +126,7 @@ impl World {
         latency
     }
 
-    /// A packet arrived at a host: what its system does, without asking the process.
+    /// Handles the arrival of a packet at a host, as its kernel would.
     pub(crate) fn packet_arrives(&mut self, id: u64, to: Side, packet: Packet) {
         let Some(connection) = self.network.connections.get(&id) else { return };
         let party = connection.parties[to.index()];
@@ -162,7 +161,7 @@ impl World {
                 }
                 if let Some(connection) = self.network.connections.get_mut(&id) {
                     connection.ends[to.index()] = false;
-                    // What is still under way the other way will be answered by a reset.
+                    // Packets still in flight in the other direction cause a reset.
                     if !connection.ends[to.other().index()] {
                         self.network.connections.remove(&id);
                     }
@@ -179,10 +178,10 @@ impl World {
             Side::Caller => Role::Caller(connection.purpose),
             Side::Callee => Role::Callee,
         };
-        self.happen(Event::Notify { party, life, connection: id, role, notice });
+        self.dispatch(Event::Notify { party, life, connection: id, role, notice });
     }
 
-    /// Gives up a connection that is not open yet.
+    /// Aborts a connection that has not opened yet.
     pub(crate) fn connect_timed_out(&mut self, id: u64) {
         let Some(connection) = self.network.connections.get_mut(&id) else { return };
         if !connection.opened && connection.ends[0] {
@@ -191,8 +190,8 @@ impl World {
         }
     }
 
-    /// Ends what a process held. Its peers are told only if the host is alive to tell them.
-    pub(crate) fn drop_connections_of(&mut self, node: usize, told: bool) {
+    /// Removes the connections of a killed process. Its peers are notified only if the host is still up.
+    pub(crate) fn drop_connections_of(&mut self, node: usize, host_up: bool) {
         let held = |party: Party| party.part().is_some_and(|(of, _)| of == node);
         for id in self.network.connections.keys().copied().collect::<Vec<_>>() {
             for side in [Side::Caller, Side::Callee] {
@@ -200,7 +199,7 @@ impl World {
                 if !held(connection.parties[side.index()]) {
                     continue;
                 }
-                if told {
+                if host_up {
                     self.close(id, side);
                 } else {
                     connection.ends[side.index()] = false;
@@ -227,7 +226,7 @@ impl World {
         self.network.blocked[from][to] += 1;
     }
 
-    /// Takes one block away. What was stalled is sent again, in its order.
+    /// Removes one block from a path. After the last one, stalled packets are retransmitted in order.
     pub(crate) fn unblock(&mut self, from: usize, to: usize) {
         let blocked = &mut self.network.blocked[from][to];
         *blocked = blocked.saturating_sub(1);
@@ -246,7 +245,7 @@ mod tests {
     use super::*;
     use crate::trace::Trace;
 
-    /// A world in which two clients' hosts may speak to nobody but by these tests.
+    /// Returns a world whose clients send nothing except what the test sends.
     fn world(seed: u64) -> World {
         let mut world = World::new(seed, None, Trace::none());
         world.clients_write = false;
@@ -286,13 +285,13 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_process_is_told_of_and_a_dead_host_is_silent() {
-        for (told, closed) in [(true, true), (false, false)] {
+    fn killed_process_closes_connections_but_power_loss_does_not() {
+        for (host_up, closed) in [(true, true), (false, false)] {
             let mut world = world(3);
             let id = world.open(Party::Client(0), Party::Server(1), Purpose::Client);
             world.run(400, |_| false);
             assert!(world.network.connections[&id].opened);
-            world.kill(1, told, crate::fault::Survives::Nothing);
+            world.kill(1, host_up, crate::fault::DiskContents::Nothing);
             world.run(400, |_| false);
             assert_eq!(!world.network.connections.contains_key(&id), closed);
         }

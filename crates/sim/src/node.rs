@@ -1,13 +1,13 @@
-//! A node: a process with a server thread and a sentinel thread, and the disk that outlives it.
+//! A node: a process with a server thread and a sentinel thread, and its disk.
 
 use crate::event::Event;
-use crate::fault::Survives;
+use crate::fault::DiskContents;
 use crate::machine::Machine;
 use crate::mutation::Mutation;
+use crate::redis_sentinel::RedisSentinel;
 use crate::server::{Server, Snapshot};
 use crate::setup::{GROUP, NODES, SERVER_PORT, host_name};
-use crate::start::Starting;
-use crate::stock::Stock;
+use crate::start::StartupCheck;
 use crate::traffic::Part;
 use crate::world::World;
 use base::random::Random;
@@ -17,58 +17,58 @@ use sentinel::{Config, Line, LinkId};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-/// What outlives the process.
+/// The state that survives a restart.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    /// The sentinel's state, as its last `Persist` left it.
+    /// The sentinel's state from its last `Persist` action.
     pub(crate) sentinel: Vec<Line>,
-    /// Whom the configuration file says to follow.
+    /// The primary in the configuration file.
     pub(crate) follows: Option<usize>,
-    /// Who the node is.
+    /// The node's identity.
     pub(crate) identity: Identity,
     /// The saved data set.
     pub(crate) snapshot: Option<Snapshot>,
-    /// Writes of the sentinel's state fail.
+    /// The number of active faults that make writes of the sentinel's state fail.
     pub(crate) fails: u32,
 }
 
 /// One node.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// Counts the processes.
+    /// The incarnation number, which is incremented at each start.
     pub(crate) life: u64,
     pub(crate) alive: bool,
-    /// Its host has power.
+    /// Whether the host has power.
     pub(crate) powered: bool,
     pub(crate) listening: bool,
-    /// How many faults keep the server's and the sentinel's thread from running.
+    /// The numbers of faults that pause the server thread and the sentinel thread.
     pub(crate) pauses: [u32; 2],
-    /// What happened while they slept.
+    /// Events that arrived while their thread was paused.
     pub(crate) held: VecDeque<(Part, Event)>,
     pub(crate) disk: Disk,
     pub(crate) server: Server,
     pub(crate) sentinel: Option<Machine>,
-    pub(crate) starting: Option<Starting>,
-    /// The sentinel's links: their connections, and the hosts to which they lead.
+    pub(crate) starting: Option<StartupCheck>,
+    /// The sentinel's links, each with its connection and remote host.
     pub(crate) links: BTreeMap<LinkId, (u64, usize)>,
-    /// Commands that the sentinel has not answered, and whose they are.
+    /// Commands that the sentinel has not replied to, each with its connection.
     pub(crate) questions: BTreeMap<u64, (u64, Vec<Vec<u8>>)>,
     pub(crate) next_question: u64,
-    /// The epochs in which the sentinel has pleaded for votes in its last candidacy.
+    /// The epochs in which the sentinel requested votes in its last election.
     pub(crate) candidacy: Option<RangeInclusive<u64>>,
-    /// Where the sentinel's script has sent clients since the process started.
+    /// The primary that the sentinel last passed to its reconfiguration script since the process started.
     pub(crate) clients_sent_to: Option<usize>,
-    /// When the sentinel's timer is planned.
+    /// When the sentinel's timer is scheduled.
     pub(crate) armed: Option<Millis>,
 }
 
-/// The identity of a node that nobody knows: it is a group of its own until it has another's data.
+/// Generates the identity of a new node, which has its own group ID until it syncs from another node.
 pub(crate) fn new_identity(random: &mut Random) -> Identity {
     Identity { group: RunId::generate(random), node: RunId::generate(random), epoch: 0 }
 }
 
 impl Node {
-    /// A node that was never started. The first is the primary of the others.
+    /// Creates a node that has never been started. The first node is the primary of the others.
     pub(crate) fn new(identity: Identity, index: usize) -> Node {
         Node {
             life: 0,
@@ -102,17 +102,17 @@ impl Node {
 }
 
 impl World {
-    /// Starts a node for the first time, in the role its configuration gives it.
+    /// Starts a node for the first time, in its configured role.
     pub(crate) fn boot(&mut self, index: usize) {
         self.start_process(index);
         let follows = self.nodes[index].disk.follows;
-        self.open_for_business(index, follows);
+        self.start_listening(index, follows);
         if index == 0 {
             self.seed_data(index);
         }
     }
 
-    /// Starts a dead node again; its server does not listen until it knows its role.
+    /// Restarts a killed node. Its server does not listen until it has determined its role.
     pub(crate) fn restart(&mut self, index: usize) {
         if self.nodes[index].alive || self.kept_down[index] {
             return;
@@ -120,16 +120,15 @@ impl World {
         self.trace.note(self.now, format_args!("node {index} starts"));
         self.nodes[index].powered = true;
         self.start_process(index);
-        if self.setup.stock == Some(index) {
-            // A server asks a sentinel that is its own, and a stock one is a program of its own.
-            self.open_for_business(index, self.nodes[index].disk.follows);
+        if self.setup.redis == Some(index) {
+            // Only a server with an embedded sentinel runs the startup check. Redis Sentinel is a separate process.
+            self.start_listening(index, self.nodes[index].disk.follows);
         } else {
             self.begin_start(index);
         }
     }
 
-    /// Gives a dead node a new disk: what starts next knows what the user has written, and nobody
-    /// knows it.
+    /// Gives a killed node a new disk. It restarts with the initial configuration and a new identity.
     pub(crate) fn replace_disk(&mut self, index: usize) {
         self.trace.note(self.now, format_args!("node {index} gets a new disk"));
         let identity = new_identity(&mut self.random);
@@ -140,18 +139,18 @@ impl World {
 
     fn start_process(&mut self, index: usize) {
         let machine_seed = self.random.next_u64();
-        // A stock sentinel does not write down a newer epoch in which the primary stays.
-        if self.ledger.kinds.disks || self.setup.stock == Some(index) {
+        // Redis Sentinel does not save a newer epoch if the primary is unchanged.
+        if self.ledger.kinds.disks || self.setup.redis == Some(index) {
             self.ledger.excuse(index);
         }
         let config = self.sentinel_config(index);
         let (random, now) = (Random::from_seed(machine_seed), self.time_at(index));
-        let is_stock = self.setup.stock == Some(index);
-        let sentinel = if is_stock {
-            let stock = Stock::new(config, host_name(index), random, now);
-            stock.map(|stock| Machine::Stock(Box::new(stock)))
+        let is_redis = self.setup.redis == Some(index);
+        let sentinel = if is_redis {
+            let redis = RedisSentinel::new(config, host_name(index), random, now);
+            redis.map(|redis| Machine::Redis(Box::new(redis)))
         } else {
-            Some(Machine::ours(config, random, now))
+            Some(Machine::redoubt(config, random, now))
         };
         let server = self.fresh_server(index);
         let node = &mut self.nodes[index];
@@ -192,7 +191,8 @@ impl World {
     fn first_lines(&self) -> Vec<Line> {
         let (down, failover) = (self.setup.down_after, self.setup.failover_timeout);
         let quorum = NODES / 2 + 1;
-        // Half of the worlds; drawn with something else, so that the worlds of kept seeds stay what they are.
+        // Enabled in half of the worlds. Derived from another random value, so that saved seeds still produce the same
+        // worlds.
         let fast = if self.setup.write_period.is_multiple_of(2) { "yes" } else { "no" };
         let texts = [
             format!("sentinel monitor {GROUP} {} {SERVER_PORT} {quorum}", host_name(0)),
@@ -204,17 +204,18 @@ impl World {
         texts.iter().map(|text| text.split(' ').map(|w| w.as_bytes().to_vec()).collect()).collect()
     }
 
-    /// Ends a process. `told`: the system lives on and closes its connections.
-    pub(crate) fn kill(&mut self, index: usize, told: bool, survives: Survives) {
+    /// Kills a process. If `host_up`, the host stays up and closes the connections.
+    pub(crate) fn kill(&mut self, index: usize, host_up: bool, survives: DiskContents) {
         if !self.nodes[index].alive {
             return;
         }
-        self.trace.note(self.now, format_args!("node {index} dies told={told} {survives:?}"));
+        self.trace
+            .note(self.now, format_args!("node {index} killed host_up={host_up} {survives:?}"));
         self.ledger.note_death(self.now, index, self.named_primary() == Some(index));
-        self.drop_connections_of(index, told);
+        self.drop_connections_of(index, host_up);
         let node = &mut self.nodes[index];
         node.alive = false;
-        node.powered = told;
+        node.powered = host_up;
         node.listening = false;
         node.sentinel = None;
         node.server = Server::dead();
@@ -222,15 +223,15 @@ impl World {
         node.links.clear();
         node.questions.clear();
         node.held.clear();
-        if survives == Survives::Nothing {
+        if survives == DiskContents::Nothing {
             node.disk.snapshot = None;
         }
     }
 
-    /// Makes lines durable, unless the disk fails or a rule is broken.
+    /// Saves the sentinel's state, unless the disk fails or a mutation alters it.
     pub(crate) fn persist_sentinel(&mut self, index: usize, lines: Vec<Line>) {
-        // A stock one votes again after its vote was not saved: its disk does not fail.
-        if self.nodes[index].disk.fails > 0 && self.setup.stock != Some(index) {
+        // Redis Sentinel would vote twice after a failed save, so its disk never fails.
+        if self.nodes[index].disk.fails > 0 && self.setup.redis != Some(index) {
             let now = self.time_at(index);
             if let Some(sentinel) = &mut self.nodes[index].sentinel {
                 sentinel.handle_persist_failed(now);
@@ -244,7 +245,7 @@ impl World {
         };
     }
 
-    /// Lets a thread run again: what it missed comes at once, in order, before anything new.
+    /// Resumes a thread. It processes the queued events in order, before any new ones.
     pub(crate) fn wake(&mut self, index: usize, part: Part) {
         if self.nodes[index].sleeps(part) {
             return;
@@ -252,14 +253,14 @@ impl World {
         let held = std::mem::take(&mut self.nodes[index].held);
         for (of, event) in held {
             if of == part {
-                self.happen(event);
+                self.dispatch(event);
             } else {
                 self.nodes[index].held.push_back((of, event));
             }
         }
     }
 
-    /// The node that the most recent configuration of any living sentinel names.
+    /// Returns the primary in the newest configuration of any running sentinel.
     pub(crate) fn named_primary(&self) -> Option<usize> {
         let named = self.nodes.iter().filter_map(|node| node.sentinel.as_ref()?.primary());
         let (address, _) = named.max_by_key(|(_, epoch)| *epoch)?;

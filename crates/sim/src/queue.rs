@@ -1,14 +1,14 @@
-//! The events to come, ordered by time and, within a millisecond, by the order in which they were
-//! planned. This order is the whole schedule of a run.
+//! The event queue, ordered by time and, within a millisecond, by insertion order. This order fully determines the
+//! schedule of a run.
 
 use base::Millis;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The events to come.
+/// A queue of future events.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
-    /// When, as which one it was planned, and where it lies: events are large, and stay in their place.
+    /// The time, sequence number and index of each event. Events are large, so they are stored outside the heap.
     order: BinaryHeap<Reverse<(Millis, u64, usize)>>,
     events: Vec<Option<E>>,
     free: Vec<usize>,
@@ -22,38 +22,38 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// Plans an event.
+    /// Schedules an event.
     pub(crate) fn plan(&mut self, at: Millis, event: E) {
-        let place = self.free.pop().unwrap_or_else(|| {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
             self.events.len() - 1
         });
-        self.events[place] = Some(event);
+        self.events[index] = Some(event);
         self.planned += 1;
-        self.order.push(Reverse((at, self.planned, place)));
+        self.order.push(Reverse((at, self.planned, index)));
     }
 
-    /// Takes back the events that are `void`.
+    /// Cancels the events for which `void` returns true.
     pub(crate) fn cancel(&mut self, void: impl Fn(&E) -> bool) {
         let Queue { order, events, free, .. } = self;
-        order.retain(|&Reverse((.., place))| {
-            let is_void = events[place].take_if(|event| void(event)).is_some();
-            free.extend(is_void.then_some(place));
+        order.retain(|&Reverse((.., index))| {
+            let is_void = events[index].take_if(|event| void(event)).is_some();
+            free.extend(is_void.then_some(index));
             !is_void
         });
     }
 
-    /// When the next event is due.
+    /// Returns when the next event is due.
     pub(crate) fn next_at(&self) -> Option<Millis> {
         self.order.peek().map(|Reverse((at, ..))| *at)
     }
 
-    /// The next event not later than `until`, with its time.
+    /// Removes and returns the next event and its time, unless it is later than `until`.
     pub(crate) fn next(&mut self, until: Millis) -> Option<(Millis, E)> {
         self.next_at().filter(|at| *at <= until)?;
-        let Reverse((at, _, place)) = self.order.pop()?;
-        self.free.push(place);
-        Some((at, self.events[place].take()?))
+        let Reverse((at, _, index)) = self.order.pop()?;
+        self.free.push(index);
+        Some((at, self.events[index].take()?))
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_and_then_as_they_were_planned() {
+    fn events_are_ordered_by_time_then_insertion() {
         let mut queue = Queue::default();
         for (at, event) in [(2, 'c'), (1, 'a'), (1, 'b'), (3, 'e')] {
             queue.plan(Millis(at), event);

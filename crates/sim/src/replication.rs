@@ -1,24 +1,24 @@
-//! The driver of the replication machines: what `redoubt` does with sockets and threads, here with
-//! the simulated network.
+//! The driver of the replication state machines. It uses the simulated network where `redoubt` uses sockets and
+//! threads.
 
 use crate::event::Event;
 use crate::mutation::Mutation;
-use crate::server::{Loading, Sending, Snapshot};
+use crate::server::{IncomingSnapshot, OutgoingSnapshot, Snapshot};
 use crate::setup::between;
 use crate::traffic::{Notice, Payload, Side};
 use crate::world::World;
 use base::{Millis, Offset, RunId};
-use psync::primary::{self, CutId, Format, PsyncAnswer, ReplconfAnswer, ReplicaId};
+use psync::primary::{self, Format, PsyncOutcome, ReplconfReply, ReplicaId, SnapshotScanId};
 use psync::{History, Identity, Window, replica};
 use resp::request::{Arguments, Limits, Parser, Progress};
 
-/// The most bytes of the stream that travel in one packet.
+/// The maximum number of replication stream bytes in one packet.
 const STREAM_PIECE_BYTES: usize = 4096;
-/// A snapshot is sent in so many pieces.
+/// The number of chunks in which a snapshot is sent.
 const SNAPSHOT_PIECES: usize = 5;
 
 impl World {
-    /// Performs what both machines want done, until they want nothing.
+    /// Performs the actions of both state machines until none are left.
     pub(crate) fn perform_replication(&mut self, node: usize) {
         let now = self.time_at(node);
         loop {
@@ -54,7 +54,8 @@ impl World {
             replica::Action::StartSnapshot { replid, offset, .. } => {
                 server.next_token += 1;
                 let token = server.next_token;
-                server.loading = Some(Loading { replid, offset, bytes: Vec::new(), token });
+                server.loading =
+                    Some(IncomingSnapshot { replid, offset, bytes: Vec::new(), token });
             }
             replica::Action::SnapshotBytes(bytes) => {
                 if let Some(loading) = &mut server.loading {
@@ -75,8 +76,8 @@ impl World {
                 server.unapplied.extend(bytes);
                 self.apply_stream(node);
             }
-            // Nobody gives the command here, and nobody offers a second connection.
-            replica::Action::HandOver(_)
+            // The simulation uses neither FAILOVER nor dual-channel replication.
+            replica::Action::Switchover(_)
             | replica::Action::ConnectForSnapshot(_)
             | replica::Action::SendForSnapshot(_)
             | replica::Action::DisconnectForSnapshot => {}
@@ -95,23 +96,25 @@ impl World {
         let server = &mut self.nodes[node].server;
         server.unapplied.clear();
         if server.history.replid != replid {
-            server.history.go_on(server.log.end(), replid);
+            server.history.continue_as(server.log.end(), replid);
             server.primary.set_history(server.history);
             server.primary.disconnect_all(now, "history continues under another id");
         }
         self.note_contents(node);
     }
 
-    /// A received snapshot was loaded: it replaces the data set.
+    /// Replaces the data set with a snapshot that has finished loading.
     pub(crate) fn loaded(&mut self, node: usize, token: u64) {
         let now = self.time_at(node);
         let server = &mut self.nodes[node].server;
         if server.loading.as_ref().is_none_or(|loading| loading.token != token) {
             return;
         }
-        let Some(Loading { replid, offset, bytes, .. }) = server.loading.take() else { return };
+        let Some(IncomingSnapshot { replid, offset, bytes, .. }) = server.loading.take() else {
+            return;
+        };
         let Some(snapshot) = Snapshot::parse(replid, offset, &bytes) else {
-            return self.violate(format!("node {node} received a snapshot that is not whole"));
+            return self.violate(format!("node {node} received an incomplete snapshot"));
         };
         if snapshot.keys.is_empty() && !server.keys.is_empty() {
             self.ledger.note_emptied(node);
@@ -134,7 +137,7 @@ impl World {
         self.drain_inbox(node);
     }
 
-    /// Applies the whole commands that have arrived.
+    /// Applies the complete commands that have arrived.
     fn apply_stream(&mut self, node: usize) {
         let now = self.time_at(node);
         let mut at = 0;
@@ -167,11 +170,11 @@ impl World {
         }
         self.nodes[node].server.unapplied = bytes[at..].to_vec();
         if broken {
-            self.violate(format!("node {node} received a stream that is no command"));
+            self.violate(format!("node {node} received a malformed replication stream"));
         }
     }
 
-    /// Something happened on the link to the primary.
+    /// Handles an event on the link to the primary.
     pub(crate) fn primary_link(&mut self, node: usize, connection: u64, notice: Notice) {
         let now = self.time_at(node);
         let server = &mut self.nodes[node].server;
@@ -189,7 +192,9 @@ impl World {
                 server.inbox.extend(bytes);
                 self.drain_inbox(node);
             }
-            Notice::Data(_) => self.violate(format!("node {node} got no bytes from its primary")),
+            Notice::Data(_) => {
+                self.violate(format!("node {node} received an unexpected payload from its primary"));
+            }
         }
         self.server_turn(node);
     }
@@ -204,7 +209,7 @@ impl World {
         }
     }
 
-    /// Bytes of a replica: whole commands are answered.
+    /// Buffers input from a replica and replies to complete commands.
     pub(crate) fn replica_bytes(&mut self, node: usize, connection: u64, bytes: &[u8]) {
         let server = &mut self.nodes[node].server;
         let session = server.sessions.entry(connection).or_default();
@@ -217,17 +222,19 @@ impl World {
             };
             let buffer = std::mem::take(&mut session.buffer);
             let progress = Parser::new().parse(&buffer, &Limits::default(), &mut parsed);
-            let (consumed, whole) = match progress {
+            let (consumed, is_complete) = match progress {
                 Ok(Progress::Complete { consumed }) => (consumed, true),
                 Ok(Progress::Empty { consumed }) => (consumed, false),
                 Ok(Progress::Incomplete { .. }) => {
                     session.buffer = buffer;
                     return;
                 }
-                Err(error) => return self.violate(format!("a replica spoke nonsense: {error}")),
+                Err(error) => {
+                    return self.violate(format!("a replica sent malformed input: {error}"));
+                }
             };
             session.buffer = buffer[consumed..].to_vec();
-            if whole {
+            if is_complete {
                 let args: Vec<&[u8]> = parsed.iter(&buffer).collect();
                 self.replica_command(node, connection, &args);
             }
@@ -244,9 +251,9 @@ impl World {
             [b"REPLCONF", rest @ ..] => {
                 let end = server.log.end();
                 match server.primary.handle_replconf(now, id, "10.0.0.0", rest, end) {
-                    ReplconfAnswer::Status(text) => format!("+{text}\r\n"),
-                    ReplconfAnswer::Error(text) => format!("-{text}\r\n"),
-                    ReplconfAnswer::Nothing | ReplconfAnswer::GetAck => String::new(),
+                    ReplconfReply::Status(text) => format!("+{text}\r\n"),
+                    ReplconfReply::Error(text) => format!("-{text}\r\n"),
+                    ReplconfReply::Nothing | ReplconfReply::GetAck => String::new(),
                 }
             }
             [b"PSYNC", rest @ ..] => {
@@ -263,8 +270,8 @@ impl World {
                     *replid = current.as_str().as_bytes();
                 }
                 match server.primary.handle_psync(now, id, "10.0.0.0", &rest, window) {
-                    PsyncAnswer::Taken | PsyncAnswer::Ignored => String::new(),
-                    PsyncAnswer::Error(text) => format!("-{text}\r\n"),
+                    PsyncOutcome::Accepted | PsyncOutcome::Ignored => String::new(),
+                    PsyncOutcome::Error(text) => format!("-{text}\r\n"),
                 }
             }
             _ => return self.violate("a replica sent an unknown command".to_owned()),
@@ -285,10 +292,10 @@ impl World {
             }
             primary::Action::StartStream { id, from } => self.start_stream(node, id, from),
             primary::Action::ForgetStream(_) => {}
-            primary::Action::Cut { cut, replicas, format, .. } => {
+            primary::Action::StartSnapshot { scan: cut, replicas, format, .. } => {
                 self.make_cut(node, cut, &replicas, format);
             }
-            primary::Action::SendSnapshot { cut, replicas, mark } => {
+            primary::Action::SendSnapshot { scan: cut, replicas, mark } => {
                 let mut bytes = server.cuts.get(&cut).cloned().unwrap_or_default();
                 if let Some(mark) = mark {
                     bytes.extend_from_slice(mark.as_str().as_bytes());
@@ -296,12 +303,12 @@ impl World {
                 let life = self.nodes[node].life;
                 for replica in replicas {
                     let piece = bytes.len() / SNAPSHOT_PIECES + 1;
-                    let sending = Sending { bytes: bytes.clone(), sent: 0, piece };
+                    let sending = OutgoingSnapshot { bytes: bytes.clone(), sent: 0, piece };
                     self.nodes[node].server.sending.insert(replica.0, sending);
                     self.queue.plan(self.now, Event::Piece { node, life, replica: replica.0 });
                 }
             }
-            primary::Action::CancelCut(cut) => {
+            primary::Action::CancelSnapshot(cut) => {
                 server.cuts.remove(&cut);
             }
             primary::Action::RetainBacklog(bytes) => {
@@ -327,7 +334,13 @@ impl World {
         self.note_contents(node);
     }
 
-    fn make_cut(&mut self, node: usize, cut: CutId, replicas: &[ReplicaId], format: Format) {
+    fn make_cut(
+        &mut self,
+        node: usize,
+        cut: SnapshotScanId,
+        replicas: &[ReplicaId],
+        format: Format,
+    ) {
         let (mark, now) = (RunId::generate(&mut self.random), self.time_at(node));
         let server = &mut self.nodes[node].server;
         let (bytes, offset) = (server.snapshot().to_bytes(), server.log.end());
@@ -339,7 +352,7 @@ impl World {
         }
         let length = bytes.len() as u64;
         server.cuts.insert(cut, bytes);
-        server.primary.handle_cut(now, cut, Ok(offset), mark);
+        server.primary.handle_snapshot_started(now, cut, Ok(offset), mark);
         if format == Format::Length {
             server.primary.handle_snapshot_length(now, cut, length);
         }
@@ -353,12 +366,12 @@ impl World {
                 server.readers.insert(id.0, reader);
             }
             Err(error) => {
-                self.violate(format!("a stream cannot start where it was agreed: {error}"));
+                self.violate(format!("cannot start the stream at the agreed offset: {error}"));
             }
         }
     }
 
-    /// Sends the next piece of a snapshot.
+    /// Sends the next chunk of a snapshot.
     pub(crate) fn send_piece(&mut self, node: usize, replica: u64) {
         let now = self.time_at(node);
         let server = &mut self.nodes[node].server;
@@ -383,7 +396,7 @@ impl World {
         self.server_turn(node);
     }
 
-    /// Sends what the log gained to every replica that is in the stream.
+    /// Sends new replication log data to every online replica.
     pub(crate) fn pump_streams(&mut self, node: usize) {
         for id in self.nodes[node].server.readers.keys().copied().collect::<Vec<_>>() {
             loop {
@@ -393,7 +406,9 @@ impl World {
                     Ok(0) => break,
                     Ok(_) => self.send(id, Side::Caller, Payload::Bytes(bytes)),
                     Err(error) => {
-                        self.violate(format!("node {node} lost its place in the log: {error}"));
+                        self.violate(format!(
+                            "node {node} cannot read the replication log: {error}"
+                        ));
                         break;
                     }
                 }

@@ -1,14 +1,13 @@
-//! A run: a group forms, then rounds of faults, each followed by healing and by the proof that the
-//! group is whole again.
+//! A run: a group forms, and then goes through rounds of faults. Each round ends with a check that the group has
+//! recovered.
 //!
-//! A round: clients write; faults begin and end; then the network is whole and all threads run, one
-//! node perhaps still dead, and within [`failover_bound`] all living sentinels must name one
-//! living primary that takes writes. Then the last node is started, clients fall silent, and
-//! within [`healing_bound`] there must be one primary on which all sentinels agree, and replicas
-//! that equal it in offset and contents.
+//! In a round, clients write while faults start and end. Then the network is healthy and all threads run, although one
+//! node may still be down. Within [`failover_bound`], all running sentinels must report the same running primary, which
+//! must accept writes. Then the last node restarts and clients stop writing. Within [`healing_bound`], all sentinels
+//! must agree on one primary, and its replicas must have the same offset and data.
 
 use crate::event::Event;
-use crate::fault::{Fault, Kinds, draw_round};
+use crate::fault::{Fault, Kinds, random_round};
 use crate::machine::Machine;
 use crate::mutation::Mutation;
 use crate::setup::{GROUP, NODES, Setup, between, host_of};
@@ -17,29 +16,29 @@ use crate::world::World;
 use base::Millis;
 use std::fmt::Write as _;
 
-/// Rounds of one world, at most.
+/// The maximum number of rounds in a run.
 const ROUNDS_MAX: u64 = 3;
 /// The group must have formed within this time.
 const FORMING_BOUND_MS: u64 = 60_000;
-/// Clients write undisturbed for at least so long before the first fault of a round.
+/// The minimum time for which clients write before the first fault of a round.
 const CALM_MS: u64 = 2_000;
-/// How often the conditions for going on are looked at.
-const LOOK_PERIOD_MS: u64 = 20;
-/// One node in so many that stayed down comes back with a new disk.
+/// The interval at which wait conditions are checked.
+const POLL_PERIOD_MS: u64 = 20;
+/// One in this many of the nodes that stayed down restarts with a new disk.
 const REPLACED_ONE_IN: u64 = 3;
 
-/// What became of one run.
+/// The result of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The first invariant that did not hold, if any.
+    /// The first invariant that was violated, if any.
     pub violation: Option<String>,
     /// Failovers that were completed.
     pub failovers: u64,
-    /// Rounds that were played.
+    /// The number of rounds.
     pub rounds: u64,
-    /// Events that happened.
+    /// The number of events.
     pub events: u64,
     /// The hash of the trace.
     pub hash: u64,
@@ -47,28 +46,28 @@ pub struct Outcome {
     pub kinds: Kinds,
     /// Epochs whose votes were split.
     pub split_votes: u64,
-    /// Milliseconds from each death of a primary to the first sentinel that named another.
+    /// Milliseconds from each kill of a primary until the first sentinel reported a new one.
     pub failover_times: Vec<u64>,
-    /// Milliseconds from the end of each round's faults to a primary that all agree on.
+    /// Milliseconds from the end of each round's faults until all sentinels agreed on a primary.
     pub recovery_times: Vec<u64>,
-    /// Rounds in which no replica could be promoted until the old primary came back.
+    /// Rounds in which no replica could be promoted before the old primary restarted.
     pub without_candidate: u64,
-    /// Writes that were tried.
+    /// Writes that were attempted.
     pub tried: u64,
     /// Writes that were acknowledged.
     pub acknowledged: u64,
     /// Acknowledged writes that were lost.
     pub lost: u64,
-    /// Of these, how many every node had held when the first fault of their round began.
+    /// Lost writes that were on every node when the first fault of their round started.
     pub lost_old: u64,
     /// Full syncs.
     pub full_syncs: u64,
-    /// Nodes that came back with a new disk.
+    /// Nodes that restarted with a new disk.
     pub replaced: u64,
 }
 
-/// Plays the run of a seed.
-pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
+/// Runs the simulation for a seed.
+pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
     let mut world = World::new(seed, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     let rounds = between(&mut world.random, 1, ROUNDS_MAX);
@@ -83,24 +82,24 @@ pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
     outcome
 }
 
-/// The time within which a group with a majority of sentinels and a reachable replica fails over.
+/// Returns the time within which a group with a majority of sentinels and a reachable replica must fail over.
 ///
-/// A voter leaves its candidate `failover-timeout` and three seconds; two leaders may fail in turn,
-/// and lost elections are tried again after growing pauses.
+/// A voter waits `failover-timeout` plus 3 s for its candidate. Two leaders may fail in a row, and lost elections are
+/// retried with increasing delays.
 pub fn failover_bound(setup: &Setup) -> u64 {
-    setup.down_after * 2 + setup.failover_timeout * 2 + 25_000 + stock_delay(setup)
+    setup.down_after * 2 + setup.failover_timeout * 2 + 25_000 + redis_delay(setup)
 }
 
-/// What a stock sentinel adds to both times: it judges nothing for half a minute after its clock jumped, and whoever
-/// needs its vote waits; it tries again after twice `failover-timeout` only.
-fn stock_delay(setup: &Setup) -> u64 {
-    if setup.stock.is_some() { 30_000 + setup.failover_timeout * 2 } else { 0 }
+/// Returns the time that a Redis sentinel adds to both bounds. It is in TILT mode for 30 s after a clock jump, which
+/// delays elections that need its vote, and it retries only after twice `failover-timeout`.
+fn redis_delay(setup: &Setup) -> u64 {
+    if setup.redis.is_some() { 30_000 + setup.failover_timeout * 2 } else { 0 }
 }
 
-/// The time within which a group without faults is whole: strays are corrected after two INFO
-/// periods, half-open links are noticed after `repl-timeout`.
+/// Returns the time within which a group without faults must converge. Misconfigured servers are corrected after two
+/// INFO periods, and half-open links are detected after `repl-timeout`.
 pub fn healing_bound(setup: &Setup) -> u64 {
-    60_000 + setup.repl_timeout.0 * 2 + setup.failover_timeout * 3 + stock_delay(setup)
+    60_000 + setup.repl_timeout.0 * 2 + setup.failover_timeout * 3 + redis_delay(setup)
 }
 
 impl World {
@@ -116,19 +115,19 @@ impl World {
         outcome.hash = self.trace.hash();
     }
 
-    /// Runs until `done` at some look, at most `span`. True if it was.
+    /// Runs until `done` is true at a periodic check, for at most `span`. Returns whether `done` became true.
     fn run_until(&mut self, span: u64, done: impl Fn(&World) -> bool) -> bool {
         let until = self.now + Millis(span);
         while self.now < until && self.ledger.violation.is_none() {
             if done(self) {
                 return true;
             }
-            self.run(LOOK_PERIOD_MS, |_| false);
+            self.run(POLL_PERIOD_MS, |_| false);
         }
         self.ledger.violation.is_none() && done(self)
     }
 
-    /// Lets time pass until the group has formed.
+    /// Runs until the group has formed.
     pub(crate) fn form(&mut self) {
         if !self.run_until(FORMING_BOUND_MS, |world| world.is_formed() && world.is_served()) {
             self.violate("the group did not form".to_owned());
@@ -140,7 +139,7 @@ impl World {
         self.ledger.begin_round();
         self.clients_write = true;
         self.run(CALM_MS, |_| false);
-        let faults = draw_round(&mut self.random, &self.setup);
+        let faults = random_round(&mut self.random, &self.setup);
         let span = faults.iter().map(|(at, fault)| at + fault.span).max().unwrap_or(0);
         self.begin_chaos(&faults);
         self.run(span + 1, |_| false);
@@ -158,7 +157,7 @@ impl World {
         }
     }
 
-    /// The faults are over: the group must serve again soon, even without the node that is kept down.
+    /// Checks that the group serves again soon after the faults end, even without the node that is kept down.
     fn recover(&mut self, outcome: &mut Outcome) {
         let healed = self.now;
         let bound = failover_bound(&self.setup);
@@ -167,7 +166,7 @@ impl World {
             outcome.recovery_times.push(self.now.since(healed).0);
         } else if self.ledger.violation.is_none() {
             let aborted = self.ledger.count_of("-failover-abort-no-good-slave") > hopeless;
-            if self.kept_down.contains(&true) && (aborted || self.nobody_listens()) {
+            if self.kept_down.contains(&true) && (aborted || self.no_server_listens()) {
                 outcome.without_candidate += 1;
             } else {
                 let state = self.describe();
@@ -176,12 +175,12 @@ impl World {
         }
     }
 
-    /// Everything runs again: the group must become whole.
+    /// Restarts all nodes and checks that the group converges.
     fn heal(&mut self, outcome: &mut Outcome) {
         if self.ledger.violation.is_some() {
             return;
         }
-        // Nobody replaces the last one that has the data.
+        // Never replace the disk of the last node that has the data.
         let can_lose_one = self.is_served();
         for node in 0..NODES {
             if std::mem::take(&mut self.kept_down[node]) {
@@ -194,9 +193,9 @@ impl World {
         }
         self.clients_write = false;
         let bound = healing_bound(&self.setup);
-        if !self.run_until(bound, World::is_whole) && self.ledger.violation.is_none() {
+        if !self.run_until(bound, World::is_converged) && self.ledger.violation.is_none() {
             let state = self.describe();
-            self.violate(format!("not whole {bound} ms after the faults: {state}"));
+            self.violate(format!("not converged {bound} ms after the faults: {state}"));
         }
     }
 
@@ -214,12 +213,12 @@ impl World {
         outcome.lost += lost_count;
         outcome.lost_old += old;
         let deaths = self.ledger.deaths.len();
-        // A server beside a stock sentinel asks nobody before it serves again, and may serve without its data. Nor does a
-        // stock leader ask a replica that was started again what it holds now.
-        let is_asked = self.setup.stock.is_none_or(|node| !self.ledger.deaths.contains(&node))
-            && !self.ledger.was_misled(self.setup.stock);
+        // A server with a Redis sentinel skips the startup check, and may serve without its data. A Redis leader also
+        // does not recheck the offset of a restarted replica.
+        let is_asked = self.setup.redis.is_none_or(|node| !self.ledger.deaths.contains(&node))
+            && !self.ledger.was_misled(self.setup.redis);
         if old > 0 && deaths <= 1 && is_asked {
-            let text = format!("{old} writes were lost that all replicas held, {deaths} deaths");
+            let text = format!("lost {old} writes that were on all nodes, after {deaths} kills");
             self.violate(text);
         }
         if let Some(node) = self.ledger.emptied.filter(|_| deaths <= 1 && is_asked) {
@@ -227,7 +226,7 @@ impl World {
         }
     }
 
-    /// Deletes what the clients wrote, so that worlds do not grow.
+    /// Deletes the clients' keys, so that the data set does not grow from round to round.
     fn clean_up(&mut self) {
         let Some(primary) = self.named_primary().filter(|_| self.ledger.violation.is_none()) else {
             return;
@@ -242,20 +241,20 @@ impl World {
         }
     }
 
-    /// True if every sentinel knows the others and both replicas.
+    /// Returns whether every sentinel has discovered the other sentinels and both replicas.
     fn is_formed(&self) -> bool {
         self.nodes.iter().enumerate().all(|(index, node)| {
             let config = node.sentinel.as_ref().map(Machine::config);
             let group = config.as_ref().and_then(|config| config.groups.get(GROUP));
             group.is_some_and(|g| {
-                // Stock takes its former self for another one, if its disk was replaced.
-                let has_more = self.setup.stock == Some(index) && g.sentinels.len() >= NODES;
+                // After its disk is replaced, Redis Sentinel counts its former identity as another sentinel.
+                let has_more = self.setup.redis == Some(index) && g.sentinels.len() >= NODES;
                 (g.sentinels.len() == NODES - 1 || has_more) && g.replicas.len() == NODES - 1
             })
         })
     }
 
-    /// The one primary that all living sentinels name, if it is there and takes writes.
+    /// Returns the primary that all running sentinels report, if it is up and accepts writes.
     fn served_by(&self) -> Option<usize> {
         let mut named = self.nodes.iter().filter_map(|node| {
             let (address, epoch) = node.sentinel.as_ref()?.primary()?;
@@ -271,23 +270,23 @@ impl World {
         self.served_by().is_some()
     }
 
-    /// True if there is one primary, all agree on it, and both replicas equal it.
-    fn is_whole(&self) -> bool {
+    /// Returns whether all sentinels agree on one primary and both replicas are identical to it.
+    fn is_converged(&self) -> bool {
         let Some(primary) = self.served_by() else { return false };
         let settled =
             |node: &crate::node::Node| node.sentinel.as_ref().is_some_and(|s| !s.is_failing_over());
-        let ours = &self.nodes[primary].server;
+        let expected = &self.nodes[primary].server;
         let equal = |index: usize| {
             let node = &self.nodes[index];
-            let theirs = &node.server;
+            let actual = &node.server;
             node.alive
                 && node.listening
-                && theirs.follows == Some(primary)
-                && theirs.replica.is_link_up()
-                && theirs.log.end() == ours.log.end()
-                && theirs.history.replid == ours.history.replid
-                && theirs.digest == ours.digest
-                && theirs.keys == ours.keys
+                && actual.follows == Some(primary)
+                && actual.replica.is_link_up()
+                && actual.log.end() == expected.log.end()
+                && actual.history.replid == expected.history.replid
+                && actual.digest == expected.digest
+                && actual.keys == expected.keys
         };
         let sends_clients_here =
             |node: &crate::node::Node| node.clients_sent_to.is_none_or(|sent| sent == primary);
@@ -297,12 +296,12 @@ impl World {
             && self.is_formed()
     }
 
-    /// True if no server has found its role yet.
-    fn nobody_listens(&self) -> bool {
+    /// Returns whether no running server has determined its role yet.
+    fn no_server_listens(&self) -> bool {
         !self.nodes.iter().any(|node| node.alive && node.listening)
     }
 
-    /// The state of the group for a report.
+    /// Describes the state of the group for a violation report.
     fn describe(&self) -> String {
         let mut text = String::new();
         for (index, node) in self.nodes.iter().enumerate() {

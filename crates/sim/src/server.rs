@@ -1,8 +1,8 @@
-//! A node's data: a map, the real log, and the real replication machines; its role and its INFO.
+//! The simulated server: a key map, the production replication log and state machines, its role and its INFO reply.
 //!
-//! The data set is a map of numbered values. Its digest chains every command that changed it, so
-//! two nodes that hold the same bytes of one history must have one digest: the ledger compares them
-//! at every offset of every history.
+//! The data set is a map of numbered values. Its digest is a hash chain of every command that changed it, so two nodes
+//! at the same offset of a replication history must have the same digest. The ledger compares the digests at every
+//! offset of every history.
 
 use crate::event::Event;
 use crate::mutation::Mutation;
@@ -12,19 +12,19 @@ use crate::traffic::{Part, Party, Purpose, Side};
 use crate::world::World;
 use base::{HostPort, Millis, Offset, RunId};
 use oplog::{Batch, Framing, Log, Mode, Reader};
-use psync::primary::{CutId, PrimarySettings};
+use psync::primary::{PrimarySettings, SnapshotScanId};
 use psync::replica::{ReplicaSettings, Resume};
 use psync::{History, Identity, Primary, Replica};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Keys that a group holds from the beginning and that are never deleted.
+/// The number of initial keys in a group, which are never deleted.
 pub(crate) const BASE_KEYS: u64 = 20;
 
 pub(crate) type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A data set at an offset of a history, as a disk or a full sync carries it.
+/// A data set at an offset of a replication history, as stored on disk or sent in a full sync.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub(crate) replid: RunId,
@@ -35,7 +35,7 @@ pub(crate) struct Snapshot {
 
 /// A snapshot that is being received.
 #[derive(Debug)]
-pub(crate) struct Loading {
+pub(crate) struct IncomingSnapshot {
     pub(crate) replid: RunId,
     pub(crate) offset: Offset,
     pub(crate) bytes: Vec<u8>,
@@ -44,7 +44,7 @@ pub(crate) struct Loading {
 
 /// A snapshot that is being sent to one replica.
 #[derive(Debug)]
-pub(crate) struct Sending {
+pub(crate) struct OutgoingSnapshot {
     pub(crate) bytes: Vec<u8>,
     pub(crate) sent: usize,
     pub(crate) piece: usize,
@@ -56,12 +56,12 @@ pub(crate) struct Session {
     /// Commands after MULTI.
     pub(crate) queued: Option<Vec<Vec<Vec<u8>>>>,
     pub(crate) subscribed: bool,
-    /// Bytes of a replica that are not yet a whole command.
+    /// Input from a replica that does not form a complete command yet.
     pub(crate) buffer: Vec<u8>,
     pub(crate) is_replica: bool,
 }
 
-/// The server of a node while its process lives.
+/// The in-memory state of a node's server.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) run_id: RunId,
@@ -72,28 +72,28 @@ pub(crate) struct Server {
     pub(crate) history: History,
     pub(crate) primary: Primary,
     pub(crate) replica: Replica,
-    /// The node that is followed.
+    /// The node that this server replicates from.
     pub(crate) follows: Option<usize>,
     pub(crate) link: Option<u64>,
-    /// Bytes of the primary that the machine does not want yet.
+    /// Input from the primary that the state machine is not ready to accept.
     pub(crate) inbox: Vec<u8>,
-    /// Bytes of the stream that are not yet a whole command.
+    /// Replication stream bytes that do not form a complete command yet.
     pub(crate) unapplied: Vec<u8>,
-    pub(crate) loading: Option<Loading>,
+    pub(crate) loading: Option<IncomingSnapshot>,
     pub(crate) next_token: u64,
     pub(crate) sessions: BTreeMap<u64, Session>,
-    /// Replicas in the stream, by connection.
+    /// The log readers of online replicas, by connection.
     pub(crate) readers: BTreeMap<u64, Reader>,
-    /// The stream from the cut on, for replicas that are sent the snapshot.
+    /// Log readers at the snapshot point, for replicas that are receiving a snapshot.
     pub(crate) waiting: BTreeMap<u64, Reader>,
-    pub(crate) sending: BTreeMap<u64, Sending>,
-    pub(crate) cuts: BTreeMap<CutId, Vec<u8>>,
+    pub(crate) sending: BTreeMap<u64, OutgoingSnapshot>,
+    pub(crate) cuts: BTreeMap<SnapshotScanId, Vec<u8>>,
     pub(crate) batch: Batch,
     pub(crate) armed: Option<Millis>,
 }
 
 impl Server {
-    /// What stands in for a process that does not run.
+    /// Returns the placeholder for a server that is not running.
     pub(crate) fn dead() -> Server {
         let history = History::new(RunId::zero());
         Server {
@@ -130,8 +130,7 @@ impl Server {
         }
     }
 
-    /// Changes the data set as a command of the stream says. Commands that change nothing leave the
-    /// digest alone.
+    /// Applies a command from the replication stream. Commands that do not write leave the digest unchanged.
     pub(crate) fn apply(&mut self, args: &[&[u8]]) {
         match args {
             [b"SET", key, value] => {
@@ -151,7 +150,7 @@ impl Server {
 }
 
 impl Snapshot {
-    /// The bytes that a full sync sends.
+    /// Encodes the snapshot for a full sync.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut text = format!("{:016x}\n", self.digest);
         for (key, value) in &self.keys {
@@ -161,7 +160,7 @@ impl Snapshot {
         text.into_bytes()
     }
 
-    /// Reads them; `None` if they are not whole.
+    /// Decodes a snapshot. Returns `None` if it is incomplete.
     pub(crate) fn parse(replid: RunId, offset: Offset, bytes: &[u8]) -> Option<Snapshot> {
         let text = std::str::from_utf8(bytes).ok()?;
         let mut lines = text.strip_suffix('\n')?.split('\n');
@@ -175,7 +174,7 @@ impl Snapshot {
 }
 
 impl World {
-    /// A server as it is after it has loaded what its disk holds.
+    /// Creates a server that has loaded the snapshot from its disk.
     pub(crate) fn fresh_server(&mut self, node: usize) -> Server {
         let run_id = RunId::generate(&mut self.random);
         let fresh = RunId::generate(&mut self.random);
@@ -217,7 +216,7 @@ impl World {
         }
     }
 
-    /// The node has another identity; it is durable before it is told to anybody.
+    /// Changes the node's identity, and saves it before announcing it.
     pub(crate) fn identify(&mut self, node: usize, identity: Identity) {
         self.nodes[node].disk.identity = identity;
         let (primary, replica) = (self.primary_settings(node), self.replica_settings(node));
@@ -225,8 +224,8 @@ impl World {
         self.nodes[node].server.replica.set_settings(replica);
     }
 
-    /// The server begins to listen in its role.
-    pub(crate) fn open_for_business(&mut self, node: usize, follows: Option<usize>) {
+    /// Makes the server start listening in the given role.
+    pub(crate) fn start_listening(&mut self, node: usize, follows: Option<usize>) {
         self.nodes[node].starting = None;
         self.nodes[node].listening = true;
         self.trace.note(self.now, format_args!("node {node} serves, follows {follows:?}"));
@@ -238,7 +237,7 @@ impl World {
         self.server_turn(node);
     }
 
-    /// REPLICAOF host port.
+    /// Runs `REPLICAOF host port`.
     pub(crate) fn follow(&mut self, node: usize, primary: usize) {
         let now = self.time_at(node);
         let server = &mut self.nodes[node].server;
@@ -256,7 +255,7 @@ impl World {
         self.server_turn(node);
     }
 
-    /// REPLICAOF NO ONE.
+    /// Runs `REPLICAOF NO ONE`.
     pub(crate) fn promote(&mut self, node: usize) {
         let now = self.time_at(node);
         let server = &mut self.nodes[node].server;
@@ -279,7 +278,7 @@ impl World {
         self.server_turn(node);
     }
 
-    /// A command of the server's own, or of a client, on a primary.
+    /// Runs and logs a write command on a primary.
     pub(crate) fn originate(&mut self, node: usize, args: &[&[u8]]) {
         let server = &mut self.nodes[node].server;
         server.batch.begin();
@@ -290,7 +289,7 @@ impl World {
         self.note_contents(node);
     }
 
-    /// Whoever holds so many bytes of this history must hold what the others held there.
+    /// Checks that the node has the same data as other nodes had at this offset of the replication history.
     pub(crate) fn note_contents(&mut self, node: usize) {
         let server = &self.nodes[node].server;
         let (replid, offset) = (server.history.replid, server.log.end());
@@ -299,7 +298,7 @@ impl World {
         }
     }
 
-    /// The data that the group begins with.
+    /// Writes the initial keys of the group.
     pub(crate) fn seed_data(&mut self, node: usize) {
         for number in 0..BASE_KEYS {
             let key = format!("base:{number}");
@@ -308,7 +307,7 @@ impl World {
         self.server_turn(node);
     }
 
-    /// Saves the data set, unless a snapshot is being received, and plans the next time.
+    /// Saves the data set if the server is listening, and schedules the next save.
     pub(crate) fn save(&mut self, node: usize) {
         let here = &mut self.nodes[node];
         if here.listening {
@@ -318,7 +317,7 @@ impl World {
         self.queue.plan(at, Event::Save { node, life });
     }
 
-    /// Closes a connection to the server and forgets it.
+    /// Closes a connection to the server and removes its state.
     pub(crate) fn drop_session(&mut self, node: usize, connection: u64) {
         let server = &mut self.nodes[node].server;
         server.sessions.remove(&connection);
@@ -339,7 +338,7 @@ impl World {
         self.nodes[node].server.inbox.clear();
     }
 
-    /// INFO: the fields that sentinels and starting nodes read.
+    /// Formats the INFO fields that sentinels and starting nodes read.
     pub(crate) fn info(&self, node: usize) -> String {
         let server = &self.nodes[node].server;
         let (run_id, uptime) = (server.run_id, self.time_at(node).since(server.started).0 / 1000);
@@ -389,7 +388,7 @@ impl World {
         text
     }
 
-    /// After anything happened to a server: its machines' actions, its replicas' streams, its timer.
+    /// Performs a server's pending actions, feeds its replicas and schedules its timer. Called after every event.
     pub(crate) fn server_turn(&mut self, node: usize) {
         if !self.nodes[node].alive {
             return;
@@ -405,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_read_back_and_its_parts_are_refused() {
+    fn snapshot_round_trips_and_truncation_is_rejected() {
         let mut server = Server::dead();
         server.apply(&[b"SET", b"k", b"v"]);
         server.apply(&[b"SET", b"empty", b""]);
@@ -418,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_follows_what_changes_the_data() {
+    fn digest_changes_only_on_writes() {
         let mut server = Server::dead();
         for (args, changes) in [
             (&[&b"SET"[..], b"k", b"v"][..], true),

@@ -1,4 +1,5 @@
-//! Connections to a server: sentinels, clients, starting nodes; replicas turn into bytes.
+//! Connections to a server from sentinels, clients and starting nodes. Replicas send raw bytes, which `replication.rs`
+//! handles.
 
 use crate::mutation::Mutation;
 use crate::setup::host_of;
@@ -8,7 +9,7 @@ use psync::primary::ReplicaId;
 use sentinel::Reply;
 
 impl World {
-    /// Something happened on a connection to a server.
+    /// Handles an event on a connection to a server.
     pub(crate) fn session(&mut self, node: usize, connection: u64, notice: Notice) {
         match notice {
             Notice::Opened | Notice::Refused => {}
@@ -70,8 +71,8 @@ impl World {
             }
             [b"SLAVEOF", host, _port] => {
                 let primary = std::str::from_utf8(host).ok().and_then(host_of);
-                let leads = self.nodes[node].server.follows.is_none();
-                if leads && self.mutation == Some(Mutation::StayPrimary) {
+                let is_primary = self.nodes[node].server.follows.is_none();
+                if is_primary && self.mutation == Some(Mutation::StayPrimary) {
                     return Some(Reply::ok());
                 }
                 match primary {
@@ -114,7 +115,7 @@ impl World {
         Reply::Integer(i64::try_from(listeners.len()).unwrap_or(i64::MAX))
     }
 
-    /// CLIENT KILL TYPE: of all of that kind, but not of the one who asks.
+    /// Runs `CLIENT KILL TYPE`, which closes all connections of that type except the caller's.
     fn kill_clients(&mut self, node: usize, caller: u64, kind: &[u8]) -> Reply {
         let pubsub = kind == b"pubsub";
         let sessions = &self.nodes[node].server.sessions;

@@ -1,18 +1,18 @@
-//! What a world is drawn from: its seed decides the network's speed, the settings of sentinels and
-//! replication, and how often data sets are saved.
+//! The random parameters of a world. The seed determines the network latency, the Sentinel and replication settings,
+//! and the save interval.
 //!
-//! Ranges are chosen so that rare meetings become common: slow networks split votes, small backlogs
-//! force full syncs, short timeouts make failovers overlap.
+//! The ranges are chosen to make rare races common: slow networks split votes, small backlogs force full syncs, and
+//! short timeouts make failovers overlap.
 
-use crate::clock::RIGHT;
+use crate::clock::NOMINAL_RATE;
 use base::Millis;
 use base::random::Random;
 
-/// The nodes of a group: each a server and its sentinel.
+/// The number of nodes in a group. Each has a server and a sentinel.
 pub const NODES: usize = 3;
-/// The clients that write.
+/// The number of clients that write.
 pub const CLIENTS: usize = 2;
-/// Nodes and clients each have a host of their own.
+/// The number of hosts. Each node and each client has its own.
 pub const HOSTS: usize = NODES + CLIENTS;
 /// The port of each server.
 pub const SERVER_PORT: u16 = 6379;
@@ -21,17 +21,17 @@ pub const SENTINEL_PORT: u16 = 26379;
 /// The group's name.
 pub const GROUP: &str = "mymaster";
 
-/// So far a clock may go wrong in a second, in milliseconds.
+/// The maximum clock drift, in milliseconds per second.
 const CLOCK_ERROR_MAX: u64 = 50;
 
-/// The drawn settings of one world.
+/// The random settings of one world.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// A packet between hosts takes at least so long.
+    /// The minimum latency between hosts, in milliseconds.
     pub latency_min: u64,
-    /// The random part of it.
+    /// The maximum random latency added to the minimum.
     pub latency_spread: u64,
-    /// One packet in so many is lost once and sent again; 0 for none.
+    /// One in this many packets is lost and retransmitted. 0 disables packet loss.
     pub loss_one_in: u64,
     /// `down-after-milliseconds`.
     pub down_after: u64,
@@ -51,27 +51,27 @@ pub struct Setup {
     pub write_period: u64,
     /// The longest time a snapshot takes to load.
     pub load_max: u64,
-    /// The longest pause between two pieces of a snapshot on the wire.
+    /// The longest pause between two chunks of a snapshot on the wire.
     pub piece_max: u64,
-    /// By how many milliseconds the clocks of the nodes go on in a second.
+    /// The milliseconds by which each node's clock advances per second.
     pub clock_rates: [u64; NODES],
-    /// The node whose sentinel is a stock one.
-    pub stock: Option<usize>,
+    /// The node that runs the model of Redis Sentinel, if any.
+    pub redis: Option<usize>,
 }
 
-/// A number in `low..=high`.
+/// Returns a random number in `low..=high`.
 pub(crate) fn between(random: &mut Random, low: u64, high: u64) -> u64 {
     low + random.below(high - low + 1)
 }
 
-/// One of `items`.
+/// Returns a random element of `items`.
 pub(crate) fn pick<T: Copy>(random: &mut Random, items: &[T]) -> T {
     let index = usize::try_from(random.below(items.len() as u64)).unwrap_or(0);
     items[index]
 }
 
 impl Setup {
-    /// Draws the settings of a world.
+    /// Generates the random settings of a world.
     pub fn draw(random: &mut Random) -> Setup {
         let (latency_min, latency_spread) =
             pick(random, &[(0, 2), (1, 5), (1, 5), (5, 40), (20, 120)]);
@@ -90,22 +90,23 @@ impl Setup {
             load_max: pick(random, &[5, 100, 1_000]),
             piece_max: pick(random, &[2, 20, 200]),
             clock_rates: if random.one_in(2) {
-                [(); NODES]
-                    .map(|()| between(random, RIGHT - CLOCK_ERROR_MAX, RIGHT + CLOCK_ERROR_MAX))
+                [(); NODES].map(|()| {
+                    between(random, NOMINAL_RATE - CLOCK_ERROR_MAX, NOMINAL_RATE + CLOCK_ERROR_MAX)
+                })
             } else {
-                [RIGHT; NODES]
+                [NOMINAL_RATE; NODES]
             },
-            stock: pick(random, &[None, None, Some(0), Some(NODES - 1)]),
+            redis: pick(random, &[None, None, Some(0), Some(NODES - 1)]),
         }
     }
 }
 
-/// The address of a host as the machines know it.
+/// Returns the IP address of a host.
 pub(crate) fn host_name(host: usize) -> String {
     format!("10.0.0.{}", host + 1)
 }
 
-/// The host of an address that [`host_name`] wrote.
+/// Returns the host of an address produced by [`host_name`].
 pub(crate) fn host_of(name: &str) -> Option<usize> {
     name.strip_prefix("10.0.0.")?.parse::<usize>().ok()?.checked_sub(1).filter(|&host| host < HOSTS)
 }

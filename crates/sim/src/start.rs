@@ -1,30 +1,29 @@
-//! How a node starts again: the driver of `sentinel::start`, which asks before the server serves.
+//! The driver of `sentinel::start`, the startup check that determines a restarted server's role before it serves.
 //!
-//! The node's sentinel runs from the first moment, the server listens only once its role is known. As in
-//! `redoubt` one question follows the other, each on a connection of its own, and who does not answer in
-//! time is given up.
+//! The node's sentinel runs immediately, but the server listens only once its role is known. As in `redoubt`, queries
+//! are sent one at a time, each on its own connection and with a timeout.
 
 use crate::event::Event;
-use crate::mutation::misheard;
+use crate::mutation::mutate_reply;
 use crate::setup::{SERVER_PORT, host_name, host_of};
 use crate::traffic::{Notice, Party, Payload, Purpose, Side};
 use crate::world::World;
 use base::{HostPort, Millis};
 use sentinel::Reply;
-use sentinel::start::{ANSWER_MAX, Head, Peer, Question, Start, Step, Verdict};
+use sentinel::start::{DatasetHeader, Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
 use std::collections::BTreeMap;
 
-/// A node that asks.
+/// The state of a node's startup check.
 #[derive(Debug)]
-pub(crate) struct Starting {
+pub(crate) struct StartupCheck {
     machine: Start,
-    /// The open question and its connection.
-    asked: Option<(Question, u64)>,
-    /// When the question is given up, or the next round begins.
+    /// The pending query and its connection.
+    asked: Option<(Query, u64)>,
+    /// When the query times out or the next round starts.
     wakes_at: Millis,
-    /// The newest epoch of which a sentinel has told, and its primary.
-    told: Option<(u64, usize)>,
-    /// The servers that hold keys, as they last said, and since when they do.
+    /// The newest epoch that a sentinel has reported, and its primary.
+    reported: Option<(u64, usize)>,
+    /// The servers that last reported having keys, with the time of their first such report.
     holders: BTreeMap<Peer, Millis>,
 }
 
@@ -33,31 +32,31 @@ impl World {
         let here = &self.nodes[node];
         let identity = here.disk.identity;
         let saved = here.disk.snapshot.as_ref();
-        let head = Head {
+        let head = DatasetHeader {
             history: saved.map(|saved| (saved.replid, saved.offset)),
             has_keys: saved.is_some_and(|saved| !saved.keys.is_empty()),
             is_restored: false,
         };
         let configured = here.disk.follows.map(|node| HostPort::new(host_name(node), SERVER_PORT));
         let machine = Start::new(head, (identity.group, identity.epoch), configured);
-        self.nodes[node].starting = Some(Starting {
+        self.nodes[node].starting = Some(StartupCheck {
             machine,
             asked: None,
             wakes_at: self.now,
-            told: None,
+            reported: None,
             holders: BTreeMap::new(),
         });
-        self.go_on_starting(node);
+        self.advance_startup(node);
     }
 
-    /// Time has passed for a starting node.
+    /// Handles the timer of a starting node.
     pub(crate) fn start_turn(&mut self, node: usize) {
         if self.nodes[node].starting.as_ref().is_some_and(|start| start.wakes_at <= self.now) {
             self.take_start_answer(node, None);
         }
     }
 
-    /// Something happened on a connection of a starting node.
+    /// Handles an event on a connection of a starting node.
     pub(crate) fn start_answer(&mut self, node: usize, id: u64, notice: Notice) {
         let asked = self.nodes[node].starting.as_ref().and_then(|start| start.asked.as_ref());
         let Some((question, _)) = asked.filter(|(_, connection)| *connection == id) else {
@@ -65,9 +64,9 @@ impl World {
         };
         match notice {
             Notice::Opened => {
-                let words = question.words.iter().map(|word| word.as_bytes().to_vec()).collect();
+                let words = question.command.iter().map(|word| word.as_bytes().to_vec()).collect();
                 self.send(id, Side::Callee, Payload::Command(words));
-                self.wake_start(node, self.now + ANSWER_MAX);
+                self.wake_start(node, self.now + REPLY_TIMEOUT);
             }
             Notice::Data(Payload::Reply(reply)) => self.take_start_answer(node, Some(reply)),
             Notice::Data(_) | Notice::Closed | Notice::Refused => {
@@ -80,25 +79,25 @@ impl World {
         let (mutation, now) = (self.mutation, self.time_at(node));
         let Some(start) = &mut self.nodes[node].starting else { return };
         if let Some((question, connection)) = start.asked.take() {
-            start.told = start.told.max(answer.as_ref().and_then(named));
+            start.reported = start.reported.max(answer.as_ref().and_then(named));
             let info = answer.as_ref().and_then(Reply::as_text);
             if info.is_some_and(|info| info.contains("\r\ndb0:")) {
                 start.holders.entry(question.to.clone()).or_insert(now);
             } else if info.is_some() {
                 start.holders.remove(&question.to);
             }
-            let answer = answer.map(|answer| misheard(mutation, &question.to, answer));
-            start.machine.handle_answer(question, answer);
+            let answer = answer.map(|answer| mutate_reply(mutation, &question.to, answer));
+            start.machine.handle_reply(question, answer);
             self.close(connection, Side::Caller);
         }
-        self.go_on_starting(node);
+        self.advance_startup(node);
     }
 
-    fn go_on_starting(&mut self, node: usize) {
+    fn advance_startup(&mut self, node: usize) {
         let now = self.time_at(node);
         while let Some(start) = &mut self.nodes[node].starting {
             match start.machine.next(now) {
-                Step::Ask(question) => return self.ask(node, question),
+                Step::SendQuery(question) => return self.ask(node, question),
                 Step::LookUp(address) => {
                     let is_own = host_of(&address.host) == Some(node);
                     start.machine.handle_own(address, is_own);
@@ -108,25 +107,25 @@ impl World {
                     let until = self.clocks[node].reaches(until);
                     return self.wake_start(node, until);
                 }
-                Step::Begin(verdict) => return self.obey(node, &verdict),
+                Step::Begin(verdict) => return self.apply_verdict(node, &verdict),
             }
         }
     }
 
-    fn ask(&mut self, node: usize, question: Question) {
+    fn ask(&mut self, node: usize, question: Query) {
         let callee = match &question.to {
             Peer::OwnSentinel => Some(Party::Watcher(node)),
             Peer::Sentinel(address) => host_of(&address.host).map(Party::Watcher),
             Peer::Server(address) => host_of(&address.host).map(Party::Server),
         };
         let Some(callee) = callee else {
-            return self.violate(format!("node {node} asks nobody: {question:?}"));
+            return self.violate(format!("node {node} queries an unknown host: {question:?}"));
         };
         let connection = self.open(Party::Server(node), callee, Purpose::Start);
         if let Some(start) = &mut self.nodes[node].starting {
             start.asked = Some((question, connection));
         }
-        self.wake_start(node, self.now + ANSWER_MAX);
+        self.wake_start(node, self.now + REPLY_TIMEOUT);
     }
 
     fn wake_start(&mut self, node: usize, at: Millis) {
@@ -137,7 +136,7 @@ impl World {
         self.queue.plan(at, Event::StartTurn { node, life });
     }
 
-    fn obey(&mut self, node: usize, verdict: &Verdict) {
+    fn apply_verdict(&mut self, node: usize, verdict: &Verdict) {
         if *verdict == Verdict::Primary {
             self.check_primary(node);
         }
@@ -146,16 +145,16 @@ impl World {
             Verdict::Primary => None,
             Verdict::Follow(address) => host_of(&address.host),
         };
-        self.open_for_business(node, follows);
+        self.start_listening(node, follows);
     }
 
-    /// Who was told of a newer primary may not be one, nor who holds nothing while others can be elected
-    /// that hold something.
+    /// Checks that a node does not start as a primary after a newer primary was reported to it, or while it is empty
+    /// and a server with data could still be elected.
     fn check_primary(&mut self, node: usize) {
         let Some(start) = self.nodes[node].starting.take() else { return };
-        if let Some((epoch, primary)) = start.told.filter(|(_, primary)| *primary != node) {
+        if let Some((epoch, primary)) = start.reported.filter(|(_, primary)| *primary != node) {
             self.violate(format!(
-                "node {node} starts as a primary, and was told of node {primary} in epoch {epoch}"
+                "node {node} starts as a primary although a sentinel reported node {primary} in epoch {epoch}"
             ));
         }
         let election = Millis(self.setup.down_after + 2 * self.setup.failover_timeout);
@@ -165,14 +164,14 @@ impl World {
             && start.holders.values().min().is_some_and(is_early)
         {
             self.violate(format!(
-                "node {node} starts as a primary without data, and was told of some"
+                "node {node} starts as an empty primary although a server reported having data"
             ));
         }
     }
 }
 
-/// The epoch in a sentinel's answer to MASTER or MASTERS, and the primary that it names. Nothing of a stock one that still
-/// names the primary which it has replaced.
+/// Parses the epoch and the primary from a reply to SENTINEL MASTER or MASTERS. Returns `None` for a Redis sentinel
+/// that still reports the primary that it has replaced.
 fn named(reply: &Reply) -> Option<(u64, usize)> {
     let fields: Vec<(&Reply, &Reply)> = match reply {
         Reply::Map(fields) => fields.iter().map(|(name, value)| (name, value)).collect(),
@@ -196,21 +195,21 @@ fn named(reply: &Reply) -> Option<(u64, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::Survives;
+    use crate::fault::DiskContents;
     use crate::server::BASE_KEYS;
     use crate::trace::Trace;
 
-    /// The primary is killed, loses its data and is back within `down-after`. What the group holds
-    /// in the end, and whether a replica was emptied on the way.
-    fn fast_restart(seed: u64, asks: bool) -> (usize, bool) {
+    /// Kills the primary, erases its data and restarts it within `down-after`. Returns the group's final number of
+    /// keys, and whether a replica was emptied at any point.
+    fn fast_restart(seed: u64, checks_at_startup: bool) -> (usize, bool) {
         let mut world = World::new(seed, None, Trace::none());
         world.form();
         world.run(2_000, |_| false);
-        world.kill(0, true, Survives::Nothing);
+        world.kill(0, true, DiskContents::Nothing);
         world.run(100, |_| false);
         world.restart(0);
-        if !asks {
-            world.open_for_business(0, None);
+        if !checks_at_startup {
+            world.start_listening(0, None);
         }
         world.run(60_000, |_| false);
         assert_eq!(world.ledger.violation, None, "seed {seed}");
@@ -219,13 +218,16 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_lost_its_data_and_restarts_at_once_empties_nobody() {
-        // Replicas that are not asked keep what they have until one of them is elected.
-        for asks in [true, false] {
+    fn fast_restart_of_an_empty_primary_does_not_erase_replicas() {
+        // Without the startup check, replicas retain their data until one of them is elected.
+        for checks_at_startup in [true, false] {
             for seed in 0..20 {
-                let (keys, emptied) = fast_restart(seed, asks);
-                assert!(!emptied, "seed {seed}, asks {asks}");
-                assert!(keys as u64 >= BASE_KEYS, "seed {seed}, asks {asks}: {keys} keys");
+                let (keys, emptied) = fast_restart(seed, checks_at_startup);
+                assert!(!emptied, "seed {seed}, startup check {checks_at_startup}");
+                assert!(
+                    keys as u64 >= BASE_KEYS,
+                    "seed {seed}, startup check {checks_at_startup}: {keys} keys"
+                );
             }
         }
     }

@@ -1,15 +1,15 @@
-//! The trace of a run: every event as a line, which is hashed and written out if somebody listens.
+//! The trace of a run: one line per event, which is hashed and written if the trace has a sink.
 //!
-//! Two runs of one seed are the same run exactly if their hashes are equal, so that the hash is the
-//! test of determinism. The hash is FNV-1a over the lines, 64 bits.
+//! Two runs of a seed are identical exactly if their hashes are equal, so the hash is the test of determinism. The hash
+//! is 64-bit FNV-1a over the lines.
 
 use base::Millis;
 use std::fmt::{self, Write as _};
 use std::io::Write;
 
-/// FNV-1a's start.
+/// The FNV-1a offset basis.
 const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
-/// FNV-1a's prime.
+/// The FNV-1a prime.
 const HASH_PRIME: u64 = 0x0100_0000_01b3;
 
 /// Adds `bytes` to an FNV-1a hash.
@@ -26,12 +26,12 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// A trace that is hashed, and written to `sink`.
+    /// Creates a trace that is hashed and written to `sink`.
     pub fn to(sink: impl Write + 'static) -> Trace {
         Trace { sink: Some(Box::new(sink)), ..Trace::none() }
     }
 
-    /// One whose lines are only counted: making them takes a fifth of the time of a run.
+    /// Creates a trace that only counts lines. Formatting them takes 20% of the run time.
     pub fn none() -> Trace {
         Trace { hash: HASH_START, lines: 0, line: String::new(), sink: None }
     }
@@ -44,16 +44,16 @@ impl Trace {
         // Writing to a string cannot fail.
         let _ = writeln!(self.line, "{now} {what}");
         self.hash = hash_bytes(self.hash, self.line.as_bytes());
-        // A trace that cannot be written is of no use to anybody; the run goes on.
+        // A failure to write the trace does not stop the run.
         let _ = sink.write_all(self.line.as_bytes());
     }
 
-    /// The hash of all lines so far.
+    /// Returns the hash of all lines so far.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
+    /// Returns the number of lines so far.
     pub fn lines(&self) -> u64 {
         self.lines
     }
@@ -68,5 +68,5 @@ impl fmt::Debug for Trace {
     }
 }
 
-/// The hash of nothing, where a node's digest begins.
+/// The hash of empty input, which is the initial digest of a node.
 pub(crate) const EMPTY_DIGEST: u64 = HASH_START;

@@ -1,16 +1,16 @@
-//! What travels on connections, and between whom.
+//! The types of connection endpoints, packets and payloads.
 
 use crate::setup::NODES;
 use sentinel::{LinkId, Reply};
 
-/// A thread of a node, which may sleep while the other goes on.
+/// One of a node's two threads, which can be paused independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Server,
     Watcher,
 }
 
-/// Who holds an end of a connection.
+/// The owner of one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Party {
     Server(usize),
@@ -26,7 +26,7 @@ impl Party {
         }
     }
 
-    /// The node and its thread, unless it is a client.
+    /// Returns the node and its thread, or `None` for a client.
     pub(crate) fn part(self) -> Option<(usize, Part)> {
         match self {
             Party::Server(node) => Some((node, Part::Server)),
@@ -66,20 +66,20 @@ pub(crate) enum Purpose {
     Link(LinkId),
     /// A replica's link to its primary.
     Replication,
-    /// A client's.
+    /// A client's connection.
     Client,
-    /// A starting node's question.
+    /// A starting node's query.
     Start,
 }
 
-/// What a party is to a connection.
+/// The role of a party in a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Caller(Purpose),
     Callee,
 }
 
-/// What travels on a connection.
+/// The application data on a connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
     Command(Vec<Vec<u8>>),
@@ -87,7 +87,7 @@ pub(crate) enum Payload {
     Bytes(Vec<u8>),
 }
 
-/// What travels between hosts.
+/// A packet between hosts.
 #[derive(Clone, Debug)]
 pub(crate) enum Packet {
     Open,
@@ -97,11 +97,11 @@ pub(crate) enum Packet {
     Reset,
 }
 
-/// What a process learns.
+/// A connection event that is delivered to a process.
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
     Opened,
-    /// Nobody listens there.
+    /// No process is listening at the remote address.
     Refused,
     Closed,
     Data(Payload),

@@ -1,8 +1,7 @@
-//! One world: a group of three nodes with their sentinels, clients, the network between them, and
-//! the loop that makes events happen in order.
+//! A simulated world: a group of three nodes with their sentinels, the clients, the network, and the loop that
+//! processes events in order.
 //!
-//! Everything that is drawn comes from one generator, and every collection is ordered, so that the
-//! seed alone decides the run.
+//! All random values come from one generator, and every collection is ordered, so the seed fully determines the run.
 
 use crate::client::Client;
 use crate::clock::Clock;
@@ -20,10 +19,10 @@ use crate::traffic::{Notice, Part, Party, Payload, Purpose, Role};
 use base::Millis;
 use base::random::Random;
 
-/// Where virtual time begins; not zero, for a machine may subtract.
+/// The start of virtual time. It is not zero, because state machines may subtract from it.
 const BEGINNING: Millis = Millis(10_000);
 
-/// One world.
+/// The state of one simulation.
 #[derive(Debug)]
 pub struct World {
     pub(crate) now: Millis,
@@ -32,21 +31,21 @@ pub struct World {
     pub(crate) queue: Queue<Event>,
     pub(crate) network: Network,
     pub(crate) nodes: Vec<Node>,
-    /// Those of the nodes.
+    /// The clocks of the nodes.
     pub(crate) clocks: [Clock; NODES],
     pub(crate) clients: Vec<Client>,
     pub(crate) ledger: Ledger,
     pub(crate) trace: Trace,
     pub(crate) mutation: Option<Mutation>,
     pub(crate) trap: Option<Trap>,
-    /// Nodes that stay down until they are started by hand.
+    /// Nodes that stay down until they are explicitly restarted.
     pub(crate) kept_down: [bool; NODES],
     pub(crate) clients_write: bool,
     pub(crate) events: u64,
 }
 
 impl World {
-    /// The world that follows from `seed`, with a rule broken if `mutation` says so.
+    /// Creates the world for `seed`, with an optional mutation.
     pub fn new(seed: u64, mutation: Option<Mutation>, trace: Trace) -> World {
         let mut random = Random::from_seed(seed);
         let setup = Setup::draw(&mut random);
@@ -81,27 +80,28 @@ impl World {
         world
     }
 
-    /// The time in the world.
+    /// Returns the simulation time.
     pub fn now(&self) -> Millis {
         self.now
     }
 
-    /// The time as a node has it.
+    /// Returns the time on a node's clock.
     pub(crate) fn time_at(&self, node: usize) -> Millis {
         self.clocks[node].at(self.now)
     }
 
-    /// The trace.
+    /// Returns the trace.
     pub fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// The events that happened.
+    /// Returns the number of events processed.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// Lets time pass until `done` or for `span`. True if `done` came. A violation ends it, too.
+    /// Advances time until `done` is true, `span` has elapsed or an invariant is violated. Returns whether `done`
+    /// became true.
     pub(crate) fn run(&mut self, span: u64, done: impl Fn(&World) -> bool) -> bool {
         let until = self.now + Millis(span);
         while self.ledger.violation.is_none() {
@@ -113,13 +113,13 @@ impl World {
                 return done(self);
             };
             self.now = at.max(self.now);
-            self.happen(event);
+            self.dispatch(event);
         }
         false
     }
 
-    /// Makes an event happen, or keeps it while the thread it is for sleeps.
-    pub(crate) fn happen(&mut self, event: Event) {
+    /// Processes an event, or queues it if its thread is paused.
+    pub(crate) fn dispatch(&mut self, event: Event) {
         let target = match &event {
             Event::Notify { party, .. } => party.part(),
             Event::Timer { node, part, .. } => Some((*node, *part)),
@@ -196,7 +196,7 @@ impl World {
             return;
         }
         let (now, world_now) = (self.time_at(node), self.now);
-        // Another one may have been planned since, which came before it.
+        // Ignore a timer that has been superseded by an earlier one.
         if self.armed(node, part).take_if(|at| *at <= world_now).is_none() {
             return;
         }
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// When a machine's timer is planned.
+    /// Returns the scheduled time of a state machine's timer.
     fn armed(&mut self, node: usize, part: Part) -> &mut Option<Millis> {
         let here = &mut self.nodes[node];
         match part {
@@ -238,7 +238,7 @@ impl World {
         }
     }
 
-    /// Plans a timer for a machine, if it wants one earlier than planned.
+    /// Schedules a state machine's timer, if it is due earlier than the scheduled one.
     pub(crate) fn arm(&mut self, node: usize, part: Part) {
         let here = &self.nodes[node];
         let life = here.life;
@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    /// The life of the process at an end; clients live once.
+    /// Returns the incarnation of a party's process. Clients never restart.
     pub(crate) fn life_of(&self, party: Party) -> u64 {
         party.part().map_or(0, |(node, _)| self.nodes[node].life)
     }
@@ -272,7 +272,7 @@ impl World {
         self.nodes.get(host).is_none_or(|node| node.powered)
     }
 
-    /// True if a connection to `party` would be accepted by its system.
+    /// Returns whether the host of `party` would accept a connection to it.
     pub(crate) fn listens(&self, party: Party) -> bool {
         match party {
             Party::Server(node) => self.nodes[node].alive && self.nodes[node].listening,
@@ -281,7 +281,7 @@ impl World {
         }
     }
 
-    /// Records that an invariant does not hold. The first one ends the run.
+    /// Records an invariant violation. The first one ends the run.
     pub(crate) fn violate(&mut self, what: String) {
         self.trace.note(self.now, format_args!("VIOLATION {what}"));
         self.ledger.violation.get_or_insert(what);

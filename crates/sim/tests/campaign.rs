@@ -1,24 +1,23 @@
-//! The simulator proves itself: seeds that once failed, determinism, a short campaign, and that
-//! each rule broken on purpose is noticed.
+//! Tests of the simulator: regression seeds, determinism, a short campaign and the detection of every mutation.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use sim::campaign::Campaign;
-use sim::{Mutation, Trace, cluster, play};
+use sim::{Mutation, Trace, cluster, simulate};
 use std::path::Path;
 use std::{fs, io};
 
-/// The failovers of the short campaign.
+/// The number of failovers in the short campaign.
 const FAILOVERS: u64 = 50;
-/// A broken rule must be noticed within so many failovers here; the campaign of 2,000 is `xtask`'s.
+/// The number of failovers within which this test must detect a mutation. `xtask` runs the full campaign of 2,000.
 const MUTANT_FAILOVERS_MAX: u64 = 400;
 
-/// The seeds of `seeds/*.txt`: lines `seed N` for groups, `cluster seed N` for clusters; whatever else stands there tells what
-/// was wrong.
-fn kept_seeds(of: &str) -> Vec<u64> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
+/// Reads the seeds in `seeds/*.txt`: `seed N` lines for groups and `cluster seed N` lines for clusters. All other lines
+/// describe the bug.
+fn regression_seeds(of: &str) -> Vec<u64> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut seeds = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
         let numbers = text.lines().filter_map(|line| line.strip_prefix(of));
         seeds.extend(numbers.map(|number| number.trim().parse::<u64>().unwrap()));
@@ -28,37 +27,37 @@ fn kept_seeds(of: &str) -> Vec<u64> {
 }
 
 #[test]
-fn kept_seeds_hold() {
-    let seeds = kept_seeds("seed ");
+fn regression_seeds_pass() {
+    let seeds = regression_seeds("seed ");
     assert!(!seeds.is_empty());
     for seed in seeds {
-        assert_eq!(play(seed, None, Trace::none()).violation, None, "seed {seed}");
+        assert_eq!(simulate(seed, None, Trace::none()).violation, None, "seed {seed}");
     }
 }
 
 #[test]
-fn kept_seeds_of_clusters_hold() {
-    let seeds = kept_seeds("cluster seed ");
+fn cluster_regression_seeds_pass() {
+    let seeds = regression_seeds("cluster seed ");
     assert!(!seeds.is_empty());
     for seed in seeds {
-        let outcome = cluster::play(seed, None, Trace::none());
+        let outcome = cluster::simulate(seed, None, Trace::none());
         assert_eq!(outcome.violation, None, "seed {seed}");
     }
 }
 
 #[test]
-fn one_seed_is_one_run() {
-    let traced = |seed: u64| play(seed, None, Trace::to(io::sink()));
+fn runs_are_deterministic() {
+    let traced = |seed: u64| simulate(seed, None, Trace::to(io::sink()));
     for seed in [1, 2, 3] {
         let (first, second) = (traced(seed), traced(seed));
         assert_eq!((first.hash, first.events), (second.hash, second.events), "seed {seed}");
-        assert_eq!(play(seed, None, Trace::none()).events, first.events, "seed {seed}");
+        assert_eq!(simulate(seed, None, Trace::none()).events, first.events, "seed {seed}");
         assert_ne!(first.hash, traced(seed + 10).hash);
     }
 }
 
 #[test]
-fn a_short_campaign_holds_and_meets_its_faults() {
+fn short_campaign_passes_and_covers_all_faults() {
     let campaign = Campaign::run(100_000, FAILOVERS, None, |_| {});
     assert_eq!(campaign.total.violation, None, "seed {}", campaign.total.seed);
     assert!(campaign.total.failovers >= FAILOVERS);
@@ -67,22 +66,25 @@ fn a_short_campaign_holds_and_meets_its_faults() {
 }
 
 #[test]
-fn broken_rules_are_noticed_and_only_they() {
+fn mutations_are_detected_without_false_positives() {
     for (rule, complaints) in [
         (Mutation::NoEpochCheck, &["was not promoted", "two primaries"][..]),
         (Mutation::VoteTwice, &["voted twice", "two promotions"]),
         (Mutation::VoteNotDurable, &["voted twice", "two promotions"]),
         (Mutation::PromoteWithoutQuorum, &["promotes node"]),
-        (Mutation::BelieveFirstAnswer, &["and was told of"]),
-        (Mutation::IgnoreHoldings, &["without data, and was told"]),
-        (Mutation::IgnoreNews, &["not whole", "no primary", "was not promoted"]),
-        (Mutation::StayPrimary, &["not whole", "no primary"]),
-        (Mutation::KeepHistory, &["holds other data"]),
-        (Mutation::ContinueAnything, &["holds other data"]),
-        (Mutation::ContinueAnywhere, &["cannot start where it was agreed"]),
-        (Mutation::SkipCommands, &["holds other data"]),
+        (
+            Mutation::BelieveFirstAnswer,
+            &["although a sentinel reported", "although a server reported"],
+        ),
+        (Mutation::IgnoreHoldings, &["starts as an empty primary"]),
+        (Mutation::IgnoreNews, &["not converged", "no primary", "was not promoted"]),
+        (Mutation::StayPrimary, &["not converged", "no primary"]),
+        (Mutation::KeepHistory, &["has divergent data"]),
+        (Mutation::ContinueAnything, &["has divergent data"]),
+        (Mutation::ContinueAnywhere, &["cannot start the stream at the agreed offset"]),
+        (Mutation::SkipCommands, &["has divergent data"]),
     ] {
-        // Two of the rules matter seldom: their campaigns begin near a run in which they do.
+        // Two mutations rarely have an effect, so their campaigns start near a seed where they do.
         let first = match rule {
             Mutation::BelieveFirstAnswer => 190,
             Mutation::VoteNotDurable => 30,
@@ -92,7 +94,7 @@ fn broken_rules_are_noticed_and_only_they() {
         let seed = campaign.total.seed;
         let what = campaign.total.violation.unwrap_or_default();
         assert!(complaints.iter().any(|part| what.contains(part)), "{}: {what}", rule.name());
-        let whole = play(seed, None, Trace::none());
-        assert_eq!(whole.violation, None, "seed {seed} fails without the mutation, too");
+        let unmutated = simulate(seed, None, Trace::none());
+        assert_eq!(unmutated.violation, None, "seed {seed} fails without the mutation, too");
     }
 }

@@ -1,11 +1,11 @@
 //! The argument tree of a command, from which its arity and `COMMAND DOCS` are computed.
 
-/// What an argument holds.
+/// The type of an argument.
 #[derive(Clone, Copy, Debug)]
 pub enum ArgKind {
     /// A key.
     Key,
-    /// Bytes.
+    /// A byte string.
     Bytes,
     /// A 64-bit integer.
     Integer,
@@ -15,28 +15,28 @@ pub enum ArgKind {
     Pattern,
     /// A Unix time.
     UnixTime,
-    /// A word that stands for itself.
+    /// A literal keyword.
     Word,
-    /// One of several.
+    /// One of several alternatives.
     OneOf(&'static [Arg]),
-    /// Several in a row.
+    /// A sequence of arguments.
     Block(&'static [Arg]),
 }
 
 /// One argument, built with the `const` functions below.
 #[derive(Clone, Copy, Debug)]
 pub struct Arg {
-    /// Its name in the documentation.
+    /// The name in the documentation.
     pub name: &'static str,
-    /// What it holds.
+    /// The type of the argument.
     pub kind: ArgKind,
-    /// The word in front of it, or the word itself.
+    /// The keyword that precedes the argument, or the keyword itself.
     pub token: Option<&'static str>,
-    /// May be absent.
+    /// Whether the argument may be omitted.
     pub optional: bool,
-    /// May repeat.
+    /// Whether the argument may be repeated.
     pub multiple: bool,
-    /// The word in front of it repeats with it.
+    /// Whether the keyword is repeated with the argument.
     pub multiple_token: bool,
 }
 
@@ -44,61 +44,61 @@ impl Arg {
     const fn new(name: &'static str, kind: ArgKind) -> Arg {
         Arg { name, kind, token: None, optional: false, multiple: false, multiple_token: false }
     }
-    /// A key.
+    /// Creates a key argument.
     pub const fn key(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::Key)
     }
-    /// Bytes.
+    /// Creates a byte string argument.
     pub const fn bytes(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::Bytes)
     }
-    /// An integer.
+    /// Creates an integer argument.
     pub const fn integer(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::Integer)
     }
-    /// A floating point number.
+    /// Creates a floating-point argument.
     pub const fn double(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::Double)
     }
-    /// A glob pattern.
+    /// Creates a glob pattern argument.
     pub const fn pattern(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::Pattern)
     }
-    /// A Unix time, in seconds or milliseconds.
+    /// Creates a Unix time argument, in seconds or milliseconds.
     pub const fn unix_time(name: &'static str) -> Arg {
         Arg::new(name, ArgKind::UnixTime)
     }
-    /// A word that stands for itself, such as `NX`.
+    /// Creates a literal keyword, such as `NX`.
     pub const fn word(name: &'static str, token: &'static str) -> Arg {
         Arg { token: Some(token), ..Arg::new(name, ArgKind::Word) }
     }
-    /// One of several arguments.
+    /// Creates a choice between several arguments.
     pub const fn one_of(name: &'static str, args: &'static [Arg]) -> Arg {
         Arg::new(name, ArgKind::OneOf(args))
     }
-    /// Several arguments in a row.
+    /// Creates a sequence of arguments.
     pub const fn block(name: &'static str, args: &'static [Arg]) -> Arg {
         Arg::new(name, ArgKind::Block(args))
     }
-    /// With the word `token` in front.
+    /// Requires the keyword `token` before the argument.
     pub const fn token(self, token: &'static str) -> Arg {
         Arg { token: Some(token), ..self }
     }
-    /// May be absent.
+    /// Makes the argument optional.
     pub const fn optional(self) -> Arg {
         Arg { optional: true, ..self }
     }
-    /// One or more times.
+    /// Allows the argument one or more times.
     pub const fn multiple(self) -> Arg {
         Arg { multiple: true, ..self }
     }
 
-    /// One or more times, each with the word in front of it.
+    /// Allows the argument one or more times, each time preceded by its keyword.
     pub const fn multiple_token(self) -> Arg {
         Arg { multiple: true, multiple_token: true, ..self }
     }
 
-    /// The type name in `COMMAND DOCS`.
+    /// Returns the type name used in `COMMAND DOCS`.
     pub const fn type_name(&self) -> &'static str {
         match self.kind {
             ArgKind::Key => "key",
@@ -114,7 +114,7 @@ impl Arg {
     }
 }
 
-/// The least number of words that `args` take, and whether more are possible.
+/// Returns the minimum number of request arguments that `args` consume, and whether more are possible.
 pub(crate) const fn width(args: &[Arg]) -> (i64, bool) {
     let (mut words, mut open, mut at) = (0, false, 0);
     while at < args.len() {

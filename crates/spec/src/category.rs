@@ -1,10 +1,10 @@
-//! Access categories. Most follow from a command's group and flags; a row names only what does not.
+//! ACL categories. Most are derived from a command's group and flags; a row lists only the others.
 
 use crate::{CommandSpec, Flag, Group};
 
-/// An access category as `COMMAND INFO` and the access control list name it.
+/// An ACL category, as named in `COMMAND INFO` and in ACL rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names are stock's and say all")]
+#[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
 pub enum Category {
     Keyspace,
     Read,
@@ -30,7 +30,7 @@ pub enum Category {
 }
 
 impl Category {
-    /// All of them, in stock's order.
+    /// All categories, in the same order as in Redis.
     pub const ALL: [Category; 21] = [
         Category::Keyspace,
         Category::Read,
@@ -55,7 +55,7 @@ impl Category {
         Category::Scripting,
     ];
 
-    /// The name without its `@`.
+    /// Returns the name without the `@` prefix.
     pub const fn name(self) -> &'static str {
         match self {
             Category::Keyspace => "keyspace",
@@ -83,7 +83,7 @@ impl Category {
     }
 }
 
-/// All categories of `spec`, in stock's order, without repeats.
+/// Returns the categories of `spec` without duplicates, in the same order as in Redis.
 pub fn categories(spec: &CommandSpec) -> Vec<Category> {
     let flags = spec.flag_set();
     let mut found = spec.categories.to_vec();

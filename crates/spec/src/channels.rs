@@ -1,25 +1,25 @@
-//! Which of a command's words are channels, for whoever may not use all of them.
+//! Identifies the channel arguments of a command, for ACL checks.
 
-/// The channels that a command speaks to or listens to, behind its name.
+/// The arguments after the command name that are channels to publish or subscribe to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channels {
-    /// None.
+    /// No argument is a channel.
     None,
-    /// The first word.
+    /// The first argument is a channel.
     First,
-    /// Every word.
+    /// Every argument is a channel.
     All,
-    /// Every word, which is a pattern of channels.
+    /// Every argument is a channel pattern.
     Patterns,
 }
 
 impl Channels {
-    /// How many of `words` words, the name included, are channels.
-    pub fn count(self, words: usize) -> usize {
+    /// Returns the number of channels in a request of `argc` arguments, including the command name.
+    pub fn count(self, argc: usize) -> usize {
         match self {
             Channels::None => 0,
             Channels::First => 1,
-            Channels::All | Channels::Patterns => words.saturating_sub(1),
+            Channels::All | Channels::Patterns => argc.saturating_sub(1),
         }
     }
 }

@@ -1,96 +1,97 @@
-//! Command flags: what a command does to the server and how the pipeline treats it. `COMMAND INFO` shows
-//! those of stock; the others are ours alone.
+//! Command flags, which describe a command's effects and how the pipeline treats it. `COMMAND INFO` shows the flags
+//! that Redis has; the others are internal to Redoubt.
 
 /// One property of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Flag {
-    /// Administrative.
+    /// An administrative command.
     Admin,
-    /// Allowed while a full sync is loaded aside.
+    /// Allowed while other commands fail with BUSY because of a long-running script.
     AllowBusy,
-    /// Reaches slots that are on their way here, as if behind ASKING.
+    /// May access slots that are being imported, as if preceded by ASKING.
     Asking,
-    /// May wait for something that another client does.
+    /// May block until another client acts.
     Blocking,
-    /// Refused when memory is short.
+    /// Rejected when the memory limit is reached.
     DenyOom,
-    /// Constant or logarithmic time.
+    /// Runs in constant or logarithmic time.
     Fast,
-    /// Allowed while the data set is loaded.
+    /// Allowed while the dataset is loading.
     Loading,
-    /// Its keys cannot be told from positions alone.
+    /// The key positions depend on the arguments.
     MovableKeys,
-    /// Its cluster slot is not checked though it has keys.
+    /// Rejected by Redis while a replica loads asynchronously. Redoubt only reports this flag.
     NoAsyncLoading,
-    /// Answered before the client has authenticated.
+    /// Allowed before the client has authenticated.
     NoAuth,
-    /// May have no keys though its row names some.
+    /// May be called without keys, although its row has a key specification.
     NoMandatoryKeys,
-    /// Refused inside MULTI.
+    /// Rejected inside MULTI.
     NoMulti,
-    /// Refused in scripts.
+    /// Rejected in scripts.
     NoScript,
-    /// May run while a primary is paused for failover without being delayed.
+    /// Not a write command, but may add to the replication stream, so it is paused together with writes.
     MayReplicate,
-    /// Concerns channels.
+    /// A Pub/Sub command.
     PubSub,
-    /// Reads keys.
+    /// Reads keys without modifying them.
     ReadOnly,
-    /// Left out of the slow log.
+    /// Omitted from the slow log.
     SkipSlowlog,
-    /// Left out of MONITOR.
+    /// Omitted from MONITOR.
     SkipMonitor,
-    /// Served by a replica whose link is down though it may not serve stale data.
+    /// Allowed on a replica whose link is down, even with `replica-serve-stale-data no`.
     Stale,
-    /// Changes keys.
+    /// May modify keys.
     Write,
-    /// Needs the whole keyspace to itself for an instant (scope `All`). Not shown to clients, nor are the
-    /// following.
+    /// Briefly requires exclusive access to the keyspace (scope `All`). This flag and the following ones are not shown
+    /// to clients.
     WholeKeyspace,
-    /// Enters shards by itself, having no keys. EXEC, which holds some, has everything alone for it.
+    /// Has no keys and locks shards itself. Because EXEC already holds shard locks, it takes exclusive access to run
+    /// such a command.
     EntersShards,
-    /// Runs at once inside MULTI.
+    /// Runs immediately inside MULTI instead of being queued.
     NotQueued,
-    /// Ends MULTI: allowed there though memory is used up.
+    /// Ends MULTI, and is allowed there even if the memory limit is reached.
     EndsMulti,
-    /// Runs what MULTI has queued, and writes if that does.
+    /// Runs the commands queued by MULTI, and counts as a write if they do.
     RunsQueued,
-    /// Runs a script, whose commands take part in whatever it takes part in.
+    /// Runs a script, whose commands execute in the context of this command.
     RunsScript,
-    /// Allowed to a RESP2 connection that has subscribed.
+    /// Allowed on a subscribed RESP2 connection.
     ForSubscribers,
-    /// Confirmed by pushes, which CLIENT REPLY does not take back.
-    AnswersByPush,
-    /// What follows may have to be read otherwise: nothing behind it is parsed before it has run.
-    EndsWindow,
-    /// Refused like a write while the disk fails or a bug has left nobody to take over, so that whoever asks how the
-    /// server is hears of it.
-    TellsOfHealth,
-    /// CLIENT CACHING still counts for the command behind it.
+    /// Confirmed by push messages, which CLIENT REPLY does not suppress.
+    RepliesByPush,
+    /// May change how later requests are parsed, so parsing stops until it has run.
+    EndsBatch,
+    /// Rejected like a write while the disk is failing or the node has failed with no replica to take over, so that
+    /// health checks detect the problem.
+    ReportsHealth,
+    /// Preserves the effect of CLIENT CACHING for the next command.
     KeepsCaching,
-    /// Gives the server another role.
+    /// Changes the server's replication role.
     ChangesRole,
     /// Sends its keys to another server.
     SendsKeys,
-    /// Brings the text of the script that it runs; else that is kept here.
-    BringsScript,
-    /// Runs a function of a library, not a script.
+    /// Includes the source of the script that it runs, instead of referring to a cached script.
+    IncludesScript,
+    /// Runs a library function instead of a script.
     CallsFunction,
-    /// Waits for others, but not in a script: it may be called there.
+    /// Blocks, except in a script, where it is therefore allowed.
     WaitsOutsideScripts,
-    /// Names a database other than its connection's.
+    /// Names a database other than the connection's selected one.
     NamesDatabase,
-    /// Takes constant time, though stock does not call it fast.
+    /// Runs in constant time, although Redis does not flag it as fast.
     Quick,
 }
 
-/// Flags as bits.
+/// A bit set of flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FlagSet(u64);
 
 impl FlagSet {
-    /// The set of `flags`.
+    /// Creates a set from `flags`.
     pub const fn of(flags: &[Flag]) -> FlagSet {
         let (mut bits, mut at) = (0, 0);
         while at < flags.len() {
@@ -100,14 +101,14 @@ impl FlagSet {
         FlagSet(bits)
     }
 
-    /// Whether `flag` is in the set.
+    /// Returns whether `flag` is in the set.
     pub const fn has(self, flag: Flag) -> bool {
         self.0 & (1 << (flag as u64)) != 0
     }
 }
 
 impl Flag {
-    /// The name `COMMAND INFO` shows, `None` for flags that are ours alone.
+    /// Returns the name shown by `COMMAND INFO`, or `None` for an internal flag.
     pub const fn name(self) -> Option<&'static str> {
         Some(match self {
             Flag::Admin => "admin",
@@ -137,13 +138,13 @@ impl Flag {
             | Flag::RunsQueued
             | Flag::RunsScript
             | Flag::ForSubscribers
-            | Flag::AnswersByPush
-            | Flag::EndsWindow
-            | Flag::TellsOfHealth
+            | Flag::RepliesByPush
+            | Flag::EndsBatch
+            | Flag::ReportsHealth
             | Flag::KeepsCaching
             | Flag::ChangesRole
             | Flag::SendsKeys
-            | Flag::BringsScript
+            | Flag::IncludesScript
             | Flag::CallsFunction
             | Flag::WaitsOutsideScripts
             | Flag::NamesDatabase

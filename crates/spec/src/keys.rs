@@ -1,40 +1,40 @@
-//! Where a command's keys stand, as the key specifications of Redis 7 say it.
+//! Key specifications, which locate the keys among a command's arguments as in Redis 7.
 
 /// How the first key is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BeginSearch {
-    /// At this word (the name is word 0).
+    /// At this argument index. The command name has index 0.
     Index(usize),
-    /// Behind this word, searched from `from` on (backwards if negative).
+    /// After this keyword, which is searched for from the given index (backward if it is negative).
     Keyword(&'static str, i64),
-    /// At this word, unless the other word opens a list of keys.
+    /// At this index, unless the keyword introduces a list of keys.
     IndexUnless(usize, KeyWord),
-    /// Behind a word that opens a list of keys.
+    /// After a keyword that introduces a list of keys.
     Opened(KeyWord),
-    /// Nowhere that a specification could say, if one of these words is there.
+    /// At a position that a specification cannot describe, if one of these keywords is present.
     Unknown {
-        /// The words.
+        /// The keywords.
         words: &'static [&'static str],
-        /// The key stands behind the word, if that comes several times behind the last; otherwise what
-        /// stands there is no key itself.
+        /// If true, the key follows the last occurrence of the keyword. Otherwise, the argument after the keyword is
+        /// not itself a key.
         named: bool,
     },
 }
 
-/// A word behind which all is keys, among options of which some take words that could look like it. Shown
-/// to clients as a keyword that is searched from the end, which finds the wrong one if a key has its name.
+/// A keyword after which all arguments are keys. It appears among options whose values could look like it. Clients see
+/// it as a keyword that is searched for from the end, which gives the wrong result if a key has the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyWord {
-    /// The word.
+    /// The keyword.
     pub token: &'static str,
-    /// Where the options begin.
+    /// The index of the first option.
     pub from: usize,
-    /// Options that take words, and how many.
+    /// The options that take values, each with its number of values.
     pub options: &'static [(&'static str, usize)],
 }
 
 impl KeyWord {
-    /// Where the word stands among `words` words.
+    /// Returns the index of the keyword in a request of `words` arguments.
     fn find<'a>(&self, words: usize, word: &impl Fn(usize) -> &'a [u8]) -> Option<usize> {
         let mut at = self.from;
         while at < words {
@@ -48,33 +48,34 @@ impl KeyWord {
     }
 }
 
-/// How the other keys follow.
+/// How the remaining keys are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FindKeys {
-    /// Up to `last` (relative to the first key; negative counts from the end: -1 is the last word),
-    /// every `step` words; `limit` of 2 means only the first half of the words, and so on.
+    /// Every `step` arguments up to `last`, which is relative to the first key. A negative `last` counts from the end,
+    /// so -1 is the last argument. A `limit` of 2 considers only the first half of the arguments, and so on.
     Range {
-        /// The last key, as above.
+        /// The position of the last key.
         last: i64,
-        /// The distance of two keys.
+        /// The distance between consecutive keys.
         step: usize,
-        /// Divides the words to be looked at.
+        /// The divisor that limits the arguments to consider.
         limit: usize,
     },
-    /// The word at `count_at` (relative to the first found) tells how many, from `first` on.
+    /// The argument at `count_at` is the number of keys, which start at `first`. Both are relative to the start of the
+    /// search.
     Count {
-        /// Where the count stands.
+        /// The offset of the key count.
         count_at: usize,
-        /// Where the first key stands.
+        /// The offset of the first key.
         first: usize,
-        /// The distance of two keys.
+        /// The distance between consecutive keys.
         step: usize,
     },
 }
 
-/// What is done to the keys of a specification.
+/// How a command accesses the keys of a specification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are stock's and say all")]
+#[allow(missing_docs, reason = "the names come from Redis and are self-explanatory")]
 pub enum KeyFlag {
     ReadOnly,
     ReadWrite,
@@ -90,7 +91,7 @@ pub enum KeyFlag {
 }
 
 impl KeyFlag {
-    /// The name in `COMMAND INFO`.
+    /// Returns the name used in `COMMAND INFO`.
     pub const fn name(self) -> &'static str {
         match self {
             KeyFlag::ReadOnly => "RO",
@@ -113,36 +114,36 @@ impl KeyFlag {
 pub struct KeySpec {
     /// How the first key is found.
     pub begin: BeginSearch,
-    /// How the others follow.
+    /// How the remaining keys are found.
     pub find: FindKeys,
-    /// What is done to them.
+    /// How the keys are accessed.
     pub flags: &'static [KeyFlag],
-    /// What some requests do instead.
-    pub unless: Option<Unless>,
+    /// Different flags for requests with certain options.
+    pub unless: Option<FlagOverride>,
 }
 
-/// Requests that do something else to their keys than the specification says, by their options.
+/// Overrides the flags of a specification for requests with certain options.
 #[derive(Clone, Copy, Debug)]
-pub struct Unless {
-    /// The word at which options begin.
+pub struct FlagOverride {
+    /// The index of the first option.
     pub from: usize,
-    /// Which requests.
+    /// The condition that selects the requests.
     pub options: OptionWords,
-    /// What they do.
+    /// The flags for those requests.
     pub flags: &'static [KeyFlag],
 }
 
-/// What is asked of the options of a request.
+/// A condition on the options of a request.
 #[derive(Clone, Copy, Debug)]
 pub enum OptionWords {
-    /// This word is not there.
+    /// This keyword is absent.
     Without(&'static str),
-    /// There is nothing but these, each with so many words behind it.
+    /// Only these options are present, each followed by the given number of values.
     Only(&'static [(&'static str, usize)]),
 }
 
 impl OptionWords {
-    /// Whether a request of `words` words is one of those that are meant.
+    /// Returns whether a request of `words` arguments meets the condition.
     #[inline]
     fn fit<'a>(&self, from: usize, words: usize, word: &impl Fn(usize) -> &'a [u8]) -> bool {
         let is = |at: usize, token: &str| word(at).eq_ignore_ascii_case(token.as_bytes());
@@ -163,22 +164,23 @@ impl OptionWords {
 }
 
 impl KeySpec {
-    /// A specification by its parts.
+    /// Creates a specification from its parts.
     pub const fn new(begin: BeginSearch, find: FindKeys, flags: &'static [KeyFlag]) -> KeySpec {
         KeySpec { begin, find, flags, unless: None }
     }
 
-    /// The one key at word `index`.
+    /// Specifies a single key at `index`.
     pub const fn one(index: usize, flags: &'static [KeyFlag]) -> KeySpec {
         KeySpec::range(index, 0, 1, flags)
     }
 
-    /// Keys from word `index` to `last` (relative, or negative from the end) every `step` words.
+    /// Specifies a key every `step` arguments from `index` to `last` (relative to `index`, or to the end if negative).
     pub const fn range(index: usize, last: i64, step: usize, flags: &'static [KeyFlag]) -> KeySpec {
         KeySpec::new(BeginSearch::Index(index), FindKeys::Range { last, step, limit: 0 }, flags)
     }
 
-    /// Keys that depend on more than the words, or (`named`) one behind a word that may stand anywhere.
+    /// Specifies keys that the arguments alone do not determine or, with `named`, one key after a keyword at any
+    /// position.
     pub const fn unknown(
         words: &'static [&'static str],
         named: bool,
@@ -188,12 +190,12 @@ impl KeySpec {
         KeySpec::new(begin, FindKeys::Range { last: 0, step: 1, limit: 0 }, flags)
     }
 
-    /// The same specification, but for some requests.
-    pub const fn unless(self, unless: Unless) -> KeySpec {
+    /// Overrides the flags for certain requests.
+    pub const fn unless(self, unless: FlagOverride) -> KeySpec {
         KeySpec { unless: Some(unless), ..self }
     }
 
-    /// What the request of `words` words does to these keys, as it stands in the row.
+    /// Returns the flags for a request of `words` arguments, exactly as written in the row.
     pub fn row_flags_of<'a>(
         &self,
         words: usize,
@@ -203,25 +205,25 @@ impl KeySpec {
         unless.map_or(self.flags, |unless| unless.flags)
     }
 
-    /// Whether the request of `words` words is one of those that do something else to these keys.
+    /// Returns whether the flag override applies to a request of `words` arguments.
     #[inline]
     pub fn is_exception<'a>(&self, words: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
         self.unless.is_some_and(|unless| unless.options.fit(unless.from, words, &word))
     }
 
-    /// What the request of `words` words does to these keys.
+    /// Returns how a request of `words` arguments accesses these keys.
     pub fn flags_of<'a>(&self, words: usize, word: impl Fn(usize) -> &'a [u8]) -> Vec<KeyFlag> {
         let flags = self.row_flags_of(words, word);
-        // That they vary is said of the command.
+        // `VariableFlags` describes the command, not an individual request.
         flags.iter().copied().filter(|flag| *flag != KeyFlag::VariableFlags).collect()
     }
 
-    /// Whether it finds no keys, or not all.
+    /// Returns whether the specification may miss some or all keys.
     pub fn is_unknown(&self) -> bool {
         matches!(self.begin, BeginSearch::Unknown { .. })
     }
 
-    /// Whether `words` words may name keys that no specification finds.
+    /// Returns whether a request of `words` arguments may access keys that no specification finds.
     pub fn may_reach<'a>(&self, words: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
         let BeginSearch::Unknown { words: tokens, .. } = self.begin else { return false };
         let is_token =
@@ -229,7 +231,7 @@ impl KeySpec {
         (2..words).any(is_token)
     }
 
-    /// The word at `index` tells how many keys follow it.
+    /// Specifies keys that follow their count, which is at `index`.
     pub const fn counted(index: usize, flags: &'static [KeyFlag]) -> KeySpec {
         KeySpec::new(
             BeginSearch::Index(index),
@@ -238,20 +240,21 @@ impl KeySpec {
         )
     }
 
-    /// Whether what stands there is no key, though it belongs to a slot as one does (a shard channel).
+    /// Returns whether the argument is not a key but is hashed to a slot like one (a shard channel).
     pub fn is_no_key(&self) -> bool {
         self.flags.iter().any(|flag| matches!(flag, KeyFlag::NotKey))
     }
 
-    /// The positions of the keys among `words` words, the name being word 0; `word` gives a word's
-    /// bytes. `None` if the words do not fit the specification (too few, a count that is no number).
+    /// Returns the positions of the keys in a request of `words` arguments, where the command name has index 0 and
+    /// `word` returns the argument at an index. Returns `None` if the request does not fit the specification, because
+    /// it is too short or a count is not a number.
     #[inline]
     pub fn positions<'a>(
         &self,
         words: usize,
         word: impl Fn(usize) -> &'a [u8],
     ) -> Option<Positions> {
-        // Those of nearly all commands.
+        // Fast path for nearly all commands.
         if let (BeginSearch::Index(first), FindKeys::Range { last, step, limit: 0 }) =
             (self.begin, self.find)
         {
@@ -295,7 +298,7 @@ impl KeySpec {
     }
 }
 
-/// Every `step` words from `first` to `last`, which is as [`FindKeys::Range`] has it.
+/// Returns every `step`-th position from `first` to `last`, as defined by [`FindKeys::Range`].
 #[inline]
 fn range(words: usize, first: usize, last: i64, step: usize) -> Option<Positions> {
     let distance = usize::try_from(last.unsigned_abs()).ok()?;
@@ -318,7 +321,7 @@ fn find_keyword<'a>(
     }
 }
 
-/// Key positions, one after the other.
+/// An iterator over key positions.
 #[derive(Clone, Debug)]
 pub struct Positions {
     next: usize,
@@ -327,7 +330,7 @@ pub struct Positions {
 }
 
 impl Positions {
-    /// Of no key.
+    /// No positions.
     pub const NONE: Positions = Positions { next: 0, end: 0, step: 1 };
 }
 
@@ -368,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_a_word_opens() {
+    fn keyword_introduces_a_key_list() {
         let opener = KeyWord { token: "KEYS", from: 3, options: &[("AUTH", 1)] };
         let find = FindKeys::Range { last: -1, step: 1, limit: 0 };
         let opened = KeySpec::new(BeginSearch::Opened(opener), find, &[]);

@@ -1,8 +1,8 @@
-//! What a command *is*, as data: name, flags, keys, arguments, reply.
+//! Command metadata: name, flags, keys, arguments and reply.
 //!
-//! A row of this kind is the only description of a command. Arity, `COMMAND INFO`, `COMMAND DOCS`,
-//! key routing, access categories and `docs/commands.md` are all computed from it, so nothing here
-//! can disagree with anything else. The crate holds no behaviour of a command and knows no server.
+//! A row is the only description of its command. Arity, `COMMAND INFO`, `COMMAND DOCS`, key routing, ACL categories and
+//! `docs/commands.md` are all derived from it, so they cannot disagree. This crate implements no commands and is
+//! independent of the server.
 
 mod argument;
 mod category;
@@ -15,14 +15,16 @@ pub use argument::{Arg, ArgKind};
 pub use category::{Category, categories};
 pub use channels::Channels;
 pub use flag::{Flag, FlagSet};
-pub use keys::{BeginSearch, FindKeys, KeyFlag, KeySpec, KeyWord, OptionWords, Positions, Unless};
+pub use keys::{
+    BeginSearch, FindKeys, FlagOverride, KeyFlag, KeySpec, KeyWord, OptionWords, Positions,
+};
 pub use secrets::Secrets;
 
-/// The version of Redis that clients and readers of snapshots are told: the newest whose commands are known, but for
-/// parts that are not built. Clients leave out what is newer.
+/// The Redis version reported to clients and written to snapshots: the newest version whose commands Redoubt supports,
+/// apart from unimplemented features. Clients avoid commands from later versions.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// The family a command belongs to, as `COMMAND DOCS` names it.
+/// The group of a command, as named in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
     /// Bit operations on strings.
@@ -33,34 +35,34 @@ pub enum Group {
     Connection,
     /// Keys of any type.
     Generic,
-    /// Places in sorted sets.
+    /// Geospatial indexes, stored in sorted sets.
     Geo,
-    /// Fields with values.
+    /// Hashes.
     Hash,
-    /// Estimates of cardinality.
+    /// Cardinality estimates.
     HyperLogLog,
-    /// Elements in order.
+    /// Lists.
     List,
-    /// Channels.
+    /// Pub/Sub.
     PubSub,
-    /// EVAL and its kin.
+    /// EVAL and related commands.
     Scripting,
     /// Administration.
     Server,
-    /// Members, each once.
+    /// Sets.
     Set,
-    /// Members by score.
+    /// Sorted sets.
     SortedSet,
-    /// Logs and groups of consumers.
+    /// Streams and consumer groups.
     Stream,
     /// Strings.
     String,
-    /// MULTI and its kin.
+    /// MULTI and related commands.
     Transactions,
 }
 
 impl Group {
-    /// The name in `COMMAND DOCS`.
+    /// Returns the name used in `COMMAND DOCS`.
     pub const fn name(self) -> &'static str {
         match self {
             Group::Bitmap => "bitmap",
@@ -83,68 +85,68 @@ impl Group {
     }
 }
 
-/// The shape of a reply, with what it means.
+/// The type of a reply, with a description.
 #[derive(Clone, Copy, Debug)]
 pub enum ReplyShape {
-    /// A status line, its usual text.
+    /// A simple string, with its usual text.
     Status(&'static str),
     /// An integer.
     Integer(&'static str),
     /// A byte string.
     Bulk(&'static str),
-    /// Absence.
+    /// A null reply.
     Null(&'static str),
-    /// A sequence.
+    /// An array.
     Array(&'static str),
-    /// Pairs (an array of twice the length in RESP2).
+    /// A map (an array of twice the length in RESP2).
     Map(&'static str),
     /// A floating point number.
     Double(&'static str),
-    /// Anything else, described.
+    /// Any other reply.
     Any(&'static str),
 }
 
 /// One command, or one subcommand of a container, as data.
 #[derive(Clone, Copy, Debug)]
 pub struct CommandSpec {
-    /// Lower case, without the container's name.
+    /// The lowercase name, without the name of the container command.
     pub name: &'static str,
-    /// One sentence.
+    /// A one-sentence description.
     pub summary: &'static str,
-    /// Cost in big-O terms.
+    /// The time complexity in big-O notation.
     pub complexity: &'static str,
-    /// The version of Redis whose clients may expect it.
+    /// The Redis version that introduced the command.
     pub since: &'static str,
-    /// Its family.
+    /// The command group.
     pub group: Group,
-    /// What it does to the server, for gates, pipeline and `COMMAND INFO`.
+    /// The flags used by admission checks, the pipeline and `COMMAND INFO`.
     pub flags: &'static [Flag],
-    /// Access categories beyond those that follow from group and flags.
+    /// ACL categories in addition to those derived from the group and flags.
     pub categories: &'static [Category],
-    /// Its group gives it no access category (containers, WAIT).
+    /// Whether the group implies no ACL category for this command (containers, WAIT).
     pub ungrouped: bool,
-    /// Where its keys stand.
+    /// The positions of the keys.
     pub keys: &'static [KeySpec],
-    /// Which of its words are channels.
+    /// The arguments that are channels.
     pub channels: Channels,
-    /// Its arguments, the name excluded.
+    /// The arguments after the command name.
     pub args: &'static [Arg],
-    /// Which of its words are passwords.
+    /// The arguments that are passwords.
     pub secrets: &'static Secrets,
-    /// What it answers.
+    /// The possible replies.
     pub reply: &'static [ReplyShape],
     /// `COMMAND INFO` tips.
     pub tips: &'static [&'static str],
-    /// Versions and what changed in them.
+    /// Versions that changed the command, each with a description of the change.
     pub history: &'static [(&'static str, &'static str)],
-    /// The version that discourages it, and what to use instead.
+    /// The version that deprecated the command, and its replacement.
     pub deprecated: Option<(&'static str, &'static str)>,
-    /// It is of the server's own use, not for applications.
+    /// Whether the command is for internal use and not for applications.
     pub internal: bool,
 }
 
 impl CommandSpec {
-    /// A row with everything empty, for `..CommandSpec::EMPTY`.
+    /// A row with empty defaults, for use as `..CommandSpec::EMPTY`.
     pub const EMPTY: CommandSpec = CommandSpec {
         name: "",
         summary: "",
@@ -165,15 +167,15 @@ impl CommandSpec {
         internal: false,
     };
 
-    /// The arity as stock states it: the number of words, the name (`name_words` of them: two for a
-    /// subcommand) included, negative if it is a minimum.
+    /// Returns the arity as Redis reports it: the number of arguments including the name, negated if it is a minimum.
+    /// The name occupies `name_words` arguments, which is 2 for a subcommand.
     pub const fn arity(&self, name_words: i64) -> i64 {
         let (required, open) = argument::width(self.args);
         let words = name_words + required;
         if open { -words } else { words }
     }
 
-    /// Whether the command has one key, at a fixed word.
+    /// Returns whether the command has exactly one key, at a fixed position.
     pub const fn is_one_key(&self) -> bool {
         matches!(
             self.keys,
@@ -181,7 +183,7 @@ impl CommandSpec {
         )
     }
 
-    /// The flags as bits.
+    /// Returns the flags as a bit set.
     pub const fn flag_set(&self) -> FlagSet {
         FlagSet::of(self.flags)
     }

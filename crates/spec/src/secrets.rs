@@ -1,21 +1,21 @@
-//! Where the passwords among a command's words stand: neither its logs nor monitors show them.
+//! Identifies the arguments of a command that are passwords, which are hidden from logs and MONITOR.
 
-/// The passwords among the words, the name being word 0.
+/// The positions of the passwords in a request. The command name has index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Secrets {
-    /// There are none.
+    /// No argument is a password.
     None,
-    /// Every word from this one on.
+    /// Every argument from this index on.
     From(usize),
-    /// Words behind options.
+    /// The values of certain options.
     Behind {
-        /// The options, and how many words each hides.
+        /// The options, each with the number of following arguments to hide.
         options: &'static [(&'static str, usize)],
-        /// Where the first option may stand.
+        /// The index of the first possible option.
         from: usize,
-        /// The word that ends the options.
+        /// The keyword that ends the options.
         end: Option<&'static str>,
     },
-    /// The values of settings that are secret themselves; each stands behind its name, from word 2 on.
+    /// The values of sensitive settings, in name-value pairs that start at index 2.
     Settings,
 }

@@ -1,9 +1,9 @@
-//! Measures large sets: `cargo bench -p structures --bench paged_set [-- MEMBERS]` (default 1,000,000).
+//! Benchmarks large sets: `cargo bench -p structures --bench paged_set [-- MEMBERS]` (default 1,000,000).
 //!
-//! Members have 19 bytes. Nanoseconds per operation are medians of five passes in random order. The twin
-//! is what sets were before: a [`Table`] of entries without values, one for each member.
+//! Members are 19 bytes long. Results are nanoseconds per operation, the median of 5 passes in random order. The
+//! baseline is a [`Table`] with one valueless entry per member.
 
-#[allow(dead_code, reason = "both forms hash as sets do")]
+#[allow(dead_code, reason = "both implementations use the hash function of sets")]
 mod timing;
 
 use base::random::Random;
@@ -20,7 +20,7 @@ const MEMBERS_DEFAULT: usize = 1_000_000;
 
 type Name = [u8; 19];
 
-/// A set by its operations.
+/// The operations of a set implementation.
 trait Form: Default {
     fn add(&mut self, member: &[u8]) -> bool;
     fn has(&self, member: &[u8]) -> bool;
@@ -55,7 +55,7 @@ impl Form for PagedSet {
     }
 }
 
-/// The form before.
+/// The baseline implementation.
 #[derive(Default)]
 struct Entries {
     table: Table<Infallible>,
@@ -110,7 +110,7 @@ fn fill<F: Form>(members: &[Name]) -> F {
     set
 }
 
-/// Asks for every member, but the choice of the next depends on what was found: no two searches overlap.
+/// Looks up every member. Each lookup depends on the result of the previous one, so lookups cannot overlap.
 fn chase<F: Form>(members: &[Name], set: &F) {
     let mut index = 0;
     while index < members.len() {
@@ -118,7 +118,7 @@ fn chase<F: Form>(members: &[Name], set: &F) {
     }
 }
 
-/// What each operation takes, in tenths of nanoseconds.
+/// Returns the time of each operation, in units of 0.1 ns.
 fn times<F: Form>(count: usize) -> Vec<(&'static str, u64)> {
     let mut random = Random::from_seed(1);
     let (mut members, absent) = (names(count, 0), names(count, count));
@@ -128,7 +128,7 @@ fn times<F: Form>(count: usize) -> Vec<(&'static str, u64)> {
     shuffle(&mut members, &mut random);
     let all = |members: &[Name]| members.iter().filter(|&member| set.has(member)).count();
     rows.push(("contains, present", measure(count, || all(&members))));
-    rows.push(("contains, present, each waiting", measure(count, || chase(&members, &set))));
+    rows.push(("contains, present, dependent", measure(count, || chase(&members, &set))));
     rows.push(("contains, absent", measure(count, || all(&absent))));
     let other: F = fill(&names(count, count / 2));
     let common = || {
@@ -182,15 +182,15 @@ fn times<F: Form>(count: usize) -> Vec<(&'static str, u64)> {
 }
 
 fn main() {
-    let asked = std::env::args().find_map(|word| word.parse().ok());
-    let count = asked.unwrap_or(MEMBERS_DEFAULT);
+    let requested = std::env::args().find_map(|word| word.parse().ok());
+    let count = requested.unwrap_or(MEMBERS_DEFAULT);
     let text = |tenths: u64| format!("{}.{}", tenths / 10, tenths % 10);
     writeln!(stdout(), "{count} members of 19 bytes").expect("stdout");
     for ((what, pages), (_, entries)) in
         times::<PagedSet>(count).into_iter().zip(times::<Entries>(count))
     {
         let (pages, entries) = (text(pages), text(entries));
-        writeln!(stdout(), "{what:<34} {pages:>8} ns   before {entries:>8} ns").expect("stdout");
+        writeln!(stdout(), "{what:<34} {pages:>8} ns   baseline {entries:>8} ns").expect("stdout");
     }
     let mut set = PagedSet::default();
     let (mut least, mut most) = (u64::MAX, 0);
@@ -208,7 +208,7 @@ fn main() {
     );
     writeln!(
         stdout(),
-        "bytes each: {pages} (on the way to twice as many: {} to {}), before {entries}",
+        "bytes each: {pages} (while doubling: {} to {}), baseline {entries}",
         text(least),
         text(most)
     )

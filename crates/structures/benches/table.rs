@@ -1,7 +1,7 @@
-//! Measures the table: `cargo bench -p structures --bench table [-- KEYS]` (default 1,000,000).
+//! Benchmarks the table: `cargo bench -p structures --bench table [-- KEYS]` (default 1,000,000).
 //!
-//! Keys are 16 bytes and values 64, drawn with a fixed seed. Nanoseconds per operation are medians of
-//! five passes in random key order; the twin is `HashMap<Box<[u8]>, Box<[u8]>>` with the same hash.
+//! Keys are 16 bytes long and values 64, shuffled with a fixed seed. Results are nanoseconds per operation, the median
+//! of 5 passes in random key order. The baseline is `HashMap<Box<[u8]>, Box<[u8]>>` with the same hash.
 
 mod timing;
 
@@ -10,14 +10,14 @@ use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::hint::black_box;
 use std::io::{Write, stdout};
-use structures::{Entry, Fetched, NewValue, Table, ValueRef};
+use structures::{Entry, NewValue, PrefetchStage, Table, ValueRef};
 use timing::{Fold, hash, measure, shuffle};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const KEYS_DEFAULT: usize = 1_000_000;
-/// Keys in one prefetch window.
+/// The number of keys per prefetch batch.
 const WINDOW: usize = 64;
 const SHARDS: usize = 1024;
 const VALUE: [u8; 64] = [b'v'; 64];
@@ -44,8 +44,8 @@ fn last_byte(entry: &Entry<u8>) -> u8 {
     }
 }
 
-/// Finds every key, but the choice of the next depends on what was found: no two searches overlap, as
-/// in a server that does something else between them.
+/// Looks up every key. Each lookup depends on the result of the previous one, so lookups cannot overlap, as in a server
+/// that does other work between them.
 fn chase(keys: &[Key], find: impl Fn(&Key) -> u8) {
     let mut index = 0;
     while index < keys.len() {
@@ -76,15 +76,12 @@ fn times(count: usize) {
     shuffle(&mut present, &mut random);
     let find = |key: &Key| table.find(hash(key), key).map_or(0, last_byte);
     show("find, present", measure(count, || present.iter().for_each(|k| _ = black_box(find(k)))));
-    show(
-        "find, present, each waiting for the one before",
-        measure(count, || chase(&present, find)),
-    );
+    show("find, present, dependent lookups", measure(count, || chase(&present, find)));
     show("find, absent", measure(count, || absent.iter().for_each(|k| _ = black_box(find(k)))));
     let windows = || {
         for window in present.chunks(WINDOW) {
             let hashes: Vec<u64> = window.iter().map(|key| hash(key)).collect();
-            for fetched in [Fetched::Nothing, Fetched::Bucket] {
+            for fetched in [PrefetchStage::Nothing, PrefetchStage::Bucket] {
                 let next = hashes.iter().filter_map(|&hash| table.next_lines(hash, fetched));
                 next.for_each(|(lines, _)| lines.prefetch());
             }
@@ -93,17 +90,17 @@ fn times(count: usize) {
             }
         }
     };
-    show("find, present, windows of 64 prefetched", measure(count, windows));
+    show("find, present, batches of 64 prefetched", measure(count, windows));
     let set = || {
         for key in &present {
-            let found = table.find_mut(hash(key), key).expect("it is present");
+            let found = table.find_mut(hash(key), key).expect("the key is present");
             found.set_value(NewValue::Bytes(&VALUE));
         }
     };
     show("find_mut and set_value in place", measure(count, set));
     let replace = || {
         for key in &present {
-            let gone = table.remove(hash(key), key).expect("it is present");
+            let gone = table.remove(hash(key), key).expect("the key is present");
             table.insert_unique(hash(key), gone, &hash);
         }
     };
@@ -121,10 +118,10 @@ fn times(count: usize) {
     };
     show("scan, per entry", measure(count, scan));
     drop(table);
-    twin(&mut present, &absent, &mut random);
+    baseline(&mut present, &absent, &mut random);
 }
 
-fn twin(present: &mut [Key], absent: &[Key], random: &mut Random) {
+fn baseline(present: &mut [Key], absent: &[Key], random: &mut Random) {
     let count = present.len();
     let fill = |present: &[Key]| {
         let mut map: HashMap<Box<[u8]>, Box<[u8]>, BuildHasherDefault<Fold>> = HashMap::default();
@@ -133,17 +130,17 @@ fn twin(present: &mut [Key], absent: &[Key], random: &mut Random) {
         }
         map
     };
-    show("twin: insert", measure(count, || fill(present)));
+    show("baseline: insert", measure(count, || fill(present)));
     let map = fill(present);
     shuffle(present, random);
     let find = |key: &Key| map.get(&key[..]).map_or(0, |value| value[63]);
     show(
-        "twin: find, present",
+        "baseline: find, present",
         measure(count, || present.iter().for_each(|k| _ = black_box(find(k)))),
     );
-    show("twin: find, present, each waiting", measure(count, || chase(present, find)));
+    show("baseline: find, present, dependent lookups", measure(count, || chase(present, find)));
     show(
-        "twin: find, absent",
+        "baseline: find, absent",
         measure(count, || absent.iter().for_each(|k| _ = black_box(find(k)))),
     );
 }
@@ -152,7 +149,7 @@ fn memory(count: usize, shards: usize) {
     let mut tables: Vec<Table<u8>> = (0..shards).map(|_| Table::new()).collect();
     let (mut least, mut most) = (u64::MAX, 0);
     for (number, key) in keys(count, 0).iter().enumerate() {
-        // Another hash for the shard, as the slot is.
+        // Choose the shard with an independent hash, as the slot does.
         let shard =
             usize::try_from(hash(&hash(key).to_le_bytes()) >> 32).expect("32 bits") % shards;
         tables[shard].insert(hash(key), entry(key), &hash);
@@ -166,7 +163,7 @@ fn memory(count: usize, shards: usize) {
     let bytes = |hundredths: u64| format!("{}.{:02}", hundredths / 100, hundredths % 100);
     writeln!(
         stdout(),
-        "table bytes per key, {count} keys in {shards:>4} tables: {} (on the way from half: {} to {}); \
+        "table bytes per key, {count} keys in {shards:>4} tables: {} (while growing from 50%: {} to {}); \
          entries: {} each",
         bytes(own as u64 * 100 / count as u64),
         bytes(least),

@@ -1,36 +1,36 @@
-//! A bucket and its overflow: where the words of a table stand.
+//! A bucket and its overflow nodes, which store the words of a table.
 //!
 //! ```text
 //!  word            63..48 slot tag | 47..0 address
 //!  0               an empty slot
 //!  1..=FFFD        an entry, tagged with 16 bits of its hash
-//!  FFFE            an entry that somebody put there through `&mut Entry`: its hash is not known
+//!  FFFE            an entry assigned through `&mut Entry`, whose hash is unknown
 //!  FFFF            a link to an overflow node; bits 0..4 of the address hold capacity / 2
 //!
 //!  bucket  [w0 w1 w2 w3 w4 w5 w6 w7]                      64 bytes, one cache line
 //!  longer  [w0 w1 w2 w3 w4 w5 w6 link] -> [w7 w8]         overflow of 2, 4, 6 or 8 words
 //! ```
 //! Invariants:
-//! 1. Every node but the last of a chain has capacity 8, holds seven entries and a link in the last
-//!    slot. Nothing but slot 7 ever holds a link.
-//! 2. In the last node the entries stand first. An overflow node has at least two, and its capacity is
-//!    their number rounded up to even.
+//! 1. Every node of a chain except the last has capacity 8, and holds 7 entries and a link in the last slot. Only slot
+//!    7 can hold a link.
+//! 2. In the last node, the entries come first. An overflow node has at least 2 entries, and its capacity is their
+//!    number rounded up to an even number.
 //! 3. Overflow nodes are 16-aligned allocations of 8 x capacity bytes, owned by their link.
 //!
-//! The order of entries means nothing.
+//! The order of entries is arbitrary.
 
 use crate::Mover;
 use crate::entry::{TAG_SHIFT, UNKNOWN_TAG, slot_tag, untagged, with_tag};
-use crate::prefetch::{Fetched, Lines, prefetch};
+use crate::prefetch::{Lines, PrefetchStage, prefetch};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::ptr;
 
 /// An entry pointer or a link, with its slot tag.
 pub(crate) type Word = *mut u8;
 
-/// Slots of a bucket.
+/// The number of slots per bucket.
 pub(crate) const SLOTS: usize = 8;
-/// Entries in a bucket or node that has a link.
+/// The number of entries in a bucket or node that has a link.
 const LINKED_ENTRIES: usize = SLOTS - 1;
 /// Overflow nodes grow and shrink by this many slots: the 16 bytes of a size class.
 const NODE_STEP: usize = 2;
@@ -38,8 +38,8 @@ const NODE_STEP: usize = 2;
 const LINK_TAG: u16 = 0xFFFF;
 const NODE_ALIGN: usize = 16;
 
-/// A chain of slots, borrowed from a table in the sense of a raw pointer: whoever makes one promises
-/// that the bucket lives, and is reached by nobody else, until the last use.
+/// A chain of slots, borrowed from a table like a raw pointer. Its creator guarantees that the bucket stays valid, and
+/// is not accessed by other code, until the last use.
 #[derive(Clone, Copy)]
 pub(crate) struct Chain {
     bucket: *mut Word,
@@ -51,24 +51,24 @@ struct Node {
     capacity: usize,
 }
 
-/// The slot tag for a hash: its top 16 bits, kept clear of the three tags with a meaning.
+/// Returns the slot tag for a hash: its top 16 bits, clamped to avoid the 3 reserved tags.
 #[inline]
 pub(crate) fn tag_of(hash: u64) -> u16 {
     u16::try_from(hash >> TAG_SHIFT).expect("sixteen bits are left").clamp(1, UNKNOWN_TAG - 1)
 }
 
 impl Chain {
-    /// The chain that begins with `bucket`.
+    /// Returns the chain that starts at `bucket`.
     ///
     /// # Safety
-    /// `bucket` points to [`SLOTS`] words that keep the invariants above, until the last use of the
-    /// chain and of the slots it gave out; no other thread changes them meanwhile.
+    /// `bucket` must point to [`SLOTS`] words that satisfy the module's invariants until the last use of the chain and
+    /// of the slots that it returned. No other thread may modify them in that time.
     #[inline]
     pub(crate) unsafe fn new(bucket: *mut Word) -> Chain {
         Chain { bucket }
     }
 
-    /// The slot with this tag (or an unknown one) whose word `is_match`.
+    /// Returns the first slot that has `tag` or the unknown tag and whose word satisfies `is_match`.
     #[inline]
     pub(crate) fn find(
         self,
@@ -90,20 +90,20 @@ impl Chain {
         }
     }
 
-    /// What a search for `tag` will look at behind the bucket: the first two lines of an entry, which hold header, key and
-    /// what small value there is; or else the overflow.
+    /// Returns the cache lines that a search for `tag` reads after the bucket. These are the first 2 lines of a
+    /// candidate entry (header, key and a small value), or the overflow node if the bucket has no candidate.
     #[inline]
-    pub(crate) fn lines_behind_bucket(self, tag: u16) -> Option<(Lines, Fetched)> {
+    pub(crate) fn lines_after_bucket(self, tag: u16) -> Option<(Lines, PrefetchStage)> {
         let candidates = bucket_candidates(self.bucket, tag);
         if candidates == 0 {
-            return Some((Lines::one(self.first().next()?.slots), Fetched::Overflow));
+            return Some((Lines::one(self.first().next()?.slots), PrefetchStage::Overflow));
         }
         Some(entry_lines(self.first().slot(candidates.trailing_zeros() as usize)))
     }
 
-    /// The entry that a search for `tag` will look at first, wherever it stands.
+    /// Returns the cache lines of the first candidate entry for `tag`, in any node of the chain.
     #[inline]
-    pub(crate) fn lines_behind_overflow(self, tag: u16) -> Option<(Lines, Fetched)> {
+    pub(crate) fn lines_after_overflow(self, tag: u16) -> Option<(Lines, PrefetchStage)> {
         self.find(tag, |_| true).map(entry_lines)
     }
 
@@ -119,7 +119,7 @@ impl Chain {
         }
     }
 
-    /// Prefetches header, key and what small value there is of every entry.
+    /// Prefetches the header, the key and the start of the value of every entry.
     pub(crate) fn prefetch_values(self) {
         self.for_each(|slot| entry_lines(slot).0.prefetch());
     }
@@ -146,7 +146,7 @@ impl Chain {
         }
     }
 
-    /// The number of entries.
+    /// Returns the number of entries.
     pub(crate) fn len(self) -> usize {
         let mut node = self.first();
         let mut len = 0;
@@ -157,7 +157,7 @@ impl Chain {
         len + node.filled()
     }
 
-    /// The slot of entry number `index`, which is below `len`.
+    /// Returns the slot of the entry at `index`, which must be less than `len`.
     pub(crate) fn slot(self, mut index: usize) -> *mut Word {
         let mut node = self.first();
         while let Some(next) = node.next() {
@@ -170,7 +170,7 @@ impl Chain {
         node.slot(index)
     }
 
-    /// Adds an entry's word; counts the overflow bytes it took.
+    /// Appends the word of an entry, and adds any allocated bytes to `overflow_bytes`.
     pub(crate) fn push(self, word: Word, overflow_bytes: &mut usize) {
         let mut parent = ptr::null_mut();
         let mut node = self.first();
@@ -196,8 +196,8 @@ impl Chain {
         }
     }
 
-    /// Takes the word out of `slot`, which is one of this chain's entries; the last entry fills the hole.
-    /// Every slot given out before is stale afterwards, but those before `slot` keep their numbers.
+    /// Removes the word from `slot`, which must hold an entry of this chain, and moves the last entry into the hole.
+    /// Invalidates all slot pointers, but the entries before `slot` keep their indexes.
     pub(crate) fn remove(self, slot: *mut Word, overflow_bytes: &mut usize) -> Word {
         let mut parent = ptr::null_mut();
         let mut node = self.first();
@@ -221,17 +221,17 @@ impl Chain {
         removed
     }
 
-    /// Takes the last entry's word.
+    /// Removes and returns the word of the last entry.
     pub(crate) fn pop(self, overflow_bytes: &mut usize) -> Option<Word> {
         let last = self.len().checked_sub(1)?;
         Some(self.remove(self.slot(last), overflow_bytes))
     }
 
-    /// Moves overflow nodes where `mover` wants them. Slots given out before are stale afterwards.
+    /// Relocates the overflow nodes that `mover` selects. Invalidates all slot pointers.
     pub(crate) fn relocate_nodes(self, mover: &mut Mover) {
         let mut node = self.first();
         while let Some(next) = node.next() {
-            // SAFETY: 1. A node is an allocation of its own (invariant 3).
+            // SAFETY: 1. A node is a separate allocation (invariant 3).
             let wanted = unsafe { mover.wants(next.slots.cast()) };
             let moved = if wanted { next.copied() } else { next };
             if wanted {
@@ -270,7 +270,7 @@ impl Node {
         with_tag(word.map_addr(|address| address | (self.capacity / NODE_STEP)), LINK_TAG)
     }
 
-    /// The number of entries of a node without link.
+    /// Returns the number of entries in a node that has no link.
     fn filled(self) -> usize {
         (0..self.capacity)
             .rev()
@@ -296,7 +296,7 @@ impl Node {
         Node::checked(slots, capacity)
     }
 
-    /// The node moved to another capacity, not zero; added slots are not initialised.
+    /// Reallocates the node with a different, nonzero capacity. Added slots are uninitialized.
     fn resized(self, capacity: usize) -> Node {
         let layout = Node::layout(self.capacity);
         // SAFETY: 1. The node was allocated with this layout (invariant 3). 2. The new size is not zero.
@@ -304,7 +304,7 @@ impl Node {
         Node::checked(slots, capacity)
     }
 
-    /// Another node with the same words.
+    /// Returns a newly allocated copy of the node.
     fn copied(self) -> Node {
         let fresh = Node::allocate(self.capacity);
         // SAFETY: 1. Both nodes have `capacity` slots and are distinct.
@@ -316,34 +316,34 @@ impl Node {
         if slots.is_null() {
             handle_alloc_error(Node::layout(capacity));
         }
-        assert_eq!(slots.addr() >> TAG_SHIFT, 0, "the allocator gave an address over 48 bits");
+        assert_eq!(slots.addr() >> TAG_SHIFT, 0, "the allocator returned an address over 48 bits");
         Node { slots: slots.cast(), capacity }
     }
 
     fn free(self) {
-        // SAFETY: 1. The node was allocated with this layout, and its link is gone.
+        // SAFETY: 1. The node was allocated with this layout, and its link has been removed.
         unsafe { dealloc(self.slots.cast(), Node::layout(self.capacity)) }
     }
 }
 
 #[inline]
-fn entry_lines(slot: *mut Word) -> (Lines, Fetched) {
-    (Lines::two(untagged(read(slot))), Fetched::All)
+fn entry_lines(slot: *mut Word) -> (Lines, PrefetchStage) {
+    (Lines::two(untagged(read(slot))), PrefetchStage::All)
 }
 
 #[inline]
 fn read(slot: *mut Word) -> Word {
-    // SAFETY: 1. Slots come from `Node::slot`: they lie in a live node and are initialised.
+    // SAFETY: 1. Slots come from `Node::slot`, so they are in a live node and are initialized.
     unsafe { slot.read() }
 }
 
 #[inline]
 fn write(slot: *mut Word, word: Word) {
-    // SAFETY: 1. Slots come from `Node::slot`: they lie in a live node that nobody else reaches.
+    // SAFETY: 1. Slots come from `Node::slot`, so they are in a live node that no other code accesses.
     unsafe { slot.write(word) }
 }
 
-/// Bit `i` is set if slot `i` of a bucket has this tag or an unknown one.
+/// Returns a mask in which bit `i` is set if slot `i` of the bucket has `tag` or the unknown tag.
 #[inline]
 #[cfg(target_arch = "x86_64")]
 fn bucket_candidates(bucket: *mut Word, tag: u16) -> u32 {
@@ -370,7 +370,7 @@ fn bucket_candidates(bucket: *mut Word, tag: u16) -> u32 {
     }
 }
 
-/// Bit `i` is set if slot `i` of a bucket has this tag or an unknown one.
+/// Returns a mask in which bit `i` is set if slot `i` of the bucket has `tag` or the unknown tag.
 #[inline]
 #[cfg(not(target_arch = "x86_64"))]
 fn bucket_candidates(bucket: *mut Word, tag: u16) -> u32 {

@@ -10,8 +10,8 @@
 //!
 //! Invariants:
 //! 1. The pointer owns an allocation of `size_class(value offset + value_len)` bytes, 8-aligned.
-//! 2. Key and value bytes are initialised; `Int` and `Boxed` values have a `value_len` of 8.
-//! 3. With the encoding `Boxed` the value is a pointer from `Box<B>::into_raw` that nobody else owns.
+//! 2. Key and value bytes are initialized; `Int` and `Boxed` values have a `value_len` of 8.
+//! 3. With the encoding `Boxed` the value is a pointer from `Box<B>::into_raw` that has no other owner.
 //! 4. The high 16 bits of the pointer are the slot tag of the table (`chain` module), never part of
 //!    the address: allocations have 48-bit addresses, which `pointer` asserts.
 
@@ -36,9 +36,9 @@ use std::slice;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use value::{BOXED, BYTES, ENCODING_MASK, INT};
 
-/// The longest key: a byte less than 4 GB.
+/// The maximum key length: 4 GB minus 1 byte.
 pub const KEY_BYTES_MAX: usize = u32::MAX as usize;
-/// The longest inline value: a byte less than 4 GB.
+/// The maximum length of an inline value: 4 GB minus 1 byte.
 pub const VALUE_BYTES_MAX: usize = u32::MAX as usize;
 
 const HEADER_BYTES: usize = size_of::<Header>();
@@ -57,24 +57,24 @@ struct Header {
     value_len: u32,
 }
 
-/// An owning pointer to a key and its value: 8 bytes, as is `Option<Entry<B>>`.
+/// An owning pointer to a key and its value. Both `Entry<B>` and `Option<Entry<B>>` are 8 bytes.
 #[repr(transparent)]
 pub struct Entry<B> {
     pointer: NonNull<u8>,
     owns: PhantomData<Box<B>>,
 }
 
-// SAFETY: 1. An entry owns its allocation and its `B` alone (invariants 1 and 3), so sending it sends
-// only a `B`. 2. Nothing in it is bound to a thread.
+// SAFETY: 1. An entry is the sole owner of its allocation and its `B` (invariants 1 and 3), so sending it sends only a
+// `B`. 2. It contains no thread-bound state.
 unsafe impl<B: Send> Send for Entry<B> {}
-// SAFETY: 1. Through `&Entry` one reaches `&B`, bytes that do not change, and two atomics.
+// SAFETY: 1. `&Entry` exposes only `&B`, immutable bytes and two atomics.
 unsafe impl<B: Sync> Sync for Entry<B> {}
 
 impl<B> Entry<B> {
-    /// An entry with its own copy of `key`; epoch, access clock and type tag are zero.
+    /// Creates an entry with a copy of `key`. The epoch, access clock and type tag are zero.
     ///
     /// # Panics
-    /// If the key or the value is longer than the limit: callers check before.
+    /// Panics if the key or the value exceeds its length limit. Callers must check this first.
     pub fn new(key: &[u8], value: NewValue<'_, B>, expire_at: Option<Millis>) -> Entry<B> {
         let flags = value.encoding() | if expire_at.is_some() { HAS_EXPIRY } else { 0 };
         let mut entry = Entry::with_key(key, value.stored_len(), flags);
@@ -85,19 +85,19 @@ impl<B> Entry<B> {
         entry
     }
 
-    /// The key.
+    /// Returns the key.
     #[inline]
     pub fn key(&self) -> &[u8] {
-        // SAFETY: 1. `key_len` initialised bytes stand at the key offset (invariants 1 and 2). 2. They
-        // change only through `&mut self`.
+        // SAFETY: 1. There are `key_len` initialized bytes at the key offset (invariants 1 and 2). 2. They change only
+        // through `&mut self`.
         unsafe { slice::from_raw_parts(self.base().add(self.key_offset()), self.key_len()) }
     }
 
-    /// The value.
+    /// Returns the value.
     #[inline]
     pub fn value(&self) -> ValueRef<'_, B> {
         let at = self.value_pointer();
-        // SAFETY: 1. The value's bytes are initialised and of the encoding's type (invariants 2, 3).
+        // SAFETY: 1. The value's bytes are initialized and of the encoding's type (invariants 2, 3).
         // 2. They change only through `&mut self`, so the borrows may last as long as `&self`.
         unsafe {
             match self.encoding() {
@@ -108,12 +108,12 @@ impl<B> Entry<B> {
         }
     }
 
-    /// The value, for a change that keeps its encoding and length.
+    /// Returns the value for a modification that preserves its encoding and length.
     #[inline]
     pub fn value_mut(&mut self) -> ValueMut<'_, B> {
         let at = self.value_pointer();
-        // SAFETY: 1. and 2. as in `value`. 3. `&mut self` makes the borrow unique: we own the box alone
-        // (invariant 3).
+        // SAFETY: 1. and 2. as in `value`. 3. `&mut self` makes the borrow unique, because the entry is the sole owner
+        // of the box (invariant 3).
         unsafe {
             match self.encoding() {
                 INT => ValueMut::Int(at.cast::<i64>().read_unaligned()),
@@ -123,11 +123,11 @@ impl<B> Entry<B> {
         }
     }
 
-    /// Replaces the value and keeps everything else; gives back a boxed value that was there. Works in
-    /// place if the size class stays the same.
+    /// Replaces the value and preserves all other fields. Returns the old value if it was boxed. Works in place if the
+    /// size class does not change.
     ///
     /// # Panics
-    /// If the value is longer than [`VALUE_BYTES_MAX`].
+    /// Panics if the value is longer than [`VALUE_BYTES_MAX`].
     pub fn set_value(&mut self, value: NewValue<'_, B>) -> Option<Box<B>> {
         let length = checked_len(value.stored_len(), VALUE_BYTES_MAX);
         let old = self.take_boxed();
@@ -149,15 +149,15 @@ impl<B> Entry<B> {
         old
     }
 
-    /// Takes a boxed value out and leaves the number zero in its place; `None` for other values.
+    /// Takes a boxed value and replaces it with the integer 0. Returns `None` for other values.
     pub fn take_boxed(&mut self) -> Option<Box<B>> {
         if self.encoding() != BOXED {
             return None;
         }
         let at = self.value_pointer();
         self.set_state_bits(ENCODING_MASK, INT);
-        // SAFETY: 1. The value was a pointer from `Box::into_raw` that we alone own (invariant 3). 2. The
-        // encoding is `Int` now, so nobody reads it as a box again; `value_len` is 8 for both.
+        // SAFETY: 1. The value was a pointer from `Box::into_raw` owned only by this entry (invariant 3). 2. The
+        // encoding is now `Int`, so it is never read as a box again; `value_len` is 8 for both.
         unsafe {
             let boxed = at.cast::<*mut B>().read_unaligned();
             at.cast::<i64>().write_unaligned(0);
@@ -165,10 +165,10 @@ impl<B> Entry<B> {
         }
     }
 
-    /// Makes a value of bytes `length` long, cutting it or adding zeros. Amortized O(bytes added).
+    /// Resizes a byte value to `length`, truncating it or padding it with zeros. Amortized O(bytes added).
     ///
     /// # Panics
-    /// If the value is not bytes, or `length` is over [`VALUE_BYTES_MAX`].
+    /// Panics if the value is not bytes, or if `length` exceeds [`VALUE_BYTES_MAX`].
     pub fn resize_bytes(&mut self, length: usize) {
         let old_len = self.value_len();
         self.resize_uninitialised(length);
@@ -178,22 +178,22 @@ impl<B> Entry<B> {
         }
     }
 
-    /// Adds `tail` to a value of bytes. Amortized O(`tail`).
+    /// Appends `tail` to a byte value. Amortized O(`tail`).
     ///
     /// # Panics
-    /// If the value is not bytes, or would be longer than [`VALUE_BYTES_MAX`].
+    /// Panics if the value is not bytes, or would be longer than [`VALUE_BYTES_MAX`].
     pub fn append_bytes(&mut self, tail: &[u8]) {
         let old_len = self.value_len();
         self.resize_uninitialised(old_len + tail.len());
-        // SAFETY: 1. The allocation holds `old_len + tail.len()` bytes of value. 2. `tail` cannot lie
-        // in it, since we hold `&mut self`.
+        // SAFETY: 1. The allocation holds `old_len + tail.len()` bytes of value. 2. `tail` cannot overlap it, because
+        // of `&mut self`.
         unsafe {
             let at = self.value_pointer().add(old_len);
             ptr::copy_nonoverlapping(tail.as_ptr(), at, tail.len());
         }
     }
 
-    /// When the key expires (Unix clock), if it does.
+    /// Returns the expiry of the key as a Unix time, if it has one.
     #[inline]
     pub fn expire_at(&self) -> Option<Millis> {
         if !self.has_expiry() {
@@ -213,7 +213,7 @@ impl<B> Entry<B> {
         }
     }
 
-    /// The snapshot epoch in which the entry was last saved or written.
+    /// Returns the snapshot epoch in which the entry was last saved or written.
     #[inline]
     pub fn epoch(&self) -> u32 {
         self.header().epoch.load(Relaxed)
@@ -225,20 +225,20 @@ impl<B> Entry<B> {
         self.header().epoch.store(epoch, Relaxed);
     }
 
-    /// The access clock: 24 bits whose meaning (LRU or LFU) is the caller's.
+    /// Returns the 24-bit access clock. The caller defines its meaning (LRU or LFU).
     #[inline]
     pub fn access(&self) -> u32 {
         self.state() & ACCESS_MASK
     }
 
-    /// Sets the access clock to the low 24 bits of `access`. Two threads may do so at once: one wins.
+    /// Sets the access clock to the low 24 bits of `access`. If two threads race, one of the values is stored.
     #[inline]
     pub fn set_access(&self, access: u32) {
         let state = (self.state() & !ACCESS_MASK) | (access & ACCESS_MASK);
         self.header().state.store(state, Relaxed);
     }
 
-    /// The type tag, 0 to 15; its meaning is the caller's.
+    /// Returns the type tag, 0 to 15. The caller defines its meaning.
     #[inline]
     pub fn tag(&self) -> u8 {
         ((self.state() & TAG_MASK) >> TYPE_SHIFT).to_le_bytes()[0]
@@ -247,30 +247,30 @@ impl<B> Entry<B> {
     /// Sets the type tag.
     ///
     /// # Panics
-    /// If `tag` is above 15.
+    /// Panics if `tag` is above 15.
     pub fn set_tag(&mut self, tag: u8) {
         assert!(tag < 16, "a type tag has four bits");
         self.set_state_bits(TAG_MASK, u32::from(tag) << TYPE_SHIFT);
     }
 
-    /// Bytes of the one allocation, rounded as the allocator does. A boxed value counts its own.
+    /// Returns the size of the allocation, rounded up to the allocator's size class. Excludes a boxed value.
     #[inline]
     pub fn allocated_bytes(&self) -> usize {
         size_class(self.value_offset() + self.value_len())
     }
 
-    /// The same entry under another key.
+    /// Returns this entry under a new key.
     ///
     /// # Panics
-    /// If the key is longer than [`KEY_BYTES_MAX`].
+    /// Panics if the key is longer than [`KEY_BYTES_MAX`].
     pub fn renamed(mut self, key: &[u8]) -> Entry<B> {
         let mut fresh = Entry::with_key(key, self.value_len(), self.state());
         fresh.set_epoch(self.epoch());
         if let Some(at) = self.expire_at() {
             fresh.write_expiry(at);
         }
-        // SAFETY: 1. Both values are `value_len` bytes long and apart. 2. A box is owned by `fresh` from
-        // here on: `self` forgets it in the next statement.
+        // SAFETY: 1. Both values are `value_len` bytes long and do not overlap. 2. Ownership of a box moves to `fresh`:
+        // `self` forgets it in the next statement.
         unsafe {
             ptr::copy_nonoverlapping(self.value_pointer(), fresh.value_pointer(), self.value_len());
         }
@@ -280,10 +280,11 @@ impl<B> Entry<B> {
 }
 
 impl<B: Clone> Entry<B> {
-    /// A copy under `key`, with value, type tag, expiry and access clock. O(N) in the value.
+    /// Returns a copy under `key` with the same value, type tag, expiry and access clock. O(N) in the size of the
+    /// value.
     ///
     /// # Panics
-    /// If the key is longer than [`KEY_BYTES_MAX`].
+    /// Panics if the key is longer than [`KEY_BYTES_MAX`].
     pub fn copied(&self, key: &[u8]) -> Entry<B> {
         let value = match self.value() {
             ValueRef::Int(number) => NewValue::Int(number),
@@ -297,35 +298,35 @@ impl<B: Clone> Entry<B> {
     }
 }
 
-/// What the table needs.
+/// Methods used by the table.
 impl<B> Entry<B> {
-    /// The pointer, which stays the entry's own.
+    /// Returns the pointer without transferring ownership.
     #[inline]
     pub(crate) fn word(&self) -> NonNull<u8> {
         self.pointer
     }
 
-    /// Gives up the pointer, tagged for a slot. O(1).
+    /// Converts the entry into an owning pointer, tagged for a slot. O(1).
     #[inline]
     pub(crate) fn into_word(self, slot_tag: u16) -> *mut u8 {
         with_tag(ManuallyDrop::new(self).pointer.as_ptr(), slot_tag)
     }
 
-    /// Takes a pointer back out of a slot.
+    /// Reconstructs an entry from the pointer in a slot.
     ///
     /// # Safety
-    /// `word` comes from [`Entry::into_word`] of the same `B` and its owner forgets it.
+    /// `word` must come from [`Entry::into_word`] with the same `B`, and its previous owner must forget it.
     #[inline]
     pub(crate) unsafe fn from_word(word: *mut u8) -> Entry<B> {
         let word = with_tag(word, UNKNOWN_TAG);
-        // SAFETY: 1. The word has a non-zero tag. 2. The caller hands over the ownership.
+        // SAFETY: 1. The word has a nonzero tag. 2. The caller transfers ownership.
         Entry { pointer: unsafe { NonNull::new_unchecked(word) }, owns: PhantomData }
     }
 }
 
 impl<B> Entry<B> {
-    /// An allocation with header and key, but neither expiry nor value, for which it has room: the
-    /// caller writes them before the entry can be read or dropped.
+    /// Allocates an entry and initializes its header and key. The caller must write the expiry and the value before the
+    /// entry is read or dropped.
     fn with_key(key: &[u8], value_len: usize, state: u32) -> Entry<B> {
         let header = Header {
             epoch: AtomicU32::new(0),
@@ -359,7 +360,7 @@ impl<B> Entry<B> {
 
     #[inline]
     fn header(&self) -> &Header {
-        // SAFETY: 1. A header stands at the start, aligned (invariant 1). 2. Its plain fields change only
+        // SAFETY: 1. The allocation starts with an aligned header (invariant 1). 2. Its non-atomic fields change only
         // through `&mut self`.
         unsafe { &*self.base().cast::<Header>() }
     }
@@ -411,23 +412,23 @@ impl<B> Entry<B> {
 
     #[inline]
     fn value_pointer(&self) -> *mut u8 {
-        // SAFETY: 1. The offset lies in the allocation or at its end (invariant 1).
+        // SAFETY: 1. The offset is within the allocation or at its end (invariant 1).
         unsafe { self.base().add(self.value_offset()) }
     }
 
     fn write_expiry(&mut self, at: Millis) {
         debug_assert!(self.has_expiry());
-        // SAFETY: 1. With the flag the allocation has room for an aligned word behind the header.
+        // SAFETY: 1. If the flag is set, the allocation has space for an aligned word after the header.
         unsafe { self.base().add(HEADER_BYTES).cast::<u64>().write(at.0) }
     }
 
-    /// Writes a value whose length and encoding the header has already; the old one is forgotten.
+    /// Writes a value whose length and encoding are already in the header. Does not drop the old value.
     fn write_value(&mut self, value: NewValue<'_, B>) {
         debug_assert_eq!(self.value_len(), value.stored_len());
         debug_assert_eq!(self.encoding(), value.encoding());
         let at = self.value_pointer();
-        // SAFETY: 1. The allocation holds `stored_len` bytes at the value offset. 2. Bytes to be copied
-        // cannot lie in it, since we hold `&mut self`.
+        // SAFETY: 1. The allocation holds `stored_len` bytes at the value offset. 2. The source bytes cannot overlap
+        // it, because of `&mut self`.
         unsafe {
             match value {
                 NewValue::Int(number) => at.cast::<i64>().write_unaligned(number),
@@ -441,7 +442,7 @@ impl<B> Entry<B> {
         }
     }
 
-    /// Changes the length of a value of bytes; the caller writes the bytes that were added.
+    /// Changes the length of a byte value. The caller must initialize the added bytes.
     fn resize_uninitialised(&mut self, length: usize) {
         assert_eq!(self.encoding(), BYTES, "only bytes have a length to change");
         let stored = checked_len(length, VALUE_BYTES_MAX);
@@ -456,19 +457,19 @@ impl<B> Entry<B> {
         self.header_mut().value_len = stored;
     }
 
-    /// Makes (or closes) the gap for the expiry word, which the caller writes.
+    /// Opens or closes the gap for the expiry word. The caller writes the word.
     fn move_tail(&mut self, to_expiry: bool) {
         let (from, tail_len) = (self.key_offset(), self.key_len() + self.value_len());
         let to = if to_expiry { HEADER_BYTES + EXPIRY_BYTES } else { HEADER_BYTES };
         let (old_size, new_size) = (self.allocated_bytes(), size_class(to + tail_len));
         let base = self.base();
         if old_size == new_size {
-            // SAFETY: 1. Both ranges lie in the allocation, for its size is the class of either.
+            // SAFETY: 1. Both ranges are within the allocation, because both layouts have the same size class.
             unsafe { ptr::copy(base.add(from), base.add(to), tail_len) }
         } else {
             let fresh = allocate(new_size);
-            // SAFETY: 1. Each range lies in its allocation, and the allocations are distinct. 2. The old
-            // one has the layout it was allocated with and is not used again.
+            // SAFETY: 1. Each range is within its allocation, and the allocations are distinct. 2. The old one has the
+            // layout it was allocated with and is not used again.
             unsafe {
                 ptr::copy_nonoverlapping(base, fresh.as_ptr(), HEADER_BYTES);
                 ptr::copy_nonoverlapping(base.add(from), fresh.as_ptr().add(to), tail_len);
@@ -483,7 +484,7 @@ impl<B> Entry<B> {
 impl<B> Drop for Entry<B> {
     fn drop(&mut self) {
         let boxed = self.take_boxed();
-        // SAFETY: 1. The allocation has this layout (invariant 1) and nobody uses it after a drop.
+        // SAFETY: 1. The allocation has this layout (invariant 1) and is not used after the drop.
         unsafe { dealloc(self.base(), layout(self.allocated_bytes())) }
         drop(boxed);
     }

@@ -1,5 +1,4 @@
-//! The keyed hash of keys, fields and members: seeded at start, so that nobody outside can aim them at
-//! one bucket.
+//! The keyed hash function for keys, fields and members. It is seeded at startup to prevent hash flooding.
 
 use crate::KeyHasher;
 use std::hash::{BuildHasher, Hasher};
@@ -7,12 +6,12 @@ use std::sync::LazyLock;
 
 static STATE: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
 
-/// The process's hash of bytes, as tables take it.
+/// The process-wide hash function that tables use.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyHash;
 
 impl KeyHash {
-    /// The hash of `key`. About 3 ns for 16 bytes.
+    /// Returns the hash of `key`. About 3 ns for 16 bytes.
     #[inline]
     pub fn of(key: &[u8]) -> u64 {
         let mut hasher = STATE.build_hasher();

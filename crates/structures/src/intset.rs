@@ -1,20 +1,19 @@
-//! An intset: the members of a set that are all integers, sorted, in one run of bytes.
+//! An intset: a set of integers, stored in sorted order in one contiguous buffer.
 //!
 //! ```text
 //! bytes per member: u32 (2, 4 or 8)   members: u32   member*   everything little-endian
 //! ```
 //!
-//! A member too wide for the others makes all of them wider; they never become narrower again, as in
-//! stock, whose bytes these are. [`Intset`] and [`IntsetBuf`] trust their bytes;
-//! [`Intset::validate`] is the door for foreign ones.
+//! Adding a member that needs more bytes widens all members, and they are never narrowed again. The format and this
+//! behavior match Redis. [`Intset`] and [`IntsetBuf`] trust their bytes; use [`Intset::validate`] for untrusted input.
 //!
-//! Source: sets dumped by stock 7.0.15.
+//! Source: sets dumped by Redis 7.0.15.
 
 #![deny(unsafe_code)]
 
 use crate::Mover;
 
-/// The bytes before the first member.
+/// The length of the header, in bytes.
 const HEADER_LEN: usize = 8;
 
 /// A view of an intset.
@@ -22,14 +21,14 @@ const HEADER_LEN: usize = 8;
 pub struct Intset<'a>(&'a [u8]);
 
 impl<'a> Intset<'a> {
-    /// Views bytes that are known to be an intset.
+    /// Creates a view of bytes that are known to be a valid intset.
     pub fn of(bytes: &'a [u8]) -> Intset<'a> {
         debug_assert!(bytes.len() >= HEADER_LEN);
         Intset(bytes)
     }
 
-    /// Views foreign bytes if they are an intset: of the right length, ascending, no member twice.
-    /// O(n), never panics.
+    /// Creates a view of untrusted bytes if they are a valid intset: correct length, ascending order and no duplicates.
+    /// O(n); never panics.
     pub fn validate(bytes: &'a [u8]) -> Option<Intset<'a>> {
         let width = u32::from_le_bytes(*bytes.first_chunk()?);
         let count = u32::from_le_bytes(*bytes.get(4..)?.first_chunk()?);
@@ -42,45 +41,45 @@ impl<'a> Intset<'a> {
         view.iter().is_sorted_by(|a, b| a < b).then_some(view)
     }
 
-    /// The bytes.
+    /// Returns the bytes.
     pub fn as_bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn len(self) -> usize {
         (self.0.len() - HEADER_LEN) / self.width()
     }
 
-    /// Whether there are no members.
+    /// Returns whether there are no members.
     pub fn is_empty(self) -> bool {
         self.0.len() == HEADER_LEN
     }
 
-    /// The member number `index` in ascending order.
+    /// Returns the member at `index` in ascending order.
     pub fn get(self, index: usize) -> Option<i64> {
         (index < self.len()).then(|| self.at(index))
     }
 
-    /// The least member.
+    /// Returns the smallest member.
     pub fn first(self) -> Option<i64> {
         self.get(0)
     }
 
-    /// The greatest member.
+    /// Returns the largest member.
     pub fn last(self) -> Option<i64> {
         self.get(self.len().checked_sub(1)?)
     }
 
-    /// Whether `value` is a member. O(log n).
+    /// Returns whether `value` is a member. O(log n).
     pub fn contains(self, value: i64) -> bool {
         self.find(value).is_ok()
     }
 
-    /// The number of the member `value`, or the one it would have, as an error. O(log n).
+    /// Returns the index of `value`. O(log n).
     ///
     /// # Errors
-    /// Where `value` would have to be inserted.
+    /// Returns the insertion index if `value` is not a member.
     pub fn find(self, value: i64) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len());
         while low < high {
@@ -94,7 +93,7 @@ impl<'a> Intset<'a> {
         Err(low)
     }
 
-    /// The members, ascending.
+    /// Iterates over the members in ascending order.
     pub fn iter(
         self,
     ) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator + Clone + use<'a> {
@@ -112,7 +111,7 @@ impl<'a> Intset<'a> {
     }
 }
 
-/// The integer in 2, 4 or 8 bytes.
+/// Decodes an integer of 2, 4 or 8 bytes.
 fn member(bytes: &[u8]) -> i64 {
     match *bytes {
         [a, b] => i16::from_le_bytes([a, b]).into(),
@@ -121,7 +120,7 @@ fn member(bytes: &[u8]) -> i64 {
     }
 }
 
-/// The bytes that `value` needs.
+/// Returns the number of bytes needed to store `value`.
 fn width_of(value: i64) -> usize {
     if i16::try_from(value).is_ok() {
         2
@@ -132,7 +131,7 @@ fn width_of(value: i64) -> usize {
     }
 }
 
-/// An intset of its own.
+/// An owned intset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IntsetBuf(Vec<u8>);
 
@@ -143,48 +142,48 @@ impl Default for IntsetBuf {
 }
 
 impl IntsetBuf {
-    /// Moves its bytes where `mover` wants them.
+    /// Relocates the buffer if `mover` selects it.
     pub fn relocate(&mut self, mover: &mut Mover) {
         mover.vec(&mut self.0);
     }
 
-    /// An intset without members.
+    /// Creates an empty intset.
     pub fn new() -> IntsetBuf {
         IntsetBuf(vec![2, 0, 0, 0, 0, 0, 0, 0])
     }
 
-    /// Takes bytes that are known to be an intset.
+    /// Wraps bytes that are known to be a valid intset.
     pub fn from_trusted(bytes: Vec<u8>) -> IntsetBuf {
         debug_assert!(bytes.len() >= HEADER_LEN);
         IntsetBuf(bytes)
     }
 
-    /// The bytes.
+    /// Returns the bytes.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
-    /// The bytes.
+    /// Returns the bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Views it.
+    /// Returns a borrowed view.
     pub fn view(&self) -> Intset<'_> {
         Intset::of(&self.0)
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.view().len()
     }
 
-    /// Whether there are no members.
+    /// Returns whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.view().is_empty()
     }
 
-    /// Adds a member; gives whether it is new. O(log n) and one move.
+    /// Adds a member and returns whether it is new. O(log n) plus one memory move.
     pub fn insert(&mut self, value: i64) -> bool {
         let Err(index) = self.view().find(value) else { return false };
         let width = width_of(value);
@@ -200,7 +199,7 @@ impl IntsetBuf {
         true
     }
 
-    /// Removes a member; gives whether it was there. O(log n) and one move.
+    /// Removes a member and returns whether it was present. O(log n) plus one memory move.
     pub fn remove(&mut self, value: i64) -> bool {
         let Ok(index) = self.view().find(value) else { return false };
         let width = self.view().width();
@@ -210,7 +209,7 @@ impl IntsetBuf {
         true
     }
 
-    /// Writes all members with `width` bytes.
+    /// Re-encodes all members with `width` bytes.
     fn widen(&mut self, width: usize) {
         let view = self.view();
         let mut bytes = Vec::with_capacity(HEADER_LEN + (view.len() + 1) * width);

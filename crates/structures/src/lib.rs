@@ -1,13 +1,12 @@
-//! The two containers of the keyspace: [`Entry`], one allocation holding a key and its value, and
-//! [`Table`], an incrementally growing hash table of entries. Beside them the packed forms of small
-//! collections, [`listpack`] and [`intset`], and their compression, [`lzf`], which are safe code; and the
-//! form of large sets, [`PagedSet`]. A [`Mover`] moves what they own to better places in memory.
+//! The two containers of the keyspace: [`Entry`], one allocation that holds a key and its value, and [`Table`], an
+//! incrementally resized hash table of entries. The crate also has the compact encodings of small collections
+//! ([`listpack`] and [`intset`]) and their compression ([`lzf`]), all in safe code, and the encoding of large sets
+//! ([`PagedSet`]). A [`Mover`] defragments their allocations.
 //!
-//! This is one of the few places where `unsafe` is allowed: every block names its premises, the
-//! tests compare with safe twins from `std`, and nothing unsafe is visible from outside. The layouts
-//! and invariants are drawn in `README.md`.
+//! This is one of the few crates in which `unsafe` is allowed. Every block lists its assumptions, the tests compare
+//! with safe equivalents from `std`, and the public API is safe. `README.md` describes the layouts and invariants.
 
-#![allow(unsafe_code, reason = "thin pointers and tagged slots; the premises stand at every block")]
+#![allow(unsafe_code, reason = "thin pointers and tagged slots; every block lists its assumptions")]
 
 mod chain;
 mod entry;
@@ -27,9 +26,9 @@ pub use entry::{Entry, KEY_BYTES_MAX, NewValue, VALUE_BYTES_MAX, ValueMut, Value
 pub use hashing::KeyHash;
 pub use mover::{Hints, Mover};
 pub use paged_set::{Member, PageIter, PageWatch, PagedIter, PagedSet};
-pub use prefetch::{Fetched, Lines};
+pub use prefetch::{Lines, PrefetchStage};
 pub use size_class::size_class;
-pub use sorted::{MemberHash, Sorted, SortedIter};
+pub use sorted::{MemberHash, SortedIndex, SortedIter};
 pub use table::{Iter, KeyHasher, Table};
 
 #[cfg(not(target_pointer_width = "64"))]

@@ -1,50 +1,49 @@
-//! The arithmetic of linear hashing: which bucket a hash belongs to while buckets are added one by one,
-//! and cursors that survive it.
+//! The arithmetic of linear hashing: mapping hashes to buckets while buckets are added one at a time, and cursors that
+//! remain valid across resizing.
 //!
-//! With `n` buckets and `2^k` the largest power of two in `n`, bucket `h mod 2^(k+1)` holds hash `h` if
-//! it exists, else bucket `h mod 2^k`. Growth splits bucket `n - 2^k` into itself and `n`; shrinking
+//! With `n` buckets, let `2^k` be the largest power of two not above `n`. Hash `h` belongs to bucket `h mod 2^(k+1)` if
+//! that exists, and otherwise to bucket `h mod 2^k`. Growth splits bucket `n - 2^k` into itself and `n`; shrinking
 //! merges the last bucket back.
 //!
-//! A cursor is a bucket number whose bits count from the top: the set of hashes behind it is an interval
-//! of bit-reversed hashes, `[0, reversed(cursor))`, whatever the number of buckets. Each call visits the
-//! bucket of the cursor, which holds all hashes that agree with it in the bucket's own bits (a bucket
-//! that is not split yet has one bit less), and moves to the end of that interval. So what is in the
-//! table from the first call to the last is visited; it is visited again only where shrinking merged
-//! a visited bucket with others.
+//! A cursor is a bucket number that is incremented in bit-reversed order. The hashes visited so far form the interval
+//! `[0, reversed(cursor))` of bit-reversed hashes, regardless of the number of buckets. Each call visits the cursor's
+//! bucket, which holds all hashes that match the cursor in the bucket's index bits (a bucket that is not split yet uses
+//! one bit fewer), and advances to the end of that interval. An entry that is present from the first call to the last
+//! is therefore visited. It is visited again only if shrinking merged a visited bucket with others.
 //!
-//! Sources: W. Litwin, "Linear Hashing: A New Tool for File and Table Addressing", VLDB 1980; Redis
-//! documentation, SCAN, "Scan guarantees".
+//! Sources: W. Litwin, "Linear Hashing: A New Tool for File and Table Addressing", VLDB 1980; Redis documentation,
+//! SCAN, "Scan guarantees".
 
-/// The mask for so many buckets: the next power of two, less one; zero if there are none.
+/// Returns the mask for a bucket count: the next power of two minus 1, or zero if there are no buckets.
 #[inline]
 pub(crate) const fn mask_for(buckets: usize) -> usize {
     buckets.next_power_of_two() - 1
 }
 
-/// The bucket of `hash` among `buckets`, of which there is at least one; `mask` is theirs.
+/// Returns the bucket of `hash`. `buckets` must be at least 1, and `mask` must be its mask.
 #[inline]
 pub(crate) const fn bucket_of(hash: u64, buckets: usize, mask: usize) -> usize {
-    // A 64-bit platform (asserted in `lib.rs`): nothing is cut off.
+    // The platform is 64-bit (asserted in `lib.rs`), so the cast does not truncate.
     #[allow(clippy::cast_possible_truncation, reason = "usize has 64 bits here")]
     let bucket = hash as usize & mask;
     if bucket < buckets { bucket } else { bucket & (mask >> 1) }
 }
 
-/// The bucket that bucket number `last`, which is not the first, is split off from and merged into.
+/// Returns the bucket that bucket `last` is split from and merged into. `last` must not be 0.
 #[inline]
 pub(crate) const fn parent_of(last: usize) -> usize {
     last - (1 << last.ilog2())
 }
 
-/// Whether `bucket`, one of `buckets`, is a half: it has been split or was split off since their number
-/// was last a power of two, and so uses one bit more than the others.
+/// Returns whether `bucket` has taken part in a split since `buckets` was last a power of two, and therefore uses one
+/// more hash bit than the other buckets.
 #[inline]
 pub(crate) const fn is_half(bucket: usize, buckets: usize) -> bool {
     let low = 1 << buckets.ilog2();
     bucket >= low || bucket < buckets - low
 }
 
-/// The cursor behind `cursor`, which visited `bucket`, one of `buckets`; zero at the end.
+/// Returns the cursor that follows `cursor`, which visited `bucket`, or zero at the end.
 pub(crate) const fn next_cursor(cursor: u64, bucket: usize, buckets: usize) -> u64 {
     let low = 1 << buckets.ilog2();
     let mask: usize = if is_half(bucket, buckets) { 2 * low - 1 } else { low - 1 };

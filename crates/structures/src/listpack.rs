@@ -1,26 +1,27 @@
-//! A listpack: strings and integers one behind the other in one run of bytes, walked both ways.
+//! A listpack: a sequence of strings and integers in one contiguous buffer, traversable in both directions.
 //!
 //! ```text
-//! pack      total bytes: u32  elements: u16 (0xffff: count them)  element*  0xff
-//! element   head body back
-//! head      0vvvvvvv                         the integer v, 0..=127
+//! listpack  total bytes: u32  elements: u16 (0xffff: unknown)  element*  0xff
+//! element   header body backlen
+//! header    0vvvvvvv                         the integer v, 0..=127
 //!           10llllll                         l bytes
 //!           110vvvvv vvvvvvvv                a signed integer of 13 bits, high bits first
 //!           1110llll llllllll                l bytes, l < 4096, high bits first
 //!           11110000 u32                     that many bytes
 //!           11110001 i16, 11110010 i24, 11110011 i32, 11110100 i64
-//! back      the length of head and body in groups of 7 bits, the highest first; all but the first
-//!           have their high bit set, so that it is read backwards
+//! backlen   the length of header and body in groups of 7 bits, the highest first; all groups but the
+//!           first have their high bit set, so that the length can be read backwards
 //! ```
 //!
-//! All but the bit fields is little-endian. Bytes are those stock writes, so packs go to snapshots and
-//! replicas as they are. Elements that spell an `i64` canonically are kept as integers. An element is
-//! named by the offset of its head; an edit moves what is behind it once and keeps offsets before it.
+//! Everything except the bit fields is little-endian. The format is identical to that of Redis, so listpacks are
+//! written to snapshots and sent to replicas unchanged. Elements that are the canonical form of an `i64` are stored as
+//! integers. An element is identified by the offset of its header. An edit moves the following bytes once and does not
+//! change earlier offsets.
 //!
-//! [`Listpack`] and [`ListpackBuf`] trust their bytes: with other bytes they may give wrong elements
-//! or panic, never more. [`Listpack::validate`] is the door for foreign bytes.
+//! [`Listpack`] and [`ListpackBuf`] trust their bytes: invalid bytes can cause wrong elements or a panic, but nothing
+//! worse. Use [`Listpack::validate`] for untrusted input.
 //!
-//! Source: the listpack specification (antirez/listpack, `listpack.md`); packs written by stock 7.0.15.
+//! Source: the listpack specification (antirez/listpack, `listpack.md`); listpacks written by Redis 7.0.15.
 
 #![deny(unsafe_code)]
 
@@ -34,41 +35,41 @@ pub use iter::Iter;
 
 use element::{back_len, decode, read_back};
 
-/// The bytes before the first element.
+/// The length of the listpack header, in bytes.
 const HEADER_LEN: usize = 6;
 
-/// The byte behind the last element.
+/// The terminator that follows the last element.
 const END: u8 = 0xff;
 
-/// What the header says if the elements must be counted.
+/// The element count in the header when the elements must be counted by traversal.
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-/// The pack without elements.
+/// The empty listpack.
 const EMPTY: [u8; HEADER_LEN + 1] = [7, 0, 0, 0, 0, 0, END];
 
-/// A view of a pack.
+/// A view of a listpack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listpack<'a>(&'a [u8]);
 
 impl<'a> Listpack<'a> {
-    /// Views bytes that are known to be a pack.
+    /// Creates a view of bytes that are known to be a valid listpack.
     pub fn of(bytes: &'a [u8]) -> Listpack<'a> {
         debug_assert!(bytes.len() > HEADER_LEN && bytes.last() == Some(&END));
         Listpack(bytes)
     }
 
-    /// Views foreign bytes if they are a pack: every element within bounds and with the right length
-    /// behind it, and as many as the header says. O(bytes), never panics.
+    /// Creates a view of untrusted bytes if they are a valid listpack: every element is within bounds and has the
+    /// correct backlen, and the count matches the header. O(bytes); never panics.
     pub fn validate(bytes: &'a [u8]) -> Option<Listpack<'a>> {
         let total = u32::from_le_bytes(*bytes.first_chunk()?);
-        let said = u16::from_le_bytes(*bytes.get(4..)?.first_chunk()?);
+        let stored_count = u16::from_le_bytes(*bytes.get(4..)?.first_chunk()?);
         let end = bytes.len().checked_sub(1).filter(|&end| end >= HEADER_LEN)?;
         if usize::try_from(total).ok()? != bytes.len() || bytes.last() != Some(&END) {
             return None;
         }
         let (mut at, mut count) = (HEADER_LEN, 0_usize);
         while at < end {
-            // Nearly all elements have a head of one byte and a length behind them of one.
+            // Fast path: nearly all elements have a 1-byte header and a 1-byte backlen.
             if let Some(len) = element::short_len(*bytes.get(at)?) {
                 let next = at + len + 1;
                 if next > end || usize::from(*bytes.get(next - 1)?) != len {
@@ -78,76 +79,76 @@ impl<'a> Listpack<'a> {
                 count += 1;
                 continue;
             }
-            let (_, len) = element::decode_foreign(bytes.get(at..end)?)?;
+            let (_, len) = element::decode_checked(bytes.get(at..end)?)?;
             let back_at = at.checked_add(len)?;
             let next = back_at.checked_add(back_len(len))?;
-            if bytes.get(back_at..next.min(end))? != element::Back::of(len).as_slice() {
+            if bytes.get(back_at..next.min(end))? != element::Backlen::of(len).as_slice() {
                 return None;
             }
             at = next;
             count += 1;
         }
-        let counted = said == COUNT_UNKNOWN || usize::from(said) == count;
+        let counted = stored_count == COUNT_UNKNOWN || usize::from(stored_count) == count;
         (at == end && counted).then_some(Listpack(bytes))
     }
 
-    /// The bytes.
+    /// Returns the bytes.
     pub fn as_bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// The number of elements. O(1) up to 65,534, else O(n).
+    /// Returns the number of elements. O(1) up to 65,534, else O(n).
     pub fn len(self) -> usize {
-        match self.said() {
+        match self.stored_count() {
             COUNT_UNKNOWN => self.iter().count(),
-            said => usize::from(said),
+            stored_count => usize::from(stored_count),
         }
     }
 
-    /// Whether there are no elements. O(1).
+    /// Returns whether there are no elements. O(1).
     pub fn is_empty(self) -> bool {
         self.end() == HEADER_LEN
     }
 
-    /// The elements in order; from both ends.
+    /// Returns a double-ended iterator over the elements.
     pub fn iter(self) -> Iter<'a> {
         Iter::new(self.0, HEADER_LEN, self.end())
     }
 
-    /// The elements from the one at `at` on.
+    /// Iterates over the elements, starting at offset `at`.
     pub fn iter_from(self, at: usize) -> Iter<'a> {
         Iter::new(self.0, at, self.end())
     }
 
-    /// Where the first element is.
+    /// Returns the offset of the first element.
     pub fn first(self) -> Option<usize> {
         (!self.is_empty()).then_some(HEADER_LEN)
     }
 
-    /// Where the last element is.
+    /// Returns the offset of the last element.
     pub fn last(self) -> Option<usize> {
         self.before(self.end())
     }
 
-    /// Where the element behind the one at `at` is.
+    /// Returns the offset of the element after the one at `at`.
     pub fn next(self, at: usize) -> Option<usize> {
-        let next = self.behind(at);
+        let next = self.next_offset(at);
         (next < self.end()).then_some(next)
     }
 
-    /// Where the element before the one at `at` is.
+    /// Returns the offset of the element before the one at `at`.
     pub fn previous(self, at: usize) -> Option<usize> {
         self.before(at)
     }
 
-    /// Where the element number `index` is; negative numbers count from the end, the last being -1.
-    /// O(n), walking from the nearer end.
+    /// Returns the offset of the element at `index`. Negative indexes count from the end, where -1 is the last element.
+    /// O(n), traversing from the nearer end.
     pub fn index(self, index: isize) -> Option<usize> {
-        let (said, distance) = (self.said(), index.unsigned_abs());
+        let (stored_count, distance) = (self.stored_count(), index.unsigned_abs());
         let (mut forward, mut steps) =
             (index >= 0, if index >= 0 { distance } else { distance - 1 });
-        if said != COUNT_UNKNOWN {
-            let count = usize::from(said);
+        if stored_count != COUNT_UNKNOWN {
+            let count = usize::from(stored_count);
             if steps >= count {
                 return None;
             }
@@ -162,13 +163,13 @@ impl<'a> Listpack<'a> {
         Some(at)
     }
 
-    /// The element at `at`.
+    /// Returns the element at `at`.
     pub fn get(self, at: usize) -> Item<'a> {
         decode(self.0, at).0
     }
 
-    /// Where the first element is that spells `wanted`, looking from `from` (the beginning if `None`)
-    /// on and passing over `skip` elements after each one compared. O(n).
+    /// Returns the offset of the first element equal to `wanted`. Starts at `from` (the beginning if `None`) and skips
+    /// `skip` elements after each comparison. O(n).
     pub fn find(self, from: Option<usize>, wanted: &[u8], skip: usize) -> Option<usize> {
         let end = self.end();
         let mut at = from.unwrap_or(HEADER_LEN);
@@ -185,30 +186,30 @@ impl<'a> Listpack<'a> {
             at += len + back_len(len);
             for _ in 0..skip {
                 if at < end {
-                    at = self.behind(at);
+                    at = self.next_offset(at);
                 }
             }
         }
         None
     }
 
-    /// What the header says of the number of elements.
-    fn said(self) -> u16 {
+    /// Returns the element count stored in the header.
+    fn stored_count(self) -> u16 {
         u16::from_le_bytes([self.0[4], self.0[5]])
     }
 
-    /// Where the end mark is.
+    /// Returns the offset of the terminator.
     fn end(self) -> usize {
         self.0.len() - 1
     }
 
-    /// Where the element at `at` ends.
-    fn behind(self, at: usize) -> usize {
+    /// Returns the end offset of the element at `at`.
+    fn next_offset(self, at: usize) -> usize {
         let len = element::len_at(self.0, at);
         at + len + back_len(len)
     }
 
-    /// Where the element is that ends at `at`.
+    /// Returns the offset of the element that ends at `at`.
     fn before(self, at: usize) -> Option<usize> {
         (at > HEADER_LEN).then(|| {
             let len = read_back(self.0, at);

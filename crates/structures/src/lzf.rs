@@ -1,44 +1,44 @@
-//! LZF, the compression of long strings in snapshots.
+//! LZF, the compression format for long strings in snapshots.
 //!
 //! ```text
-//! 000lllll  l+1 bytes                     these bytes
+//! 000lllll  l+1 bytes                     literal bytes
 //! lllooooo  oooooooo                      l+2 bytes from o+1 bytes back, 1 <= l <= 6
 //! 111ooooo  llllllll  oooooooo            l+9 bytes from o+1 bytes back
 //! ```
 //!
-//! A copy may overlap what it makes: that is how runs are written. One copy makes at most 264 bytes
-//! of 3, which bounds what a hostile input of a given length can become ([`EXPANSION_MAX`]).
+//! A back-reference may overlap its own output, which is how runs are encoded. A 3-byte back-reference produces at most
+//! 264 bytes, which bounds the expansion of malicious input ([`EXPANSION_MAX`]).
 //!
-//! Source: the format as liblzf's documentation gives it; strings in files written by stock 7.0.15.
+//! Source: the format description in liblzf's documentation; strings in files written by Redis 7.0.15.
 
-/// The longest copy.
+/// The maximum length of a back-reference.
 const COPY_LEN_MAX: usize = 264;
 
-/// The farthest copy.
+/// The maximum distance of a back-reference.
 const DISTANCE_MAX: usize = 8192;
 
-/// The longest run of bytes behind one control byte.
+/// The maximum number of literal bytes after one control byte.
 const LITERAL_LEN_MAX: usize = 32;
 
-/// No input becomes more than this many times its length.
+/// The maximum ratio of decompressed to compressed length.
 pub const EXPANSION_MAX: usize = COPY_LEN_MAX / 3;
 
-/// The bits of a hash of three bytes. With fewer, places that could be copied from are forgotten too early.
+/// The width of the hash of 3 bytes. With fewer bits, match candidates are evicted too early.
 const HASH_BITS: u32 = 15;
 
-/// Behind 2^7 bytes without a copy every second place is looked at, behind twice as many every third, and so on:
-/// what has long not shrunk is noise.
-const PATIENCE_BITS: u32 = 7;
+/// After 2^7 bytes without a match, only every second position is checked; after twice as many, every third; and so on.
+/// Data that has not matched for long is probably incompressible.
+const SKIP_BITS: u32 = 7;
 
-/// For each hash the number of the place at which it was met last.
-type Places = [u32; 1 << HASH_BITS];
+/// Maps each hash to the position at which it was last seen.
+type Positions = [u32; 1 << HASH_BITS];
 
-/// Compresses one input after another. Keeps its 128 KB of memory between them, uncleared: places
-/// are numbered on from one input to the next, so those of earlier inputs are known to be stale.
+/// A reusable compressor. Its 128 KB hash table is not cleared between inputs: position numbers continue from one input
+/// to the next, so stale positions are recognizable.
 #[derive(Clone, Debug)]
 pub struct Compressor {
-    /// Empty until there is something to compress.
-    places: Vec<u32>,
+    /// The hash table, allocated on first use.
+    positions: Vec<u32>,
     base: u32,
 }
 
@@ -49,39 +49,45 @@ impl Default for Compressor {
 }
 
 impl Compressor {
-    /// A compressor.
+    /// Creates a compressor.
     pub fn new() -> Compressor {
-        Compressor { places: Vec::new(), base: 1 }
+        Compressor { positions: Vec::new(), base: 1 }
     }
 
-    /// Appends the packed form of `input` to `out` if it takes at most `packed_len_max` bytes. Gives
-    /// its length, or `None`, `out` being as it was. O(input).
+    /// Appends the compressed form of `input` to `out` and returns its length. Returns `None` and leaves `out`
+    /// unchanged if that length would exceed `compressed_len_max`. O(input).
     pub fn compress(
         &mut self,
         input: &[u8],
-        packed_len_max: usize,
+        compressed_len_max: usize,
         out: &mut Vec<u8>,
     ) -> Option<usize> {
         let input_len = u32::try_from(input.len()).ok()?;
         if self.base.checked_add(input_len).is_none() {
-            self.places.fill(0);
+            self.positions.fill(0);
             self.base = 1;
         }
-        self.places.resize(1 << HASH_BITS, 0);
-        let places = self.places.first_chunk_mut()?;
+        self.positions.resize(1 << HASH_BITS, 0);
+        let positions = self.positions.first_chunk_mut()?;
         let begin = out.len();
-        let packed = pack(places, self.base, input, begin.saturating_add(packed_len_max), out);
+        let compressed = compress_into(
+            positions,
+            self.base,
+            input,
+            begin.saturating_add(compressed_len_max),
+            out,
+        );
         self.base = self.base.saturating_add(input_len);
-        if packed.is_none() {
+        if compressed.is_none() {
             out.truncate(begin);
         }
-        packed.map(|()| out.len() - begin)
+        compressed.map(|()| out.len() - begin)
     }
 }
 
-/// Packs `input`, whose first place has the number `base`. `None` if `out` becomes longer than it may.
-fn pack(
-    places: &mut Places,
+/// Compresses `input`, whose first byte has position `base`. Returns `None` if `out` exceeds `out_len_max`.
+fn compress_into(
+    positions: &mut Positions,
     base: u32,
     input: &[u8],
     out_len_max: usize,
@@ -91,15 +97,15 @@ fn pack(
     let (mut at, mut literal) = (0, 0);
     while let Some(here) = word(input, at) {
         let number = number_of(at);
-        let distance = number.wrapping_sub(note(places, here, number)) as usize;
-        // Three of the four bytes have to be alike.
+        let distance = number.wrapping_sub(note(positions, here, number)) as usize;
+        // The first 3 of the 4 bytes must match.
         let is_copy = distance <= at.min(DISTANCE_MAX)
             && word(input, at - distance).is_some_and(|earlier| (earlier ^ here) << 8 == 0);
         if !is_copy {
-            at += 1 + ((at - literal) >> PATIENCE_BITS);
+            at += 1 + ((at - literal) >> SKIP_BITS);
             continue;
         }
-        let len = len_alike(input.get(at - distance..)?, input.get(at..)?);
+        let len = match_len(input.get(at - distance..)?, input.get(at..)?);
         push_literals(input.get(literal..)?, at - literal, out);
         push_copy(distance, len, out);
         if out.len() > out_len_max {
@@ -107,10 +113,10 @@ fn pack(
         }
         at += len;
         literal = at;
-        // The last places of a copy are the likeliest to be met again.
+        // The last positions of a match are the most likely to match again.
         for inside in [at - 2, at - 1] {
             if let Some(word) = word(input, inside) {
-                note(places, word, number_of(inside));
+                note(positions, word, number_of(inside));
             }
         }
     }
@@ -122,18 +128,18 @@ fn word(input: &[u8], at: usize) -> Option<u32> {
     input.get(at..)?.first_chunk().copied().map(u32::from_le_bytes)
 }
 
-/// Remembers that the first three bytes of `word` are at the place of that number, and gives the number of the
-/// place they, or others of the same hash, were at before.
-fn note(places: &mut Places, word: u32, number: u32) -> u32 {
+/// Records that the first 3 bytes of `word` occur at position `number`. Returns the previous position with the same
+/// hash.
+fn note(positions: &mut Positions, word: u32, number: u32) -> u32 {
     let hash = (word << 8).wrapping_mul(0x9E37_79B1) >> (32 - HASH_BITS);
-    match places.get_mut(hash as usize) {
-        Some(place) => std::mem::replace(place, number),
+    match positions.get_mut(hash as usize) {
+        Some(target) => std::mem::replace(target, number),
         None => 0,
     }
 }
 
-/// How many bytes `earlier` and what stands behind it, `here`, begin with alike, up to the longest copy.
-fn len_alike(earlier: &[u8], here: &[u8]) -> usize {
+/// Returns the length of the common prefix of `earlier` and `here`, up to the maximum length of a back-reference.
+fn match_len(earlier: &[u8], here: &[u8]) -> usize {
     let here = here.get(..COPY_LEN_MAX).unwrap_or(here);
     let eight = |bytes: &[u8], at| bytes.get(at..)?.first_chunk().copied().map(u64::from_le_bytes);
     let mut alike = 0;
@@ -147,9 +153,9 @@ fn len_alike(earlier: &[u8], here: &[u8]) -> usize {
     alike + rest.take_while(|(one, other)| one == other).count()
 }
 
-/// Appends the first `len` bytes of `rest` as they are.
+/// Appends the first `len` bytes of `rest` as literals.
 fn push_literals(rest: &[u8], len: usize, out: &mut Vec<u8>) {
-    // Most runs are short, and copying a fixed number of bytes takes less time than copying just those.
+    // Most runs are short, and a fixed-size copy is faster than a variable-size one.
     if let (1..=LITERAL_LEN_MAX, Some(more)) = (len, rest.first_chunk::<LITERAL_LEN_MAX>()) {
         out.push(u8::try_from(len - 1).unwrap_or(0));
         let end = out.len() + len;
@@ -163,7 +169,7 @@ fn push_literals(rest: &[u8], len: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// `1 <= distance <= DISTANCE_MAX`, `3 <= len <= COPY_LEN_MAX`.
+/// Appends a back-reference. Requires `1 <= distance <= DISTANCE_MAX` and `3 <= len <= COPY_LEN_MAX`.
 fn push_copy(distance: usize, len: usize, out: &mut Vec<u8>) {
     let [high, low] = u16::try_from(distance - 1).unwrap_or(0).to_be_bytes();
     if let short @ 0..7 = u8::try_from(len - 2).unwrap_or(u8::MAX) {
@@ -174,32 +180,32 @@ fn push_copy(distance: usize, len: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Why packed bytes cannot be unpacked.
+/// A decompression error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LzfError {
     /// The input ends within an element.
-    #[error("packed string ends early")]
+    #[error("LZF-compressed string is truncated")]
     Truncated,
-    /// A copy reaches to before the beginning.
-    #[error("packed string copies from before its beginning")]
+    /// A back-reference points before the start of the output.
+    #[error("LZF-compressed string has a back-reference before its start")]
     BadDistance,
-    /// The result has not the length it should have.
-    #[error("packed string has another length than it says")]
+    /// The output does not have the declared length.
+    #[error("LZF-compressed string does not match its declared length")]
     BadLength,
 }
 
-/// Unpacks `packed` into exactly `len` bytes.
+/// Decompresses `compressed` into exactly `len` bytes.
 ///
-/// Allocates `len` bytes at once, but only if `packed` is long enough to become that many.
+/// Allocates `len` bytes up front, but only if `compressed` is long enough to expand to that size.
 ///
 /// # Errors
-/// [`LzfError`] if `packed` is damaged or becomes another length.
-pub fn decompress(packed: &[u8], len: usize) -> Result<Vec<u8>, LzfError> {
-    if len > packed.len().saturating_mul(EXPANSION_MAX) {
+/// Returns [`LzfError`] if `compressed` is corrupt or decompresses to a different length.
+pub fn decompress(compressed: &[u8], len: usize) -> Result<Vec<u8>, LzfError> {
+    if len > compressed.len().saturating_mul(EXPANSION_MAX) {
         return Err(LzfError::BadLength);
     }
     let mut out = Vec::with_capacity(len);
-    let mut rest = packed;
+    let mut rest = compressed;
     while let Some((&control, after)) = rest.split_first() {
         let left = len - out.len();
         if usize::from(control) < LITERAL_LEN_MAX {
@@ -228,7 +234,7 @@ pub fn decompress(packed: &[u8], len: usize) -> Result<Vec<u8>, LzfError> {
     if out.len() == len { Ok(out) } else { Err(LzfError::BadLength) }
 }
 
-/// Appends `len` bytes from `from` on, which may reach into what is being appended.
+/// Appends `len` bytes starting at `from`. The source may overlap the appended bytes.
 fn copy_within(out: &mut Vec<u8>, from: usize, len: usize) {
     let mut left = len;
     while left > 0 {

@@ -1,12 +1,11 @@
-//! Moving allocations to better places, so that the pages they leave can be given back.
+//! Defragmentation: relocates allocations so that the pages they occupied can be released.
 //!
-//! The allocator keeps small allocations of one size together in slabs of a few pages. When most of a
-//! slab has been freed, what is left in it keeps the whole slab. A [`Mover`] asks the allocator of each
-//! allocation that it is shown whether it lies in such a slab ([`Hints`]); if so it allocates anew, which
-//! the allocator does in fuller slabs, copies, and frees the old one. What lies behind an allocation
-//! never changes by that, only where it is.
+//! The allocator groups small allocations of one size in slabs of a few pages. A mostly empty slab is pinned by its
+//! remaining allocations. For each allocation, a [`Mover`] queries the allocator whether it is in such a slab
+//! ([`Hints`]). If so, it makes a new allocation, which the allocator places in a fuller slab, copies the contents and
+//! frees the old one. Only the address changes, never the contents.
 //!
-//! Each container has a method `relocate` or `relocate_some` that shows its allocations to a mover.
+//! Each container has a `relocate` or `relocate_some` method that passes its allocations to a mover.
 
 mod hints;
 
@@ -16,38 +15,38 @@ use std::collections::VecDeque;
 use std::mem::{self, MaybeUninit};
 use std::ptr;
 
-/// Moves what should be moved, and counts.
+/// Relocates allocations in sparse slabs and counts them.
 #[derive(Clone, Debug)]
 pub struct Mover {
-    /// Nothing: everything is moved.
+    /// If `None`, every allocation is moved.
     hints: Option<Hints>,
-    /// How many allocations were moved.
+    /// The number of allocations that were moved.
     pub moved: u64,
-    /// How many were looked at and left where they are.
+    /// The number of allocations that were checked but not moved.
     pub kept: u64,
 }
 
 impl Mover {
-    /// A mover of what the allocator says should be moved, for this thread. The thread is without a
-    /// cache of the allocator from here on: from that it would be given the places that it left last.
+    /// Creates a mover for this thread that follows the allocator's hints. Permanently disables the thread's allocator
+    /// cache, which would hand out the regions that were just freed.
     pub fn new(hints: Hints) -> Mover {
         hints::drop_cache();
         Mover { hints: Some(hints), moved: 0, kept: 0 }
     }
 
-    /// A mover of everything: for tests.
+    /// Creates a mover that moves every allocation, for tests.
     pub fn of_all() -> Mover {
         Mover { hints: None, moved: 0, kept: 0 }
     }
 
-    /// Whether the allocation at `at` is to be moved, which the caller then does. Counts it.
+    /// Returns whether the caller should move the allocation at `at`, and counts the decision.
     ///
     /// # Safety
-    /// `at` was given out by the global allocator and is not freed.
+    /// `at` must point into a live allocation of the global allocator.
     #[inline]
     pub(crate) unsafe fn wants(&mut self, at: *const u8) -> bool {
         let wanted = match &self.hints {
-            // SAFETY: 1. The caller's promise is the same.
+            // SAFETY: 1. This function has the same precondition.
             Some(hints) => unsafe { hints.is_sparse(at) },
             None => true,
         };
@@ -56,10 +55,10 @@ impl Mover {
         wanted
     }
 
-    /// Moves the elements of a vector, whose capacity stays.
+    /// Relocates the buffer of a vector, preserving its capacity.
     pub fn vec<T>(&mut self, vec: &mut Vec<T>) {
         let owns = vec.capacity() > 0 && size_of::<T>() > 0;
-        // SAFETY: 1. With a capacity in bytes the pointer is that of an allocation.
+        // SAFETY: 1. A vector with a nonzero capacity in bytes points to an allocation.
         if owns && unsafe { self.wants(vec.as_ptr().cast()) } {
             let mut fresh = Vec::with_capacity(vec.capacity());
             fresh.append(vec);
@@ -67,12 +66,12 @@ impl Mover {
         }
     }
 
-    /// Moves the elements of a ring, whose capacity stays.
+    /// Relocates the buffer of a deque, preserving its capacity.
     pub fn ring<T>(&mut self, ring: &mut VecDeque<T>) {
         let first = ring.as_slices().0;
         let owns = !first.is_empty() && size_of::<T>() > 0;
-        // SAFETY: 1. An element lies in the ring's allocation, and the allocator knows an allocation by
-        // any place in it.
+        // SAFETY: 1. The element is in the deque's allocation, and the allocator identifies an allocation by any
+        // address within it.
         if owns && unsafe { self.wants(first.as_ptr().cast()) } {
             let mut fresh = VecDeque::with_capacity(ring.capacity());
             fresh.append(ring);
@@ -88,15 +87,15 @@ impl Mover {
         }
     }
 
-    /// Moves a boxed value, not what the value owns.
+    /// Relocates a box, but not the allocations that its value owns.
     pub fn boxed<T>(&mut self, boxed: &mut Box<T>) {
-        // SAFETY: 1. A value with a size has an allocation.
+        // SAFETY: 1. A boxed value of nonzero size has an allocation.
         if size_of::<T>() == 0 || !unsafe { self.wants(ptr::from_ref(&**boxed).cast()) } {
             return;
         }
         let mut fresh = Box::<T>::new_uninit();
-        // SAFETY: 1. Both boxes hold a `T` and are distinct. 2. The copy is the value from here on: the
-        // old box is freed as one of uninitialised memory, so that nothing is dropped.
+        // SAFETY: 1. Both boxes hold a `T` and are distinct. 2. Ownership moves to the copy: the old box is freed as
+        // uninitialized memory, so nothing is dropped.
         unsafe {
             ptr::copy_nonoverlapping(&raw const **boxed, fresh.as_mut_ptr(), 1);
             let old = mem::replace(boxed, fresh.assume_init());
@@ -111,7 +110,7 @@ mod tests {
     use std::rc::Rc;
 
     #[test]
-    fn what_is_moved_stays_what_it_is() {
+    fn relocation_preserves_contents() {
         let shared = Rc::new(7);
         let mut mover = Mover::of_all();
         let mut vec = Vec::with_capacity(10);
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_owns_nothing_is_not_looked_at() {
+    fn containers_without_allocations_are_skipped() {
         let mut mover = Mover::of_all();
         mover.vec(&mut Vec::<u64>::new());
         mover.vec(&mut vec![(); 3]);

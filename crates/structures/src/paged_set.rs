@@ -1,26 +1,26 @@
-//! A set of byte strings, packed some ten to a page, that grows and shrinks one page at a time
-//! (linear hashing, see the `linear` module): the large form of sets.
+//! The encoding of large sets: byte strings packed about 10 to a page. The set grows and shrinks one page at a time
+//! (linear hashing; see the `linear` module).
 //!
-//! A member costs its bytes and two more; what a page costs, its head, its place in the directory and
-//! the rest of its size class, is shared. So a member of 19 bytes takes 27, where an [`crate::Entry`] in a
-//! [`crate::Table`] takes 58. The price is that an insertion or removal moves the bytes of a page, some
-//! hundreds.
+//! A member costs its length plus 2 bytes. The overhead of a page (header, directory entry and size class slack) is
+//! shared by its members. A 19-byte member therefore takes 27 bytes, compared with 58 for an [`crate::Entry`] in a
+//! [`crate::Table`]. In exchange, an insertion or removal moves the bytes of one page, a few hundred.
 //!
-//! Any member may have an expiry, for eight bytes more. Nothing expires by itself.
+//! Any member can have an expiry, at a cost of 8 bytes. Expired members are not removed automatically.
 //!
-//! Pages stand in chunks of 64 behind a directory. But for comparing sixteen tags at once it is safe code.
+//! Pages are stored in chunks of 64, indexed by a directory. The only unsafe code compares 16 tags at once.
 //!
 //! Invariants:
-//! 1. `mask` is that of `pages`. The first chunk has `min(64, pages)` pages, every other but the last 64.
-//! 2. Every member stands in the page of its hash, with the tag of its hash.
-//! 3. `page_bytes`, `len` and `expiring` are the sums over all pages.
+//! 1. `mask` is the mask for `pages`. The first chunk has `min(64, pages)` pages, and every other chunk except the last
+//!    has 64.
+//! 2. Every member is in the page of its hash, with the tag of its hash.
+//! 3. `page_bytes`, `len` and `expiring` are totals over all pages.
 
 mod page;
 mod relocate;
-mod walk;
+mod scan;
 
 pub use page::PageIter;
-pub use walk::PagedIter;
+pub use scan::PagedIter;
 
 use crate::linear::{bucket_of, mask_for, parent_of};
 use crate::{KeyHasher, size_class};
@@ -28,35 +28,34 @@ use base::Millis;
 use page::Page;
 use std::fmt;
 
-/// Pages of a chunk; the first chunk grows to it by doubling.
+/// The number of pages per chunk. The first chunk grows to this size by doubling.
 const CHUNK_PAGES: usize = 64;
-/// A page is split when there are more members than this per page. With ten a search compares all tags
-/// at once most of the time; sixteen would save a byte a member, and be slower to change.
+/// A page is split when the average number of members per page exceeds this. With 10, most searches compare all tags at
+/// once. 16 would save 1 byte per member but slow down modifications.
 const MEMBERS_PER_PAGE_MAX: usize = 10;
 /// The last page is merged when there are fewer members than this per page.
 const MEMBERS_PER_PAGE_MIN: usize = 3;
 
-/// A member, as it lies in its page.
+/// A member, borrowed from its page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member<'a> {
     /// The member.
     pub bytes: &'a [u8],
-    /// When it ends.
+    /// The expiry of the member, if any.
     pub expire_at: Option<Millis>,
 }
 
-/// What is told of every page before it changes, so that it can be saved as it was.
+/// An observer that is called before a page changes, so that it can save the old contents.
 ///
-/// A page has an epoch, which is the business of whoever watches; an empty one has epoch 0. A page that
-/// is split off has the epoch of the other half, and one that takes another in keeps its own, the other
-/// having been told of as well.
+/// Each page has an epoch, which the observer manages. An empty page has epoch 0. A page that is split off inherits the
+/// epoch of the other half. A page that absorbs another keeps its own epoch, and the observer is called for both.
 pub trait PageWatch {
-    /// Members of a page of `epoch` are about to be changed, added, moved or taken out. Gives the epoch
-    /// that the page has afterwards.
+    /// Called before members of a page with `epoch` are modified, added, moved or removed. Returns the page's new
+    /// epoch.
     fn before(&mut self, epoch: u32, members: PageIter<'_>) -> u32;
 }
 
-/// Nobody watches: the epoch stays.
+/// The no-op observer, which leaves the epoch unchanged.
 impl PageWatch for () {
     #[inline]
     fn before(&mut self, epoch: u32, _: PageIter<'_>) -> u32 {
@@ -64,10 +63,9 @@ impl PageWatch for () {
     }
 }
 
-/// Different members. Empty, it owns no memory.
+/// A set of distinct members. An empty set owns no memory.
 ///
-/// Every `hash` argument must come from the same function as the hashers', and all its 64 bits should
-/// be good.
+/// Every `hash` argument and every hasher must use the same hash function, and all 64 bits should be well distributed.
 #[derive(Default)]
 pub struct PagedSet {
     chunks: Vec<Vec<Page>>,
@@ -75,41 +73,41 @@ pub struct PagedSet {
     mask: usize,
     len: usize,
     expiring: usize,
-    /// Bytes of the pages' allocations.
+    /// The total size of the pages' allocations, in bytes.
     page_bytes: usize,
 }
 
-/// The tag of a hash: its top bits, for the lowest choose the page.
+/// Returns the tag of a hash. Uses the top bits, because the low bits select the page.
 #[inline]
 fn tag_of(hash: u64) -> u8 {
     hash.to_be_bytes()[0]
 }
 
 impl PagedSet {
-    /// The number of members.
+    /// Returns the number of members.
     #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The number of members with an expiry.
+    /// Returns the number of members with an expiry.
     #[inline]
     pub fn expiring(&self) -> usize {
         self.expiring
     }
 
-    /// The number of pages: scan cursors stay below its next power of two.
+    /// Returns the number of pages: scan cursors stay below its next power of two.
     pub fn page_count(&self) -> usize {
         self.pages
     }
 
-    /// Bytes on the heap, in whole size classes. O(1).
+    /// Returns the heap usage in bytes, rounded up to size classes. O(1).
     pub fn heap_bytes(&self) -> usize {
         let Some(first) = self.chunks.first() else { return 0 };
         let others = (self.chunks.len() - 1) * size_class(CHUNK_PAGES * size_of::<Page>());
@@ -119,21 +117,21 @@ impl PagedSet {
             + self.page_bytes
     }
 
-    /// The member equal to `member`. Reads its page's head and its bytes: two or three cache lines.
+    /// Returns the member equal to `member`. Reads the page header and the member: 2 or 3 cache lines.
     #[inline]
     pub fn get(&self, hash: u64, member: &[u8]) -> Option<Member<'_>> {
         let page = self.page_of(hash)?;
         Some(page.member(page.find(tag_of(hash), member)?))
     }
 
-    /// Whether `member` is in it. Costs as [`PagedSet::get`].
+    /// Returns whether the set contains `member`. Costs the same as [`PagedSet::get`].
     #[inline]
     pub fn contains(&self, hash: u64, member: &[u8]) -> bool {
         self.page_of(hash).is_some_and(|page| page.find(tag_of(hash), member).is_some())
     }
 
-    /// Puts `member` in unless it is there; true if it was not. Moves the bytes of its page, and at most
-    /// one other is split.
+    /// Inserts `member` if it is absent, and returns whether it was inserted. Moves the bytes of its page and splits at
+    /// most one other page.
     pub fn insert(
         &mut self,
         hash: u64,
@@ -160,7 +158,7 @@ impl PagedSet {
         true
     }
 
-    /// Sets or removes the expiry of `member`; false if it is not there.
+    /// Sets or removes the expiry of `member`. Returns false if the member does not exist.
     pub fn set_expire_at(
         &mut self,
         hash: u64,
@@ -175,8 +173,8 @@ impl PagedSet {
         true
     }
 
-    /// Takes `member` out; true if it was there. Moves the bytes of its page, and at most one other is
-    /// merged.
+    /// Removes `member` and returns whether it was present. Moves the bytes of its page and merges at most one other
+    /// page.
     pub fn remove(&mut self, hash: u64, member: &[u8], watch: &mut impl PageWatch) -> bool {
         if self.is_sparse(1) {
             self.page(self.pages - 1).prefetch();
@@ -193,7 +191,7 @@ impl PagedSet {
         true
     }
 
-    /// The page and the number there of `member`.
+    /// Returns the page of `member` and its index in that page.
     #[inline]
     fn find(&self, hash: u64, member: &[u8]) -> Option<(usize, usize)> {
         let page = self.page_of(hash)?;
@@ -214,8 +212,7 @@ impl PagedSet {
         &self.chunks[bucket / CHUNK_PAGES][bucket % CHUNK_PAGES]
     }
 
-    /// Changes a page, after `watch` has been told, and counts its bytes anew. `change` is given the
-    /// page and the epoch that it will have.
+    /// Notifies `watch`, modifies a page and updates the byte count. `change` receives the page and its new epoch.
     #[inline]
     fn change<T>(
         &mut self,
@@ -232,7 +229,7 @@ impl PagedSet {
         done
     }
 
-    /// Adds a page and moves to it what belongs there.
+    /// Adds a page and moves the members that belong in it.
     fn grow(&mut self, hasher: &impl KeyHasher, watch: &mut impl PageWatch) {
         let fresh = self.pages;
         if fresh == 0 {
@@ -241,16 +238,16 @@ impl PagedSet {
         }
         let bit = 1_u64 << fresh.ilog2();
         let moved = self.change(parent_of(fresh), watch, |page, epoch| {
-            let goes: Vec<bool> =
+            let selected: Vec<bool> =
                 page.iter().map(|member| hasher.hash(member.bytes) & bit != 0).collect();
-            let mut moved = page.split_off(&goes);
+            let mut moved = page.split_off(&selected);
             moved.set_epoch(epoch);
             moved
         });
         self.add_page(moved);
     }
 
-    /// Whether the last page is to be merged when there are `fewer` members less.
+    /// Returns whether the last page should be merged after `fewer` members are removed.
     #[inline]
     fn is_sparse(&self, fewer: usize) -> bool {
         self.pages > 1 && self.len < self.pages * MEMBERS_PER_PAGE_MIN + fewer
@@ -266,7 +263,7 @@ impl PagedSet {
         self.change(parent_of(self.pages), watch, |parent, _| parent.absorb(page));
     }
 
-    /// Puts a page behind the last.
+    /// Appends a page.
     fn add_page(&mut self, page: Page) {
         self.page_bytes += page.allocated_bytes();
         if self.pages.is_multiple_of(CHUNK_PAGES) {
@@ -276,7 +273,7 @@ impl PagedSet {
             }
             self.chunks.push(Vec::with_capacity(if first { 1 } else { CHUNK_PAGES }));
         }
-        let chunk = self.chunks.last_mut().expect("there is room in the last chunk");
+        let chunk = self.chunks.last_mut().expect("the last chunk has free capacity");
         if chunk.len() == chunk.capacity() {
             chunk.reserve_exact(chunk.len());
         }
@@ -285,7 +282,7 @@ impl PagedSet {
         self.mask = mask_for(self.pages);
     }
 
-    /// Takes the last page away; there are at least two.
+    /// Removes and returns the last page. There must be at least 2 pages.
     fn take_page(&mut self) -> Page {
         let chunk = self.chunks.last_mut().expect("there are pages");
         let page = chunk.pop().expect("the last chunk is not empty");
@@ -305,7 +302,7 @@ impl PagedSet {
 }
 
 impl Clone for PagedSet {
-    /// A copy of the pages as they are. O(bytes), and nothing is hashed.
+    /// Copies the pages without rehashing. O(bytes).
     fn clone(&self) -> PagedSet {
         let mut copy = PagedSet::default();
         for page in self.chunks.iter().flatten() {

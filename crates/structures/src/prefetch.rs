@@ -1,24 +1,24 @@
-//! The prefetch hint: asks the processor to bring a cache line near, and does nothing elsewhere.
+//! Prefetch hints, which load a cache line ahead of use. They are no-ops on unsupported platforms.
 
-/// Bytes of a cache line, and of a bucket.
+/// The size of a cache line and of a bucket, in bytes.
 pub(crate) const LINE_BYTES: usize = 64;
 
-/// What has been asked for of the lines that a look-up in a table will want. Each is named by the one before it, and should
-/// have arrived before the next is asked for.
+/// How much of a table lookup has been prefetched. Each stage provides the address of the next, so it should have
+/// reached the cache before the next stage is prefetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fetched {
-    /// None of them.
+pub enum PrefetchStage {
+    /// Nothing has been prefetched.
     Nothing,
     /// The bucket.
     Bucket,
-    /// The bucket's overflow, as well.
+    /// The bucket and its overflow node.
     Overflow,
-    /// The entry, if there is one.
+    /// Everything, including the entry if there is one.
     All,
 }
 
-/// One cache line or two that will be wanted soon, by their address alone: what lies there may be gone by then, and is not
-/// looked at. Several are asked for together: the addresses are translated side by side, and a lock that is taken or let go
+/// The addresses of 1 or 2 cache lines that will be needed soon. They are never dereferenced, so the memory may be
+/// freed in the meantime. Prefetch several together: their address translations then overlap, whereas a lock operation
 /// in between would wait for each.
 #[derive(Clone, Copy, Debug)]
 pub struct Lines([*const u8; 2]);
@@ -29,21 +29,21 @@ impl Lines {
         Lines([address.cast(); 2])
     }
 
-    /// The line in which `address` lies, and the next.
+    /// Returns the cache line that contains `address` and the following one.
     #[inline]
     pub fn two<T>(address: *const T) -> Lines {
         let first: *const u8 = address.cast();
         Lines([first, first.wrapping_add(LINE_BYTES)])
     }
 
-    /// Asks the processor for them.
+    /// Prefetches the cache lines.
     #[inline]
     pub fn prefetch(self) {
         self.0.into_iter().for_each(prefetch);
     }
 }
 
-/// Asks for the line at `address`, which may be any address: a hint never faults.
+/// Prefetches the cache line at `address`. Any address is allowed, because a prefetch never faults.
 #[inline]
 #[cfg(all(target_arch = "x86_64", not(miri)))]
 pub(crate) fn prefetch(address: *const u8) {
@@ -53,7 +53,7 @@ pub(crate) fn prefetch(address: *const u8) {
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }
 
-/// Asks for nothing: this machine has no stable prefetch.
+/// Does nothing, because this platform has no stable prefetch intrinsic.
 #[inline]
 #[cfg(not(all(target_arch = "x86_64", not(miri))))]
 pub(crate) fn prefetch(_address: *const u8) {}

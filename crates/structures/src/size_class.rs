@@ -1,8 +1,8 @@
-//! The sizes an allocation may have: the size classes of jemalloc from 16 bytes up.
+//! Allocation sizes: the size classes of jemalloc, from 16 bytes up.
 //!
-//! Asking for a whole class costs nothing under jemalloc, which would round up anyway, and lets an
-//! entry change its value in place as long as the class stays the same. The steps are at most a
-//! quarter of the size, so appending byte by byte moves a value a logarithmic number of times.
+//! Requesting a full size class is free with jemalloc, which would round up anyway, and lets an entry change its value
+//! in place while the class stays the same. Classes are at most 25% apart, so appending byte by byte moves a value a
+//! logarithmic number of times.
 //!
 //! Source: jemalloc manual, "Size classes" (16-byte spacing to 128, then four classes per doubling).
 
@@ -10,7 +10,7 @@
 const LINEAR_BYTES_MAX: usize = 128;
 const QUANTUM: usize = 16;
 
-/// The smallest size class that holds `bytes`: what an allocation of `bytes` really takes. O(1).
+/// Returns the smallest size class that holds `bytes`, which is the actual size of such an allocation. O(1).
 #[inline]
 pub const fn size_class(bytes: usize) -> usize {
     let step = if bytes <= LINEAR_BYTES_MAX { QUANTUM } else { 1 << ((bytes - 1).ilog2() - 2) };
@@ -22,7 +22,7 @@ mod tests {
     use super::size_class;
 
     #[test]
-    fn classes_are_those_of_the_manual() {
+    fn classes_match_the_jemalloc_manual() {
         let rows = [
             (1, 16),
             (16, 16),

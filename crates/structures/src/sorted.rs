@@ -1,16 +1,14 @@
-//! Members in the order of their scores: a [`Table`] that finds a member's score, and a counted tree
-//! that finds a member's place and the member at a place.
+//! Members ordered by score. A [`Table`] maps members to scores, and a counted tree maps between members and ranks.
 //!
-//! The table's entries hold the members' bytes and, as their inline value, the score's bits; one that
-//! expires says when. The tree's items point to these entries, so no byte is kept twice.
+//! Each table entry holds the member as its key, the bits of the score as its inline value, and an optional expiry. The
+//! items of the tree point to these entries, so members are stored only once.
 //!
 //! Invariants:
-//! 1. The tree's items are exactly the table's entries, each once, with the same score.
-//! 2. An entry's allocation and its key in it stay where they are while the tree has its item: growth
-//!    moves pointers, a score replaces a score in place, and who moves the key takes the item out before.
-//!    Only `relocate_members` moves an entry, and has the tree point to the new place before the old one is
-//!    freed.
-//! 3. An entry leaves the tree before it leaves the table.
+//! 1. The tree has exactly one item for each table entry, with the same score.
+//! 2. The allocation and key of an entry do not move while the tree has its item. Table growth moves only pointers,
+//!    scores are replaced in place, and code that moves the key removes the item first. The exception is
+//!    `relocate_members`, which updates the tree before it frees the old allocation.
+//! 3. An entry is removed from the tree before it is removed from the table.
 
 mod relocate;
 mod tree;
@@ -21,26 +19,26 @@ use std::fmt;
 use std::ops::Range;
 use tree::{Item, Member, Tree};
 
-/// How members are hashed.
+/// A hash function for members.
 pub type MemberHash = fn(&[u8]) -> u64;
 
 /// Members in the order of (score, member). Scores are never NaN.
-pub struct Sorted {
+pub struct SortedIndex {
     hash: MemberHash,
     table: Table<()>,
     tree: Tree,
-    sums: Sums,
+    totals: Totals,
 }
 
-/// What is counted of the table's entries.
+/// Totals over the entries of the table.
 #[derive(Default)]
-struct Sums {
+struct Totals {
     bytes: usize,
-    /// How many have an expiry.
+    /// The number of entries with an expiry.
     expiring: usize,
 }
 
-impl Sums {
+impl Totals {
     fn add(&mut self, entry: &Entry<()>) {
         self.bytes += entry.allocated_bytes();
         self.expiring += usize::from(entry.expire_at().is_some());
@@ -52,15 +50,15 @@ impl Sums {
     }
 }
 
-impl fmt::Debug for Sorted {
+impl fmt::Debug for SortedIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter(0..self.len())).finish()
     }
 }
 
-impl Clone for Sorted {
-    fn clone(&self) -> Sorted {
-        let mut copy = Sorted::new(self.hash);
+impl Clone for SortedIndex {
+    fn clone(&self) -> SortedIndex {
+        let mut copy = SortedIndex::new(self.hash);
         for entry in self.entries(0..self.len()) {
             let member = entry.key();
             copy.put((copy.hash)(member), member, score_of(entry), entry.expire_at());
@@ -69,52 +67,52 @@ impl Clone for Sorted {
     }
 }
 
-impl Sorted {
-    /// An empty one.
-    pub fn new(hash: MemberHash) -> Sorted {
+impl SortedIndex {
+    /// Creates an empty collection.
+    pub fn new(hash: MemberHash) -> SortedIndex {
         let (table, tree) = (Table::default(), Tree::default());
-        Sorted { hash, table, tree, sums: Sums::default() }
+        SortedIndex { hash, table, tree, totals: Totals::default() }
     }
 
-    /// How many members there are.
+    /// Returns the number of members.
     #[inline]
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.table.is_empty()
     }
 
-    /// About how many bytes of heap it holds. O(1).
+    /// Returns the approximate heap usage in bytes. O(1).
     pub fn memory_bytes(&self) -> usize {
-        self.table.memory_bytes() + self.sums.bytes + self.len() * 3 * size_of::<Item>() / 2
+        self.table.memory_bytes() + self.totals.bytes + self.len() * 3 * size_of::<Item>() / 2
     }
 
-    /// The score of `member`. O(1).
+    /// Returns the score of `member`. O(1).
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         self.table.find((self.hash)(member), member).map(score_of)
     }
 
-    /// The entry that holds `member`: its key is the member. O(1).
+    /// Returns the entry that holds `member`: its key is the member. O(1).
     pub fn entry(&self, member: &[u8]) -> Option<&Entry<()>> {
         self.table.find((self.hash)(member), member)
     }
 
-    /// The score in an entry of a sorted set.
+    /// Returns the score in an entry of a sorted set.
     #[inline]
     pub fn score_of(entry: &Entry<()>) -> f64 {
         score_of(entry)
     }
 
-    /// How many members have an expiry.
+    /// Returns the number of members with an expiry.
     #[inline]
     pub fn expiring(&self) -> usize {
-        self.sums.expiring
+        self.totals.expiring
     }
 
-    /// Puts `member` in, or changes its score and not its expiry; gives the score before. O(log n).
+    /// Inserts `member`, or updates its score and preserves its expiry. Returns the previous score. O(log n).
     pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let hash = (self.hash)(member);
         let value = NewValue::Int(score.to_bits().cast_signed());
@@ -131,44 +129,44 @@ impl Sorted {
         None
     }
 
-    /// Puts a member in that is not there.
+    /// Inserts a member that is not present yet.
     fn put(&mut self, hash: u64, member: &[u8], score: f64, expire_at: Option<Millis>) {
         let entry = Entry::new(member, NewValue::Int(score.to_bits().cast_signed()), expire_at);
-        self.sums.add(&entry);
+        self.totals.add(&entry);
         let pointer = Member::of(&entry);
         self.table.insert_unique(hash, entry, &self.hash);
         self.tree.insert(Item { score, member: pointer });
     }
 
-    /// Sets or removes the expiry of `member`; false if it is not there. O(log n).
+    /// Sets or removes the expiry of `member`. Returns false if the member does not exist. O(log n).
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         let Some(entry) = self.table.find_mut((self.hash)(member), member) else { return false };
         if entry.expire_at().is_some() == at.is_some() {
-            // Nothing moves.
+            // The entry does not move.
             entry.set_expire_at(at);
             return true;
         }
         let score = score_of(entry);
         self.tree.remove(score, member);
-        self.sums.subtract(entry);
+        self.totals.subtract(entry);
         entry.set_expire_at(at);
-        self.sums.add(entry);
+        self.totals.add(entry);
         self.tree.insert(Item { score, member: Member::of(entry) });
         true
     }
 
-    /// Takes `member` out and gives its score. O(log n).
+    /// Removes `member` and returns its score. O(log n).
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let hash = (self.hash)(member);
         let score = score_of(self.table.find(hash, member)?);
         self.tree.remove(score, member);
         if let Some(entry) = self.table.remove(hash, member) {
-            self.sums.subtract(&entry);
+            self.totals.subtract(&entry);
         }
         Some(score)
     }
 
-    /// Takes the members of these ranks out. O(members * log n).
+    /// Removes the members in a range of ranks. O(members * log n).
     pub fn remove_ranks(&mut self, ranks: Range<usize>) {
         for _ in ranks.start..ranks.end.min(self.len()) {
             let Some(member) = self.at(ranks.start).map(|(member, _)| member.to_vec()) else {
@@ -178,24 +176,25 @@ impl Sorted {
         }
     }
 
-    /// How many members `is_before` holds for; it must hold for a first part of the order. O(log n).
+    /// Returns the number of members that satisfy `is_before`, which must be true for exactly a prefix of the order.
+    /// O(log n).
     pub fn partition(&self, mut is_before: impl FnMut(&[u8], f64) -> bool) -> usize {
         self.tree.partition(&mut |item| is_before(item.member.bytes(self), item.score))
     }
 
-    /// The rank of `member`. O(log n).
+    /// Returns the rank of `member`. O(log n).
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
         let score = self.score(member)?;
         Some(self.partition(|other, other_score| (other_score, other) < (score, member)))
     }
 
-    /// The member of that rank and its score. O(log n).
+    /// Returns the member at `rank` and its score. O(log n).
     pub fn at(&self, rank: usize) -> Option<(&[u8], f64)> {
         let (items, at) = self.tree.leaf(rank)?;
         items.get(at).map(|item| (item.member.bytes(self), item.score))
     }
 
-    /// The members of these ranks, from both ends.
+    /// Returns a double-ended iterator over the members in a range of ranks.
     pub fn iter(&self, ranks: Range<usize>) -> SortedIter<'_> {
         let end = ranks.end.min(self.len());
         SortedIter {
@@ -206,22 +205,22 @@ impl Sorted {
         }
     }
 
-    /// Hints that the entries of the members of these ranks will be read.
+    /// Prefetches the entries in a range of ranks.
     pub fn prefetch(&self, ranks: Range<usize>) {
         Items(self.iter(ranks)).for_each(|item| item.member.prefetch());
     }
 
-    /// The entries of the members of these ranks, from both ends.
+    /// Returns a double-ended iterator over the entries in a range of ranks.
     pub fn entries(&self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = &Entry<()>> {
         Items(self.iter(ranks)).map(|item| item.member.entry(self))
     }
 
-    /// Goes through the members of some buckets, as [`Table::scan`].
+    /// Visits the members of some buckets, like [`Table::scan`].
     pub fn scan(&self, cursor: u64, mut found: impl FnMut(&[u8], f64)) -> u64 {
         self.table.scan(cursor, |entry| found(entry.key(), score_of(entry)))
     }
 
-    /// As [`Sorted::scan`], and takes out every member for whose entry `remove` holds, telling `removed`.
+    /// Like [`SortedIndex::scan`], but removes every member whose entry satisfies `remove` and passes it to `removed`.
     /// O(removed * log n).
     pub fn drain_where(
         &mut self,
@@ -229,7 +228,7 @@ impl Sorted {
         mut remove: impl FnMut(&Entry<()>) -> bool,
         mut removed: impl FnMut(&[u8]),
     ) -> u64 {
-        let Sorted { table, tree, sums, .. } = self;
+        let SortedIndex { table, tree, totals, .. } = self;
         let leaves = |entry: &mut Entry<()>| {
             let leaves = remove(entry);
             if leaves {
@@ -238,7 +237,7 @@ impl Sorted {
             leaves
         };
         table.drain_where(cursor, leaves, |entry| {
-            sums.subtract(&entry);
+            totals.subtract(&entry);
             removed(entry.key());
         })
     }
@@ -251,10 +250,10 @@ fn score_of(entry: &Entry<()>) -> f64 {
     }
 }
 
-/// Members with their scores, in order.
+/// An iterator over members and their scores, in order.
 #[derive(Clone, Debug)]
 pub struct SortedIter<'a> {
-    sorted: &'a Sorted,
+    sorted: &'a SortedIndex,
     ranks: Range<usize>,
     front: (&'a [Item], usize),
     back: (&'a [Item], usize),
@@ -302,7 +301,7 @@ impl DoubleEndedIterator for SortedIter<'_> {
     }
 }
 
-/// As a [`SortedIter`], the tree's items.
+/// Like [`SortedIter`], but yields the items of the tree.
 struct Items<'a>(SortedIter<'a>);
 
 impl<'a> Iterator for Items<'a> {
@@ -336,8 +335,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn it_is_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..900u32, -20..20i32), 1..3000)) {
-            let mut sorted = Sorted::new(hash);
+        fn behaves_as_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..900u32, -20..20i32), 1..3000)) {
+            let mut sorted = SortedIndex::new(hash);
             let mut model: BTreeMap<Vec<u8>, i32> = BTreeMap::new();
             let mut ends: BTreeMap<Vec<u8>, Millis> = BTreeMap::new();
             for (what, name, score) in steps {
@@ -375,14 +374,14 @@ mod tests {
                 }
                 prop_assert_eq!(sorted.expiring(), ends.len());
             }
-            let held = |sorted: &Sorted| -> BTreeMap<Vec<u8>, Millis> {
+            let held = |sorted: &SortedIndex| -> BTreeMap<Vec<u8>, Millis> {
                 let entries = sorted.entries(0..sorted.len());
                 entries.filter_map(|entry| Some((entry.key().to_vec(), entry.expire_at()?))).collect()
             };
             prop_assert_eq!(&held(&sorted), &ends);
             prop_assert_eq!(&held(&sorted.clone()), &ends);
             let bytes: usize = sorted.table.iter().map(Entry::allocated_bytes).sum();
-            prop_assert_eq!(sorted.sums.bytes, bytes);
+            prop_assert_eq!(sorted.totals.bytes, bytes);
             let mut expected: Vec<(i32, Vec<u8>)> = model.into_iter().map(|(m, s)| (s, m)).collect();
             expected.sort();
             let found: Vec<_> = sorted.iter(0..sorted.len()).collect();

@@ -1,14 +1,14 @@
 //! A hash table of entries that grows and shrinks one bucket at a time (linear hashing).
 //!
-//! No insertion moves more than one bucket, and there is no second table (see the `linear` module).
-//! Buckets stand in chunks of 1 KB behind a directory; what a bucket cannot hold stands in its chain (see
-//! the `chain` module).
+//! An insertion moves at most one bucket, and there is no second table (see the `linear` module). Buckets are stored in
+//! 1 KB chunks, indexed by a directory. Entries that do not fit in a bucket go to its overflow chain (see the `chain`
+//! module).
 //!
 //! Invariants:
-//! 1. `mask` is the next power of two from `buckets`, less one; zero if there are no buckets.
-//! 2. The first chunk has `min(16, mask + 1)` buckets, every other has 16, and there are as many chunks
-//!    as `buckets` need. Buckets at and above `buckets` are all zeros.
-//! 3. Every entry stands in the chain of its hash's bucket, its tag being that of its hash or unknown.
+//! 1. `mask` is `buckets` rounded up to a power of two, minus 1, or zero if there are no buckets.
+//! 2. The first chunk has `min(16, mask + 1)` buckets, every other chunk has 16, and there are as many chunks as
+//!    `buckets` requires. Buckets at and above `buckets` are all zeros.
+//! 3. Every entry is in the chain of its hash's bucket, and has the tag of its hash or the unknown tag.
 
 #![allow(clippy::cast_ptr_alignment, reason = "chunks are aligned to cache lines")]
 
@@ -20,24 +20,23 @@ pub use scan::Iter;
 use crate::chain::{Chain, SLOTS, Word, tag_of};
 use crate::entry::{Entry, UNKNOWN_TAG, slot_tag, with_tag};
 use crate::linear;
-use crate::prefetch::{Fetched, LINE_BYTES, Lines};
+use crate::prefetch::{LINE_BYTES, Lines, PrefetchStage};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error, realloc};
 use std::marker::PhantomData;
 use std::mem;
 use std::ptr::{self, NonNull};
 
-/// Buckets of a chunk; the first chunk grows to it by doubling.
+/// The number of buckets per chunk. The first chunk grows to this size by doubling.
 const CHUNK_BUCKETS: usize = 16;
-/// A bucket is split when there are more entries than this per bucket. With eight slots a bucket and
-/// exact overflow nodes, 7 costs 10.3 bytes an entry and sends one search in eight to the overflow.
+/// A bucket is split when the average number of entries per bucket exceeds this. With 8 slots per bucket and exactly
+/// sized overflow nodes, 7 costs 10.3 bytes per entry, and 1 search in 8 reads an overflow node.
 const ENTRIES_PER_BUCKET_MAX: usize = 7;
 /// The last bucket is merged when there are fewer entries than this per bucket.
 const ENTRIES_PER_BUCKET_MIN: usize = 3;
 
-/// The keyed hash of the caller. Every `hash` argument must come from the same function, and it must
-/// not panic.
+/// The caller's keyed hash function. Every `hash` argument must come from the same function, which must not panic.
 pub trait KeyHasher {
-    /// The hash of `key`: all 64 bits should be good.
+    /// Returns the hash of `key`. All 64 bits should be well distributed.
     fn hash(&self, key: &[u8]) -> u64;
 }
 
@@ -48,7 +47,7 @@ impl<F: Fn(&[u8]) -> u64> KeyHasher for F {
     }
 }
 
-/// A set of entries with different keys. Empty, it owns no memory.
+/// A set of entries with distinct keys. An empty table owns no memory.
 pub struct Table<B> {
     chunks: Vec<NonNull<Word>>,
     len: usize,
@@ -58,9 +57,9 @@ pub struct Table<B> {
     owns: PhantomData<Entry<B>>,
 }
 
-// SAFETY: 1. A table owns its chunks, nodes and entries alone, so sending it sends entries.
+// SAFETY: 1. A table is the sole owner of its chunks, nodes and entries, so sending it sends only entries.
 unsafe impl<B: Send> Send for Table<B> {}
-// SAFETY: 1. `&Table` only reads slots, which change through `&mut self`, and gives out `&Entry`.
+// SAFETY: 1. `&Table` only reads slots, which change through `&mut self`, and returns `&Entry`.
 unsafe impl<B: Sync> Sync for Table<B> {}
 
 impl<B> Default for Table<B> {
@@ -70,7 +69,7 @@ impl<B> Default for Table<B> {
 }
 
 impl<B> Table<B> {
-    /// An empty table, without allocation.
+    /// Creates an empty table without allocating.
     pub const fn new() -> Table<B> {
         Table {
             chunks: Vec::new(),
@@ -82,24 +81,24 @@ impl<B> Table<B> {
         }
     }
 
-    /// The number of entries.
+    /// Returns the number of entries.
     #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are no entries.
+    /// Returns whether there are no entries.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The number of buckets: scan cursors stay below its next power of two.
+    /// Returns the number of buckets: scan cursors stay below its next power of two.
     pub fn bucket_count(&self) -> usize {
         self.buckets
     }
 
-    /// Bytes of the table's own storage, without the entries and the `Table` itself.
+    /// Returns the size of the table's storage in bytes, excluding the entries and the `Table` itself.
     pub fn memory_bytes(&self) -> usize {
         let buckets = match self.chunks.len() {
             0 => 0,
@@ -111,7 +110,7 @@ impl<B> Table<B> {
             + self.overflow_bytes
     }
 
-    /// The entry with `key`. Touches the bucket's line and the entry's, seldom more.
+    /// Returns the entry with `key`. Usually accesses only the cache lines of the bucket and of the entry.
     #[inline]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<&Entry<B>> {
         let slot = self.find_slot(hash, key)?;
@@ -120,42 +119,41 @@ impl<B> Table<B> {
         Some(unsafe { &*slot.cast::<Entry<B>>() })
     }
 
-    /// The entry with `key`, for change: it may move, and may be replaced by another with the same key.
+    /// Returns the entry with `key` for modification. It may be reallocated, or replaced by an entry with the same key.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry<B>> {
         let slot = self.find_slot(hash, key)?;
-        // SAFETY: 1. As in `find`. 2. `&mut self` makes the borrow unique. 3. Whatever entry is put
-        // there has a tag that a search finds: its old one or `UNKNOWN_TAG`.
+        // SAFETY: 1. As in `find`. 2. `&mut self` makes the borrow unique. 3. Any entry stored in the slot has a tag
+        // that a search matches: the old one or `UNKNOWN_TAG`.
         Some(unsafe { &mut *slot.cast::<Entry<B>>() })
     }
 
-    /// Visits the entries whose keys may have `hash`: all that do, and seldom others.
+    /// Visits all entries whose keys have `hash`, and occasionally false positives.
     pub fn each_like(&self, hash: u64, mut visit: impl FnMut(&Entry<B>)) {
         if self.buckets == 0 {
             return;
         }
         self.chain(self.bucket_of(hash)).find(tag_of(hash), |word| {
-            // SAFETY: 1. The chain gives words of entries, and `Entry` is that word. 2. `&self` keeps the
-            // table as it is for as long as the borrow lasts.
+            // SAFETY: 1. The chain yields words of entries, and `Entry` is that word. 2. `&self` prevents changes to
+            // the table during the borrow.
             visit(unsafe { &*ptr::from_ref(&word).cast::<Entry<B>>() });
             false
         });
     }
 
-    /// Adds `entry`, whose key has `hash`; gives back the entry with the same key that it replaced.
-    /// Moves at most one bucket.
+    /// Inserts `entry`, whose key has `hash`, and returns the entry that it replaced. Moves at most one bucket.
     pub fn insert(
         &mut self,
         hash: u64,
         entry: Entry<B>,
         hasher: &impl KeyHasher,
     ) -> Option<Entry<B>> {
-        self.insert_telling(hash, entry, hasher, |_| ())
+        self.insert_with(hash, entry, hasher, |_| ())
     }
 
-    /// As [`Table::insert`]; tells `fresh` of the key if it was absent.
+    /// Like [`Table::insert`], but calls `fresh` with the key if it was absent.
     #[inline]
-    pub fn insert_telling(
+    pub fn insert_with(
         &mut self,
         hash: u64,
         entry: Entry<B>,
@@ -164,7 +162,7 @@ impl<B> Table<B> {
     ) -> Option<Entry<B>> {
         if let Some(slot) = self.find_slot(hash, entry.key()) {
             let word = entry.into_word(tag_of(hash));
-            // SAFETY: 1. The slot holds an entry that this table owns; it leaves as the other comes.
+            // SAFETY: 1. The slot holds an entry that this table owns, and the replacement releases it.
             return Some(unsafe { Entry::from_word(ptr::replace(slot, word)) });
         }
         fresh(entry.key());
@@ -183,7 +181,7 @@ impl<B> Table<B> {
         self.len += 1;
     }
 
-    /// Takes out the entry with `key`. Moves at most one bucket.
+    /// Removes and returns the entry with `key`. Moves at most one bucket.
     pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry<B>> {
         let slot = self.find_slot(hash, key)?;
         let entry = self.remove_slot(self.bucket_of(hash), slot);
@@ -191,28 +189,30 @@ impl<B> Table<B> {
         Some(entry)
     }
 
-    /// Drops all entries and gives back all memory.
+    /// Drops all entries and frees all memory.
     pub fn clear(&mut self) {
         drop(mem::take(self));
     }
 
-    /// What an operation with `hash` looks at next, behind what is `fetched`; and how much is fetched with that. Reads what
-    /// is fetched, which has arrived, one hopes.
+    /// Returns the cache lines that an operation on `hash` needs after the stage `fetched`, and the next stage. Reads
+    /// the lines of the previous stage, which should be in the cache by now.
     #[inline]
-    pub fn next_lines(&self, hash: u64, fetched: Fetched) -> Option<(Lines, Fetched)> {
+    pub fn next_lines(&self, hash: u64, fetched: PrefetchStage) -> Option<(Lines, PrefetchStage)> {
         if self.buckets == 0 {
             return None;
         }
         let bucket = self.bucket_of(hash);
         match fetched {
-            Fetched::Nothing => Some((Lines::one(self.bucket_pointer(bucket)), Fetched::Bucket)),
-            Fetched::Bucket => self.chain(bucket).lines_behind_bucket(tag_of(hash)),
-            Fetched::Overflow => self.chain(bucket).lines_behind_overflow(tag_of(hash)),
-            Fetched::All => None,
+            PrefetchStage::Nothing => {
+                Some((Lines::one(self.bucket_pointer(bucket)), PrefetchStage::Bucket))
+            }
+            PrefetchStage::Bucket => self.chain(bucket).lines_after_bucket(tag_of(hash)),
+            PrefetchStage::Overflow => self.chain(bucket).lines_after_overflow(tag_of(hash)),
+            PrefetchStage::All => None,
         }
     }
 
-    /// The bucket of `hash`; there is at least one.
+    /// Returns the bucket of `hash`. The table must have at least one bucket.
     #[inline]
     fn bucket_of(&self, hash: u64) -> usize {
         linear::bucket_of(hash, self.buckets, self.mask)
@@ -227,8 +227,8 @@ impl<B> Table<B> {
 
     #[inline]
     fn chain(&self, bucket: usize) -> Chain {
-        // SAFETY: 1. The bucket has eight initialised words that keep the chain's invariants. 2. Chains
-        // are local to a method: those that only read hold `&self`, the others `&mut self`.
+        // SAFETY: 1. The bucket has 8 initialized words that satisfy the chain's invariants. 2. Chains are local to a
+        // method, which holds `&self` to read or `&mut self` to write.
         unsafe { Chain::new(self.bucket_pointer(bucket)) }
     }
 
@@ -238,34 +238,34 @@ impl<B> Table<B> {
             return None;
         }
         self.chain(self.bucket_of(hash)).find(tag_of(hash), |word| {
-            // SAFETY: 1. The chain gives words of entries; `&self` keeps the table as it is.
+            // SAFETY: 1. The chain yields words of entries; `&self` prevents changes to the table.
             is_same(unsafe { Self::key_of(&word) }, key)
         })
     }
 
-    /// The key behind a word.
+    /// Returns the key of the entry that `word` points to.
     ///
     /// # Safety
-    /// The word is an entry's of this table, which does not change while the key is borrowed.
+    /// `word` must belong to an entry of this table, and the table must not change while the key is borrowed.
     #[inline]
     unsafe fn key_of<'a>(word: &'a Word) -> &'a [u8]
     where
         B: 'a,
     {
-        // SAFETY: 1. The word is an entry's, and `Entry` is that word. 2. The entry lives as long as the
-        // table is not changed.
+        // SAFETY: 1. The word belongs to an entry, and `Entry` is that word. 2. The entry is valid until the table
+        // changes.
         unsafe { (*ptr::from_ref(word).cast::<Entry<B>>()).key() }
     }
 
-    /// Takes the entry out of a slot of `bucket`'s chain, without shrinking.
+    /// Removes the entry in a slot of `bucket`'s chain, without shrinking the table.
     fn remove_slot(&mut self, bucket: usize, slot: *mut Word) -> Entry<B> {
         let word = self.chain(bucket).remove(slot, &mut self.overflow_bytes);
         self.len -= 1;
-        // SAFETY: 1. The word was an entry's that the table owned, and has just left it.
+        // SAFETY: 1. The word belongs to an entry that was just removed from the table, which owned it.
         unsafe { Entry::from_word(word) }
     }
 
-    /// Adds a bucket and moves to it what belongs there.
+    /// Adds a bucket and moves the entries that belong in it.
     fn grow(&mut self, hasher: &impl KeyHasher) {
         let fresh = self.buckets;
         self.add_bucket();
@@ -275,17 +275,17 @@ impl<B> Table<B> {
         let split_bit = 1_u64 << fresh.ilog2();
         let (source, target) = (self.chain(linear::parent_of(fresh)), self.chain(fresh));
         source.prefetch_all();
-        // From the end: what fills a hole has been looked at already.
+        // Iterate in reverse, so that the entry that fills a hole has already been visited.
         for index in (0..source.len()).rev() {
             let slot = source.slot(index);
-            // SAFETY: 1. The slot is one of the chain's entries, which nothing else changes here.
+            // SAFETY: 1. The slot holds an entry of the chain, and no other code modifies it.
             let word = unsafe { slot.read() };
             // SAFETY: 1. As before; the hasher cannot reach the table.
             let hash = hasher.hash(unsafe { Self::key_of(&word) });
             let known =
                 if slot_tag(word) == UNKNOWN_TAG { with_tag(word, tag_of(hash)) } else { word };
             if hash & split_bit == 0 {
-                // SAFETY: 1. As before; 2. the word is the same entry's.
+                // SAFETY: 1. As above. 2. The new word points to the same entry.
                 unsafe { slot.write(known) }
             } else {
                 source.remove(slot, &mut self.overflow_bytes);
@@ -307,7 +307,7 @@ impl<B> Table<B> {
         self.drop_bucket();
     }
 
-    /// Makes room for one more bucket, all zeros, and counts it.
+    /// Appends a zeroed bucket, allocating if necessary.
     fn add_bucket(&mut self) {
         let bucket = self.buckets;
         if bucket == 0 {
@@ -321,7 +321,7 @@ impl<B> Table<B> {
         self.set_buckets(bucket + 1);
     }
 
-    /// Takes away the last bucket, which is all zeros; there are at least two.
+    /// Removes the last bucket, which must be all zeros. There must be at least 2 buckets.
     fn drop_bucket(&mut self) {
         let bucket = self.buckets - 1;
         self.set_buckets(bucket);
@@ -363,7 +363,7 @@ impl<B> Drop for Table<B> {
             let chain = self.chain(bucket);
             chain.prefetch_all();
             while let Some(word) = chain.pop(&mut self.overflow_bytes) {
-                // SAFETY: 1. The word was an entry's that the table owned, and has just left it.
+                // SAFETY: 1. The word belongs to an entry that was just removed from the table, which owned it.
                 drop(unsafe { Entry::<B>::from_word(word) });
             }
         }
@@ -374,7 +374,7 @@ impl<B> Drop for Table<B> {
     }
 }
 
-/// Buckets in the first chunk of a table with so many buckets (invariant 2).
+/// Returns the size of the first chunk, in buckets, for a given bucket count (invariant 2).
 fn first_chunk_buckets(buckets: usize) -> usize {
     buckets.next_power_of_two().min(CHUNK_BUCKETS)
 }
@@ -396,7 +396,7 @@ fn free_chunk(chunk: NonNull<Word>, buckets: usize) {
     unsafe { dealloc(chunk.as_ptr().cast(), chunk_layout(buckets)) }
 }
 
-/// `one == other`, eight bytes at a time and without a call: the C library of static programs compares byte by byte.
+/// Returns `one == other`, comparing 8 bytes at a time inline. The C library of static builds compares byte by byte.
 #[inline]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     if one.len() != other.len() {

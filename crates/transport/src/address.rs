@@ -1,20 +1,20 @@
-//! Where a server listens, as users write it.
+//! The address of a server, as specified by the user.
 
 use base::HostPort;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Where a server listens.
+/// The address of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// By TCP.
+    /// A TCP host and port.
     Tcp(HostPort),
     /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
 impl Address {
-    /// A TCP address.
+    /// Creates a TCP address.
     pub fn tcp(host: impl Into<String>, port: u16) -> Address {
         Address::Tcp(HostPort::new(host, port))
     }
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_read_as_users_write_them() {
+    fn addresses_display_in_standard_notation() {
         assert_eq!(Address::tcp("::1", 1).to_string(), "[::1]:1");
         assert_eq!(Address::Unix("/a/b".into()).to_string(), "/a/b");
     }

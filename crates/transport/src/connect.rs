@@ -1,4 +1,4 @@
-//! Connecting: without waiting, for threads that have more to do, or waiting no longer than a timeout.
+//! Opens connections, either without blocking or with a timeout.
 
 use crate::{Address, Socket};
 use base::HostPort;
@@ -14,16 +14,17 @@ use std::path::Path;
 use std::time::Duration;
 
 impl Socket {
-    /// Begins to connect to `address`, and never waits: the socket has room when it is decided, and
-    /// [`Socket::connected`] tells how. It comes from the first of `sources` that this machine has. If there are some
-    /// and none can be used, `otherwise` hears why, and the system chooses.
+    /// Starts a non-blocking connection to `address`. The socket becomes writable when the attempt finishes, and
+    /// [`Socket::connected`] then returns the result. The source address is the first of `sources` that this host has.
+    /// If `sources` is not empty but none is usable, `on_bind_error` receives the error and the operating system
+    /// selects the address.
     ///
     /// # Errors
-    /// What the system says at once.
+    /// Returns any I/O error that occurs immediately.
     pub fn begin(
         address: SocketAddr,
         sources: &[IpAddr],
-        otherwise: impl FnOnce(io::Error),
+        on_bind_error: impl FnOnce(io::Error),
     ) -> io::Result<Socket> {
         let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
@@ -35,7 +36,7 @@ impl Socket {
                 bound.map_err(|error| refused = error.into()).is_ok()
             });
         if !is_bound && !sources.is_empty() {
-            otherwise(refused);
+            on_bind_error(refused);
         }
         match connect(&socket, &address) {
             Ok(()) | Err(Errno::INPROGRESS) => Ok(socket.into()),
@@ -43,10 +44,11 @@ impl Socket {
         }
     }
 
-    /// Connects, trying every address that the host has; `timeout` bounds each attempt. Reads and writes wait too.
+    /// Connects to each address of the host in turn, waiting at most `timeout` for each. The returned socket is
+    /// blocking.
     ///
     /// # Errors
-    /// The last attempt's reason.
+    /// Returns the error of the last attempt.
     pub fn connect(address: &Address, timeout: Option<Duration>) -> io::Result<Socket> {
         match address {
             Address::Tcp(at) => connect_tcp(at, timeout),
@@ -70,7 +72,7 @@ fn connect_tcp(at: &HostPort, timeout: Option<Duration>) -> io::Result<Socket> {
     Err(failure)
 }
 
-/// Waits while the server has more connections to accept than it lets wait.
+/// Connects to a Unix socket. Blocks while the server's listen backlog is full.
 fn connect_unix(path: &Path, timeout: Option<Duration>) -> io::Result<Socket> {
     let address = SocketAddrUnix::new(path)?;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
@@ -90,13 +92,13 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     #[test]
-    fn it_comes_from_the_first_address_that_there_is() {
+    fn binds_to_the_first_available_source_address() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        for (sources, expected, is_told) in [
+        for (sources, expected, is_reported) in [
             (&[][..], "127.0.0.1", false),
             (&["127.0.0.2"], "127.0.0.2", false),
-            // Of TEST-NET-1, which no machine has; and of another protocol.
+            // An address in TEST-NET-1, which no host has, and one of another address family.
             (&["192.0.2.1", "::1", "127.0.0.3"], "127.0.0.3", false),
             (&["192.0.2.1"], "127.0.0.1", true),
             (&["::1"], "127.0.0.1", true),
@@ -105,14 +107,18 @@ mod tests {
             let mut told = false;
             let _socket = Socket::begin(address, &numbers, |_| told = true).unwrap();
             let (_, peer) = listener.accept().unwrap();
-            assert_eq!((peer.ip().to_string().as_str(), told), (expected, is_told), "{sources:?}");
+            assert_eq!(
+                (peer.ip().to_string().as_str(), told),
+                (expected, is_reported),
+                "{sources:?}"
+            );
         }
     }
 
     #[test]
-    fn a_server_that_accepts_nobody_is_not_waited_for_in_vain() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("s");
+    fn connect_times_out_if_the_server_never_accepts() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("s");
         let listener = UnixListener::bind(&path).unwrap();
         listen(&listener, 0).unwrap();
         let address = Address::Unix(path);

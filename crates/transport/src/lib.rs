@@ -1,13 +1,12 @@
-//! The bytes of a connection, whoever is at its ends: clients, a primary, replicas, sentinels, programs of ours.
+//! Byte transport for all connections: clients, primaries, replicas, sentinels and Redoubt's tools.
 //!
-//! A [`Socket`] connects, accepts, reads and writes; TCP and unix sockets are alike behind it. A [`Link`] is one that
-//! never waits, with the output that it has not taken yet.
+//! A [`Socket`] connects, accepts, reads and writes, with one interface for TCP and Unix sockets. A [`Link`] is a
+//! non-blocking socket with a buffer for unsent output.
 //!
-//! What a connection's bytes become on their way has its place in [`Socket`] alone: a [`tls::Acceptor`] or a
-//! [`tls::Connector`] makes an encrypted one of a plain one, and nothing else changes for its users. They keep to
-//! this: they pass all bytes through it; they take a socket's word for how much there is to be sent
-//! ([`Socket::owed_bytes`]), since a read may have to answer by itself; and reading needs no more than writing does
-//! (`&self`), for one thread may send a snapshot while another hears the replica.
+//! Encryption is implemented entirely within [`Socket`]: a [`tls::Acceptor`] or [`tls::Connector`] turns a plaintext
+//! socket into an encrypted one with the same interface. Callers must pass all bytes through the socket, and must check
+//! [`Socket::owed_bytes`] for pending output, because a TLS read can generate output. Reading and writing both take
+//! `&self`, so that one thread can send a snapshot while another reads from the replica.
 
 mod address;
 mod connect;

@@ -1,13 +1,13 @@
-//! A socket that never waits, and the output that it has not taken yet.
+//! A non-blocking socket with a buffer for unsent output.
 
 use crate::{Read, Socket};
 use std::io;
 use std::sync::Arc;
 
-/// An output buffer that has grown beyond this is given back once it is sent.
-const KEPT_BYTES_MAX: usize = 512 << 10;
+/// The output buffer shrinks to this capacity once it has been sent.
+const RETAINED_BYTES_MAX: usize = 512 << 10;
 
-/// A connection of a thread that has more to do than to wait for it.
+/// A connection for a thread that must not block on it.
 #[derive(Debug)]
 pub struct Link {
     socket: Arc<Socket>,
@@ -17,37 +17,37 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link over a socket that never waits, perhaps not connected yet.
+    /// Creates a link over a non-blocking socket, which may still be connecting.
     pub fn new(socket: Socket) -> Link {
         Link { socket: Arc::new(socket), output: Vec::new(), sent: 0 }
     }
 
-    /// Its socket, to be watched or shared.
+    /// Returns the socket, for polling or sharing.
     pub fn socket(&self) -> &Arc<Socket> {
         &self.socket
     }
 
-    /// Where to append what is to be sent.
+    /// Returns the buffer to which output is appended.
     pub fn output(&mut self) -> &mut Vec<u8> {
         self.output.drain(..self.sent);
         self.sent = 0;
         &mut self.output
     }
 
-    /// Bytes of memory that the output takes.
+    /// Returns the memory used by the output buffer, in bytes.
     pub fn output_memory(&self) -> usize {
         self.output.capacity()
     }
 
-    /// Bytes that are to be sent. While there are some, room in the socket is waited for.
+    /// Returns the number of unsent bytes. While it is nonzero, the caller must poll the socket for writability.
     pub fn unsent(&self) -> usize {
-        self.output.len() - self.sent + self.socket.owed_bytes()
+        self.output.len() - self.sent + self.socket.pending_tls_bytes()
     }
 
-    /// Writes what the socket takes, and tells how much that was.
+    /// Writes as much output as the socket accepts, and returns the number of bytes written.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an error if the connection has failed.
     pub fn flush(&mut self) -> io::Result<usize> {
         let before = self.sent;
         while self.unsent() > 0 {
@@ -59,16 +59,16 @@ impl Link {
         let count = self.sent - before;
         if self.sent == self.output.len() {
             self.output.clear();
-            self.output.shrink_to(KEPT_BYTES_MAX);
+            self.output.shrink_to(RETAINED_BYTES_MAX);
             self.sent = 0;
         }
         Ok(count)
     }
 
-    /// Reads what there is, at most `bytes_max`, to the end of `input`.
+    /// Reserves `bytes_max` bytes in `input` and appends the available data to it.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an error if the connection has failed.
     pub fn read(&self, input: &mut Vec<u8>, bytes_max: usize) -> io::Result<Read> {
         input.reserve(bytes_max);
         self.socket.read(input)

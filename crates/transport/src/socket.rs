@@ -1,4 +1,4 @@
-//! A connected socket, or one that is about to be; encrypted or not.
+//! A connected or connecting socket, with optional TLS.
 
 use crate::tls::{Certificate, Session};
 use rustix::buffer::spare_capacity;
@@ -18,35 +18,35 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Socket {
     fd: OwnedFd,
-    /// What encrypts its bytes, if anything does.
+    /// The TLS session, if the socket is encrypted.
     session: Option<Box<Session>>,
 }
 
-/// What a read has found.
+/// The result of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// So many bytes.
+    /// This many bytes were read.
     Some(usize),
-    /// Nothing at present, or nothing within the timeout.
+    /// No data is available, or none arrived within the timeout.
     Nothing,
-    /// The peer has sent its last byte.
+    /// The peer has closed its side of the connection.
     End,
 }
 
 impl Socket {
-    /// Takes the next connection that waits at `listener`. It never waits itself, and sends at once.
+    /// Accepts the next pending connection on `listener`. The new socket is non-blocking and has `TCP_NODELAY` set.
     ///
     /// # Errors
-    /// `WouldBlock` if there is none and the listener does not wait, or what the system says.
+    /// Returns `WouldBlock` if the listener is non-blocking and no connection is pending, or any other I/O error.
     pub fn accept(listener: impl AsFd) -> io::Result<Socket> {
         let socket = accept_with(listener, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC)?;
         Ok(socket.into())
     }
 
-    /// Reads what there is into the spare room of `input`, of which there must be some.
+    /// Reads the available data into the spare capacity of `input`, which must not be zero.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an error if the connection has failed.
     #[inline]
     pub fn read(&self, input: &mut Vec<u8>) -> io::Result<Read> {
         if let Some(session) = &self.session {
@@ -60,10 +60,10 @@ impl Socket {
         }
     }
 
-    /// Writes what the socket takes of `bytes`: 0 if it has no room at present, or within the timeout.
+    /// Writes as much of `bytes` as the socket accepts. Returns 0 if the socket would block or the timeout expires.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an error if the connection has failed.
     #[inline]
     pub fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(session) = &self.session {
@@ -76,47 +76,47 @@ impl Socket {
         }
     }
 
-    /// Bytes that the socket itself has yet to send: room in it is waited for while there are some, and `write` called,
-    /// with nothing if need be. There are none where the kernel is given the bytes as they are.
+    /// Returns the number of bytes buffered in the TLS session, which is always 0 for a plaintext socket. While it is
+    /// nonzero, the caller must poll for writability and call `write`, with an empty slice if necessary.
     #[inline]
-    pub fn owed_bytes(&self) -> usize {
-        self.session.as_ref().map_or(0, |session| session.owed_bytes())
+    pub fn pending_tls_bytes(&self) -> usize {
+        self.session.as_ref().map_or(0, |session| session.pending_tls_bytes())
     }
 
-    /// Encrypts all that is read and written from here on.
+    /// Enables TLS for all subsequent reads and writes.
     pub(crate) fn encrypted(mut self, session: Session) -> Socket {
         self.session = Some(Box::new(session));
         self
     }
 
-    /// Whether its bytes are encrypted.
+    /// Returns whether the socket uses TLS.
     #[inline]
     pub fn is_encrypted(&self) -> bool {
         self.session.is_some()
     }
 
-    /// Whether the two ends have yet to agree on keys.
-    pub fn is_greeting(&self) -> bool {
-        self.session.as_ref().is_some_and(|session| session.is_greeting())
+    /// Returns whether the TLS handshake is still in progress.
+    pub fn is_handshaking(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_handshaking())
     }
 
-    /// The certificate that the peer has shown, once the two have agreed. It was found good.
+    /// Returns the peer's verified certificate, once the handshake is complete.
     pub fn peer_certificate(&self) -> Option<Certificate> {
         self.session.as_ref()?.peer_certificate()
     }
 
-    /// What has come of connecting, once the socket has room.
+    /// Returns the result of a non-blocking connect, once the socket is writable.
     ///
     /// # Errors
-    /// Why there is no connection.
+    /// Returns the reason why the connection failed.
     pub fn connected(&self) -> io::Result<()> {
         Ok(sockopt::socket_error(&self.fd)??)
     }
 
-    /// Whether the peer has closed the connection, and all that it sent was read.
+    /// Returns whether the peer has closed the connection and all of its data has been read.
     pub fn has_ended(&self) -> bool {
         if self.is_encrypted() {
-            // The last that it sends is that it sends no more.
+            // The peer's `close_notify` alert is still unread, so poll for a hangup instead of peeking.
             let mut watched = [PollFd::new(&self.fd, PollFlags::RDHUP)];
             let nothing = Timespec { tv_sec: 0, tv_nsec: 0 };
             return poll(&mut watched, Some(&nothing)) != Ok(0);
@@ -127,22 +127,22 @@ impl Socket {
         }
     }
 
-    /// Ends the connection for every thread that uses it.
+    /// Shuts down the connection for every thread that uses it.
     pub fn end(&self) {
         // The peer may have closed it already.
         let _ = shutdown(&self.fd, Shutdown::Both);
     }
 
-    /// Lets the kernel collect small pieces, or sends them at once.
+    /// Enables or disables Nagle's algorithm, which delays and combines small writes.
     pub fn set_delays(&self, delays: bool) {
-        // A unix socket sends everything at once, and refuses to be told.
+        // Unix sockets reject this option, and never delay writes.
         let _ = sockopt::set_tcp_nodelay(&self.fd, !delays);
     }
 
-    /// Has the kernel probe a silent peer after so many seconds; after 0, never.
+    /// Enables TCP keepalive probes after `seconds` of inactivity. Does nothing if `seconds` is 0.
     pub fn set_keepalive(&self, seconds: u64) {
         if seconds > 0 {
-            // A socket that refuses an option works without it.
+            // The socket still works if it rejects an option.
             let _ = sockopt::set_socket_keepalive(&self.fd, true);
             let _ = sockopt::set_tcp_keepidle(&self.fd, Duration::from_secs(seconds));
             let interval = (seconds / 3).max(1);
@@ -151,40 +151,40 @@ impl Socket {
         }
     }
 
-    /// Bounds every later read of a socket that waits; `None` waits for ever.
+    /// Sets the timeout for blocking reads. `None` waits indefinitely.
     ///
     /// # Errors
-    /// The timeout is zero, or what the system says.
+    /// Returns an error if the timeout is zero or the system call fails.
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         Ok(sockopt::set_socket_timeout(&self.fd, Timeout::Recv, timeout)?)
     }
 
-    /// Bounds every later write of a socket that waits; `None` waits for ever.
+    /// Sets the timeout for blocking writes. `None` waits indefinitely.
     ///
     /// # Errors
-    /// The timeout is zero, or what the system says.
+    /// Returns an error if the timeout is zero or the system call fails.
     pub fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         Ok(sockopt::set_socket_timeout(&self.fd, Timeout::Send, timeout)?)
     }
 
-    /// The peer's address.
+    /// Returns the peer's address.
     ///
     /// # Errors
-    /// The peer is gone, or it is a unix socket.
+    /// Returns an error if the peer has disconnected or this is a Unix socket.
     pub fn peer(&self) -> io::Result<SocketAddr> {
         Ok(getpeername(&self.fd)?.ok_or(Errno::NOTCONN)?.try_into()?)
     }
 
-    /// Our own address.
+    /// Returns the local address.
     ///
     /// # Errors
-    /// It is a unix socket.
+    /// Returns an error if this is a Unix socket.
     pub fn local(&self) -> io::Result<SocketAddr> {
         Ok(getsockname(&self.fd)?.try_into()?)
     }
 }
 
-/// From here on it sends at once.
+/// Wraps a file descriptor and sets `TCP_NODELAY`.
 impl From<OwnedFd> for Socket {
     fn from(socket: OwnedFd) -> Socket {
         let socket = Socket { fd: socket, session: None };
@@ -201,7 +201,7 @@ impl Drop for Socket {
     }
 }
 
-/// To be watched, and not for reading or writing.
+/// The descriptor is for polling only. Do not read from or write to it directly.
 impl AsFd for Socket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()

@@ -1,11 +1,10 @@
-//! TLS: what a connection needs before its [`Socket`](crate::Socket) encrypts what passes through it.
+//! TLS configuration and handshakes for a [`Socket`](crate::Socket).
 //!
-//! An [`Acceptor`] makes sockets that somebody has connected to encrypted ones, a [`Connector`] those that have
-//! connected. Each is made from [`ServerRules`] or [`ClientRules`], whose words are those of redis.conf, and holds
-//! what it has read from their files: connections go on under the rules under which they began, whatever becomes of
-//! the files.
+//! An [`Acceptor`] enables TLS on incoming connections, and a [`Connector`] on outgoing ones. They are built from
+//! [`ServerTlsOptions`] and [`ClientTlsOptions`], which mirror the settings in redis.conf, and hold the contents of the
+//! configured files. An established connection keeps its original configuration even if the files change.
 //!
-//! Versions 1.2 and 1.3, with ciphers that authenticate and keys that are forgotten (`rustls`, `aws-lc-rs`).
+//! TLS 1.2 and 1.3 are supported, with AEAD ciphers and forward secrecy (`rustls`, `aws-lc-rs`).
 //!
 //! [`chain`] decides whether a peer's certificate is trusted.
 
@@ -15,125 +14,125 @@ mod chain;
 mod ciphers;
 mod failures;
 mod files;
-mod keeper;
+mod handshake;
 mod names;
 mod pem;
 mod private_key;
 mod rsa_pss;
 mod session;
 mod sessions;
-mod sides;
+mod shared_config;
 mod signature;
 mod trust;
 mod x509;
 
 pub use certificate::Certificate;
 pub use failures::HandshakeFailures;
-pub use keeper::{Keeper, Sides};
+pub use handshake::{Acceptor, Connector};
 pub(crate) use session::Session;
-pub use sides::{Acceptor, Connector};
+pub use shared_config::{SharedTlsConfig, TlsContexts};
 
 use std::path::PathBuf;
 use thiserror::Error;
 
-/// How long a handshake may take, in milliseconds, before who accepts gives up on it.
-pub const GREETING_MS_MAX: u64 = 10_000;
+/// The timeout for the handshake of an incoming connection, in milliseconds.
+pub const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;
 
-/// A certificate and its key.
+/// The paths of a certificate and its private key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pair {
-    /// The certificate, and behind it those of the authorities between it and a known one.
+    /// The certificate file, in which any intermediate CA certificates follow the certificate.
     pub certificate: PathBuf,
-    /// The key.
+    /// The private key file.
     pub key: PathBuf,
-    /// The password of the key, empty for none.
+    /// The passphrase of the key, or empty if it has none.
     pub password: Vec<u8>,
 }
 
 /// The trusted CA certificates: those in a file, and those in a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
-    /// The file.
+    /// A file of CA certificates.
     pub file: Option<PathBuf>,
-    /// The directory.
+    /// A directory of CA certificates.
     pub directory: Option<PathBuf>,
 }
 
-/// How both ends may speak, in OpenSSL's words; what is empty is up to us.
+/// Allowed TLS versions and ciphers, in OpenSSL syntax. An empty field selects the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Speech {
+pub struct ProtocolConfig {
     /// `TLSv1.2`, `TLSv1.3` or both.
     pub protocols: String,
-    /// The ciphers of TLS 1.2.
+    /// The TLS 1.2 ciphers.
     pub ciphers: String,
-    /// The ciphers of TLS 1.3.
+    /// The TLS 1.3 cipher suites.
     pub ciphersuites: String,
 }
 
-/// Whether who connects needs a certificate.
+/// Client certificate policy (`tls-auth-clients`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Strangers {
-    /// One that a trusted authority has signed.
+pub enum ClientAuth {
+    /// Clients must present a certificate signed by a trusted CA.
     #[default]
-    Refused,
-    /// None; but one that is shown must be good.
-    Welcome,
-    /// None, and nobody is asked.
-    Unasked,
+    Required,
+    /// A certificate is not required, but is verified if presented.
+    Optional,
+    /// No certificate is requested.
+    Disabled,
 }
 
-/// The rules of a server.
+/// The TLS configuration of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerRules {
-    /// Who it is.
+pub struct ServerTlsOptions {
+    /// The server's certificate and key.
     pub pair: Pair,
-    /// Who says who its clients are.
+    /// The CAs that are trusted to sign client certificates.
     pub authorities: Authorities,
-    /// Whether they need a certificate.
-    pub strangers: Strangers,
-    /// How they may speak.
-    pub speech: Speech,
-    /// The server's order of ciphers counts, not the client's.
+    /// Whether clients must present a certificate.
+    pub client_auth: ClientAuth,
+    /// The allowed TLS versions and ciphers.
+    pub protocol_config: ProtocolConfig,
+    /// Whether the server's cipher order takes precedence over the client's.
     pub prefers_own_ciphers: bool,
-    /// How many sessions are kept, to be resumed, and for how many seconds; `None` keeps none.
+    /// The maximum number of cached sessions, and their lifetime in seconds. `None` disables session resumption.
     pub sessions: Option<(usize, u64)>,
 }
 
-/// The rules of one who connects.
+/// The TLS configuration of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientRules {
-    /// Who it is, if it says.
+pub struct ClientTlsOptions {
+    /// The client's certificate and key, if it presents one.
     pub pair: Option<Pair>,
-    /// Who says who the server is; `None` believes every server. Without a file and a directory it is whom the
-    /// machine trusts.
+    /// The CAs that are trusted to sign the server's certificate. `None` disables verification. Without a file or
+    /// directory, the system's CA certificates are used.
     pub authorities: Option<Authorities>,
-    /// How they may speak.
-    pub speech: Speech,
+    /// The allowed TLS versions and ciphers.
+    pub protocol_config: ProtocolConfig,
 }
 
-/// Why rules cannot be followed.
+/// The reason why a TLS configuration is invalid.
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// The certificate cannot be used.
     #[error("Failed to load certificate: {}: {reason}", path.display())]
     Certificate {
-        /// Its file.
+        /// The certificate file.
         path: PathBuf,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
     /// The key cannot be used.
     #[error("Failed to load private key: {}: {reason}", path.display())]
     Key {
-        /// Its file.
+        /// The key file.
         path: PathBuf,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// There is nobody to trust.
+    /// The CA certificates cannot be loaded.
     #[error("Failed to configure CA certificate(s) file/directory: {0}")]
     Authorities(String),
-    /// A word that is no version of TLS, or one that is not spoken here.
+    /// A TLS version is unknown or unsupported.
     #[error("Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3': {0}")]
     Protocol(String),
     /// The cipher list of TLS 1.2 cannot be used.
@@ -142,7 +141,7 @@ pub enum TlsError {
     /// The cipher list of TLS 1.3 cannot be used.
     #[error("Failed to configure ciphersuites: {0}")]
     Ciphersuite(String),
-    /// The rules contradict each other.
+    /// The settings are inconsistent.
     #[error("Failed to configure TLS: {0}")]
     Rules(#[from] rustls::Error),
 }

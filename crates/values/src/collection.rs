@@ -1,23 +1,23 @@
-//! What the five types with elements have in common: packed bytes while they are small, tables when
-//! they are large.
+//! The interface of the 5 collection types, which use a packed encoding when small and tables when large.
 //!
-//! Packed bytes lie in the entry itself, beside the key; they are read in place and copied out to be
-//! changed, which for a few kilobytes is cheaper than a second allocation. The large form is boxed, as an [`Object`](crate::Object).
+//! Packed bytes are stored in the entry, next to the key. They are read in place and copied out for modification, which
+//! for a few kilobytes is cheaper than a second allocation. The large encoding is boxed as an
+//! [`Object`](crate::Object).
 
 use crate::{Kind, Value};
 
 /// A value with elements.
 pub trait Collection: Default + Value + 'static {
-    /// Its type.
+    /// The type of the collection.
     const KIND: Kind;
-    /// A view for reading: of packed bytes in place, or of the boxed form.
+    /// A read-only view of either packed bytes or the boxed encoding.
     type Ref<'a>: Copy;
-    /// Views packed bytes that lie in an entry; `form` as `packed` gave it.
+    /// Creates a view of the packed bytes in an entry. `form` is the encoding number that `packed` returned.
     fn view(form: u8, bytes: &[u8]) -> Self::Ref<'_>;
-    /// Views this value.
+    /// Returns a view of this value.
     fn as_ref(&self) -> Self::Ref<'_>;
-    /// Takes packed bytes out of an entry, to be changed. O(bytes).
+    /// Copies packed bytes out of an entry for modification. O(bytes).
     fn unpack(form: u8, bytes: &[u8]) -> Self;
-    /// The packed form, if it is packed: a form number and the bytes.
+    /// Returns the encoding number and the bytes if the value is packed.
     fn packed(&self) -> Option<(u8, &[u8])>;
 }

@@ -1,21 +1,21 @@
-//! Digests that are equal exactly when two datasets are: DEBUG DIGEST and DEBUG DIGEST-VALUE.
+//! Digests for comparing datasets: DEBUG DIGEST and DEBUG DIGEST-VALUE.
 //!
-//! The numbers are stock's, so that a Redoubt node and a stock node can be compared directly.
-//! With `mix(d, x) = SHA1(d ^ SHA1(x))` and `toggle(d, x) = d ^ SHA1(x)`, from 20 zero bytes:
+//! The digests match those of Redis, so a Redoubt node and a Redis node can be compared directly. With
+//! `mix(d, x) = SHA1(d ^ SHA1(x))` and `toggle(d, x) = d ^ SHA1(x)`, starting from 20 zero bytes:
 //!
 //! ```text
-//! value    mix(type as u32 big-endian), then mix(bytes) for a string, mix(element) for each of a
-//!          list, toggle(member) for each of a set, toggle(d) for each field of a hash or member of a
-//!          sorted set, where d begins with zeros: mix(field), mix(value) or mix(score);
+//! value    mix(type as u32 big-endian), then mix(bytes) for a string, mix(element) for each element of
+//!          a list, toggle(member) for each member of a set, toggle(d) for each field of a hash or member
+//!          of a sorted set, where d starts from zeros: mix(field), mix(value) or mix(score);
 //!          toggle("!!expire!!") if the key expires
-//! key      the value's steps, begun by mix(key)
+//! key      mix(key), then the steps for the value
 //! dataset  per db that has keys, ascending: mix(db number as u32 big-endian),
 //!          then toggle(digest of each key), in any order
 //! ```
 //!
-//! The time at which a key expires is left out, since it may differ by the delay of a transfer.
+//! The expiry time is not included, because it may differ by the delay of a transfer.
 //!
-//! Source: behaviour observed with stock 7.0.15.
+//! Source: behavior observed with Redis 7.0.15.
 
 use crate::Kind;
 use sha1::{Digest as _, Sha1};
@@ -24,20 +24,20 @@ use std::fmt;
 /// The length of a digest.
 pub const DIGEST_LEN: usize = 20;
 
-/// What a key that expires adds.
+/// The marker that is added for a key with an expiry.
 const EXPIRE_MARK: &[u8] = b"!!expire!!";
 
-/// A digest of 160 bits, shown as 40 hexadecimal digits. The default, all zeros, is that of nothing.
+/// A 160-bit digest, displayed as 40 hexadecimal digits. The default, all zeros, is the digest of no data.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Digest([u8; DIGEST_LEN]);
 
 impl Digest {
-    /// The bytes.
+    /// Returns the bytes.
     pub const fn as_bytes(&self) -> &[u8; DIGEST_LEN] {
         &self.0
     }
 
-    /// Exclusive or. The order and grouping of several is of no account.
+    /// Combines `other` into this digest with XOR, which is commutative and associative.
     pub fn xor(&mut self, other: Digest) {
         for (byte, other) in self.0.iter_mut().zip(other.0) {
             *byte ^= other;
@@ -66,19 +66,19 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The digest of one value, fed part by part.
+/// The digest of one value, computed incrementally.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueDigest(Digest);
 
 impl ValueDigest {
-    /// A value of `kind` by itself: DEBUG DIGEST-VALUE.
+    /// Starts the digest of a value of type `kind` without its key, for DEBUG DIGEST-VALUE.
     pub fn new(kind: Kind) -> ValueDigest {
         let mut digest = Digest::default();
         digest.mix(&kind.number().to_be_bytes());
         ValueDigest(digest)
     }
 
-    /// A value of `kind` under `key`: what DEBUG DIGEST sums up.
+    /// Starts the digest of a value of type `kind` under `key`, for DEBUG DIGEST.
     pub fn of_key(key: &[u8], kind: Kind) -> ValueDigest {
         let mut digest = Digest::default();
         digest.mix(key);
@@ -86,7 +86,7 @@ impl ValueDigest {
         ValueDigest(digest)
     }
 
-    /// Adds an element whose place is of no account: a member, or a field with its value.
+    /// Adds an element whose order does not matter: a member, or a field with its value.
     pub fn unordered(mut self, parts: &[&[u8]]) -> ValueDigest {
         if let [part] = parts {
             self.0.toggle(part);
@@ -100,7 +100,7 @@ impl ValueDigest {
         self
     }
 
-    /// Adds the next part; parts are ordered. A string has one, its bytes.
+    /// Adds the next ordered part. A string has a single part, its bytes.
     pub fn part(mut self, bytes: &[u8]) -> ValueDigest {
         self.0.mix(bytes);
         self
@@ -115,7 +115,7 @@ impl ValueDigest {
     }
 }
 
-/// The keys of one db, collected in any order, also in several pieces that are xor-ed together.
+/// The digest of the keys of one database. Keys can be added in any order, and partial digests can be merged with XOR.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeysDigest {
     sum: Digest,
@@ -127,24 +127,24 @@ impl KeysDigest {
         self.sum.toggle(key.as_bytes());
     }
 
-    /// Adds the keys of another piece of the same db.
+    /// Merges another partial digest of the same database.
     pub fn merge(&mut self, other: KeysDigest) {
         self.sum.xor(other.sum);
     }
 }
 
-/// The digest of a whole dataset.
+/// The digest of an entire dataset.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatasetDigest(Digest);
 
 impl DatasetDigest {
-    /// Adds a db that has at least one key. Call in ascending order of `db`, empty ones left out.
+    /// Adds a non-empty database. Call this in ascending order of `db`, and skip empty databases.
     pub fn add_db(&mut self, db: u32, keys: KeysDigest) {
         self.0.mix(&db.to_be_bytes());
         self.0.xor(keys.sum);
     }
 
-    /// The digest; all zeros for an empty dataset.
+    /// Returns the digest; all zeros for an empty dataset.
     pub const fn finish(self) -> Digest {
         self.0
     }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_keys_and_pieces_is_of_no_account() {
+    fn key_and_merge_order_do_not_matter() {
         let key = |name: &[u8], value: &[u8]| {
             ValueDigest::of_key(name, Kind::String).part(value).finish(false)
         };
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_are_stocks() {
+    fn digests_match_redis() {
         // SET foo bar; DEBUG DIGEST-VALUE foo; DEBUG DIGEST; in db 3 SET n 42 EX 10000; DEBUG DIGEST.
         let value = ValueDigest::new(Kind::String).part(b"bar").finish(false);
         assert_eq!(value.to_string(), "68467c70ae30376e7ce005bcc8827f5ba7fd67dc");

@@ -1,11 +1,11 @@
-//! A table of fields with values and, each by itself, an expiry: the large form of hashes.
+//! The encoding of large hashes: a table of fields, each with a value and an optional expiry.
 //!
-//! A field is an [`Entry`]: name, value and expiry in one allocation. Nothing here expires by itself:
-//! whoever looks says what time it is, and `sweep` takes out what has ended.
+//! A field is an [`Entry`]: name, value and expiry in one allocation. Fields do not expire automatically. Callers pass
+//! the current time, and `sweep` removes expired fields.
 //!
-//! To walks a field is a fragment of a hash.
+//! For snapshot scans, each field is one fragment.
 
-use crate::fragment::{Fragment, Fragmented, Outline, Position, Sides};
+use crate::fragment::{CollectionHeader, Fragment, FragmentSinks, Fragmented, Position};
 use crate::sweep::Sweep;
 use crate::{Kind, relocate};
 use base::Millis;
@@ -14,10 +14,10 @@ use std::convert::Infallible;
 use std::fmt;
 use structures::{Entry, KeyHash, Mover, NewValue, Table, ValueRef};
 
-/// A field: its value lies inline.
+/// A field, whose value is stored inline.
 pub type Field = Entry<Infallible>;
 
-/// The value of a field.
+/// Returns the value of a field.
 #[inline]
 pub fn value_of(field: &Field) -> &[u8] {
     match field.value() {
@@ -27,66 +27,66 @@ pub fn value_of(field: &Field) -> &[u8] {
     }
 }
 
-/// Whether `field` has ended by `now`.
+/// Returns whether `field` has expired by `now`.
 #[inline]
-pub fn has_ended(field: &Field, now: Millis) -> bool {
+pub fn has_expired(field: &Field, now: Millis) -> bool {
     field.expire_at().is_some_and(|at| at <= now)
 }
 
-/// Fields with different names.
+/// A table of fields with distinct names.
 #[derive(Default)]
 pub struct Fields {
     table: Table<Infallible>,
-    /// Bytes of the entries.
+    /// The total size of the entries, in bytes.
     bytes: usize,
-    /// How many fields have an expiry.
+    /// The number of fields with an expiry.
     expiring: usize,
     sweep: Sweep,
-    sides: Sides,
+    sinks: FragmentSinks,
 }
 
 impl Fields {
-    /// The number of fields, ended ones that are still held included.
+    /// Returns the number of fields, including expired fields that have not been removed yet.
     #[inline]
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no fields.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.table.is_empty()
     }
 
-    /// The number of fields with an expiry.
+    /// Returns the number of fields with an expiry.
     pub fn expiring(&self) -> usize {
         self.expiring
     }
 
-    /// A time before which no field ends.
+    /// Returns a lower bound on the next expiry, or `None` if no field expires.
     #[inline]
     pub fn soonest(&self) -> Option<Millis> {
         (self.expiring > 0).then_some(self.sweep.soonest())
     }
 
-    /// Bytes on the heap. O(1).
+    /// Returns the heap usage in bytes. O(1).
     pub fn heap_bytes(&self) -> usize {
         self.bytes + self.table.memory_bytes()
     }
 
-    /// The field `name`, ended or not.
+    /// Returns the field `name`, even if it has expired.
     #[inline]
     pub fn get(&self, name: &[u8]) -> Option<&Field> {
         self.table.find(KeyHash::of(name), name)
     }
 
-    /// Puts a field in; true if there was none of this name.
+    /// Inserts or replaces a field. Returns whether the field is new.
     pub fn insert(&mut self, name: &[u8], value: &[u8], expire_at: Option<Millis>) -> bool {
         let hash = KeyHash::of(name);
         let fresh = Entry::new(name, NewValue::Bytes(value), expire_at);
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             self.save(hash, name);
-            fresh.set_epoch(self.sides.epoch());
+            fresh.set_epoch(self.sinks.epoch());
         }
         self.count_in(&fresh);
         let old = self.table.insert(hash, fresh, &KeyHash);
@@ -96,11 +96,11 @@ impl Fields {
         old.is_none()
     }
 
-    /// Sets or removes the expiry of `name`; false if there is no such field.
+    /// Sets or removes the expiry of `name`. Returns false if the field does not exist.
     pub fn set_expire_at(&mut self, name: &[u8], at: Option<Millis>) -> bool {
         let Some(field) = self.table.find_mut(KeyHash::of(name), name) else { return false };
-        if !self.sides.is_empty() {
-            save(&self.sides, field);
+        if !self.sinks.is_empty() {
+            save(&self.sinks, field);
         }
         self.bytes -= field.allocated_bytes();
         self.expiring -= usize::from(field.expire_at().is_some());
@@ -110,10 +110,10 @@ impl Fields {
         true
     }
 
-    /// Takes a field out; true if it was there.
+    /// Removes a field and returns whether it was present.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let hash = KeyHash::of(name);
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             self.save(hash, name);
         }
         let removed = self.table.remove(hash, name);
@@ -123,7 +123,7 @@ impl Fields {
         removed.is_some()
     }
 
-    /// All fields, in no order.
+    /// Iterates over all fields in arbitrary order.
     pub fn iter(&self) -> structures::Iter<'_, Infallible> {
         self.table.iter()
     }
@@ -133,24 +133,24 @@ impl Fields {
         self.table.scan(cursor, visit)
     }
 
-    /// A field chosen about evenly.
+    /// Returns a random field, with approximately uniform distribution.
     pub fn random(&self, random: &mut Random) -> Option<&Field> {
         self.table.random(random)
     }
 
-    /// Takes out what has ended by `now` in at most `buckets` buckets, going on where the last call
-    /// stopped. True if the pass is over: then `soonest` is exact.
+    /// Removes the fields that have expired by `now` from at most `buckets` buckets, resuming where the last call
+    /// stopped. Returns true if the pass is complete, in which case `soonest` is exact.
     pub fn sweep(&mut self, now: Millis, buckets: usize, mut removed: impl FnMut(&[u8])) -> bool {
-        let Fields { table, bytes, expiring, sweep, sides } = self;
-        sweep.run(buckets, |cursor, gathered| {
-            let ended = |field: &mut Field| {
-                let ended = gathered.has_ended(field.expire_at(), now);
-                if ended && !sides.is_empty() {
-                    save(sides, field);
+        let Fields { table, bytes, expiring, sweep, sinks } = self;
+        sweep.run(buckets, |cursor, tracker| {
+            let expired = |field: &mut Field| {
+                let expired = tracker.has_expired(field.expire_at(), now);
+                if expired && !sinks.is_empty() {
+                    save(sinks, field);
                 }
-                ended
+                expired
             };
-            table.drain_where(cursor, ended, |field| {
+            table.drain_where(cursor, expired, |field| {
                 *bytes -= field.allocated_bytes();
                 *expiring -= 1;
                 removed(field.key());
@@ -158,7 +158,7 @@ impl Fields {
         })
     }
 
-    /// Moves what it owns where `mover` wants it, as [`crate::Object::relocate`].
+    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`].
     pub(crate) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         relocate::through(reached, elements, |cursor| {
             let mut seen = 0;
@@ -174,7 +174,7 @@ impl Fields {
     #[cold]
     fn save(&self, hash: u64, name: &[u8]) {
         if let Some(field) = self.table.find(hash, name) {
-            save(&self.sides, field);
+            save(&self.sinks, field);
         }
     }
 
@@ -196,33 +196,34 @@ impl Fields {
 
 /// Saves a field that is about to change.
 #[cold]
-fn save(sides: &Sides, field: &Field) {
+fn save(sinks: &FragmentSinks, field: &Field) {
     let fragment = Fragment::Field(field.key(), value_of(field), field.expire_at());
-    field.set_epoch(sides.raise(field.epoch(), |side| side.save(fragment)));
+    field.set_epoch(sinks.raise(field.epoch(), |sink| sink.save(fragment)));
 }
 
 impl Fragmented for Fields {
-    fn sides(&self) -> &Sides {
-        &self.sides
+    fn sinks(&self) -> &FragmentSinks {
+        &self.sinks
     }
 
-    fn sides_mut(&mut self) -> &mut Sides {
-        &mut self.sides
+    fn sinks_mut(&mut self) -> &mut FragmentSinks {
+        &mut self.sinks
     }
 
-    fn outline(&self) -> Outline {
-        Outline { kind: Kind::Hash, len: self.len(), soonest: self.soonest() }
+    fn outline(&self) -> CollectionHeader {
+        CollectionHeader { kind: Kind::Hash, len: self.len(), soonest: self.soonest() }
     }
 
     fn heap_bytes(&self) -> usize {
         Fields::heap_bytes(self)
     }
 
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool {
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
         position.advance(|cursor, step| {
             self.table.scan(cursor, |field| {
                 let fragment = Fragment::Field(field.key(), value_of(field), field.expire_at());
-                let raised = self.sides.raise_to(field.epoch(), cut, |side| side.save(fragment));
+                let raised =
+                    self.sinks.raise_to(field.epoch(), scan_epoch, |sink| sink.save(fragment));
                 field.set_epoch(raised);
                 step.count(field.allocated_bytes());
             })
@@ -232,11 +233,11 @@ impl Fragmented for Fields {
 
 impl Drop for Fields {
     fn drop(&mut self) {
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             let (table, bytes) = (std::mem::take(&mut self.table), self.bytes);
-            self.sides.hand_over(|sides| {
+            self.sinks.transfer(|sinks| {
                 let mut rest = Fields::default();
-                (rest.table, rest.bytes, rest.sides) = (table, bytes, sides);
+                (rest.table, rest.bytes, rest.sinks) = (table, bytes, sinks);
                 Box::new(rest)
             });
         }

@@ -1,28 +1,27 @@
-//! Large collections and strings that are saved fragment by fragment while they are changed.
+//! Saves large collections and strings fragment by fragment while they are being modified.
 //!
-//! A snapshot walk cannot encode millions of members, or copy half a gigabyte, under one lock. So it
-//! hangs a [`Side`] on the collection and visits a few fragments at a time ([`Fragmented::save_some`]),
-//! while whoever is about to change or take out a fragment that the walk lacks gives it to the side
-//! first. A fragment has an epoch, as the entry of a key has: it is lacking if that is below the side's
-//! cut, and whoever saves it raises the epoch, so that it is saved exactly once. Fragments made
-//! meanwhile carry the epoch of the newest side. A fragment is what one epoch can be kept for: a member,
-//! a page of them, or a chunk of a string.
+//! A snapshot scan cannot encode millions of members, or copy 512 MB, under one lock. Instead, it attaches a sink
+//! ([`FragmentSink`]) to the collection and visits a few fragments at a time ([`Fragmented::save_some`]). A writer that is
+//! about to modify or remove an unsaved fragment first passes it to the sink. Like the entry of a key, a fragment has
+//! an epoch. The fragment is unsaved if its epoch is below the sink's, and saving it raises the epoch, so it is saved
+//! exactly once. New fragments get the epoch of the newest sink. A fragment is the unit that has one epoch: a member, a
+//! page of members, or a chunk of a string.
 //!
-//! What a collection with fragments owes ([`Fragmented`]):
+//! Requirements for implementations of [`Fragmented`]:
 //!
-//! 1. It holds [`Sides`], which are not copied with it. Without sides a change costs one test.
-//! 2. Before a fragment is changed, moved among others or taken out, its members go through
-//!    [`Sides::raise`], and it is given the epoch that returns. A new fragment gets [`Sides::epoch`]; one
-//!    that is split off, or takes members in from another, must have been raised before, as must the other.
-//! 3. `save_some` visits every fragment that stays from the first call to the last at least once,
-//!    whatever happens in between, and saves those with [`Sides::raise_to`].
-//! 4. Its `Drop` calls [`Sides::hand_over`], so that a collection that is overwritten, expires or is
-//!    flushed goes to the walk, which saves what is left. If it becomes another form, it drops the old
-//!    one with all that was not raised still in it.
+//! 1. The collection holds [`FragmentSinks`], which are not cloned with it. Without sinks, a change costs one branch.
+//! 2. Before a fragment is modified, moved among other fragments or removed, its members are passed through
+//!    [`FragmentSinks::raise`], and it gets the returned epoch. A new fragment gets [`FragmentSinks::epoch`]. Before a split or merge,
+//!    all fragments involved must have been raised.
+//! 3. `save_some` visits every fragment that exists from the first call to the last at least once, regardless of
+//!    changes in between, and saves it with [`FragmentSinks::raise_to`].
+//! 4. `Drop` calls [`FragmentSinks::transfer`], so that an overwritten, expired or flushed collection is transferred to the
+//!    scan, which saves the remainder. A collection that changes its encoding drops the old representation with all
+//!    unsaved fragments still in it.
 //!
-//! Invariant, with several sides: an epoch is raised from `v` to `e` only after every side with
-//! `v < cut <= e` has the fragment. Sides come in the order of their cuts, since the key's entry keeps the
-//! same invariant; so no fragment has an epoch at or above the cut of a side that joins.
+//! Invariant for multiple sinks: an epoch is raised from `v` to `e` only after every sink with `v < scan_epoch <= e` has
+//! received the fragment. Sinks are attached in epoch order, because the key's entry maintains the same invariant. No
+//! fragment therefore has an epoch at or above that of a newly attached sink.
 
 use crate::Kind;
 use base::Millis;
@@ -30,25 +29,26 @@ use base::lock::{Mutex, Rank};
 use std::fmt;
 use std::sync::Arc;
 
-/// Heap bytes from which on a value is not saved at once.
+/// The heap size, in bytes, at which a value is saved in fragments.
 pub const FRAGMENTED_BYTES_MIN: usize = 64 << 10;
 
-/// The same of strings, which are only copied: what is queued whole can wait on disk.
+/// The threshold for strings. It is higher because strings are only copied, and a complete queued record can be spooled
+/// to disk.
 pub const FRAGMENTED_TEXT_BYTES_MIN: usize = 256 << 10;
 
-/// Bytes of a chunk of a string.
+/// The size of a string chunk, in bytes.
 pub const CHUNK_BYTES: usize = 4 << 10;
 
-/// Members that are saved in one step, about.
+/// The approximate number of members saved per step.
 pub const STEP_MEMBERS: usize = 256;
 
-/// Bytes of members after which a step ends early.
+/// The number of member bytes after which a step stops early.
 pub const STEP_BYTES: usize = 64 << 10;
 
-/// What a fragment consists of.
+/// The contents of a fragment.
 #[derive(Clone, Copy, Debug)]
 pub enum Fragment<'a> {
-    /// The chunk of a string of that number, from zero.
+    /// A chunk of a string and its zero-based index.
     Chunk(usize, &'a [u8]),
     /// A member of a set and its expiry.
     Member(&'a [u8], Option<Millis>),
@@ -58,35 +58,36 @@ pub enum Fragment<'a> {
     Field(&'a [u8], &'a [u8], Option<Millis>),
 }
 
-/// A collection whose key has gone while sides still lack some of it.
+/// A collection whose key was removed while sinks still need some of its fragments.
 pub type Detached = Mutex<Box<dyn Fragmented>>;
 
-/// One walk's interest in one collection. Called under a shard's lock: nothing here waits.
-pub trait Side: fmt::Debug + Send + Sync {
-    /// Takes a member as it was at the cut.
+/// Receives the fragments of one collection for one snapshot scan. Methods are called under a shard lock and must not
+/// block.
+pub trait FragmentSink: fmt::Debug + Send + Sync {
+    /// Saves a member as it was at the snapshot point.
     fn save(&self, fragment: Fragment<'_>);
-    /// The collection stands at `key` from here on.
+    /// Notifies the sink that the collection is now stored at `key`.
     fn moved(&self, key: &[u8]);
-    /// The collection's key is gone: the side holds on to it until it is through, and answers for `bytes`
-    /// of its memory. False if it does not want it any more.
+    /// Notifies the sink that the collection's key was removed. The sink retains the collection until it is saved, and
+    /// accounts for `bytes` of its memory. Returns false if the sink no longer needs the collection.
     fn adopt(&self, detached: &Arc<Detached>, bytes: usize) -> bool;
-    /// Whether it wants nothing any more.
+    /// Returns whether the sink has finished or was aborted.
     fn is_over(&self) -> bool;
 }
 
-/// How far a side has visited a collection.
+/// The progress of a scan within a collection.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Position {
-    /// Nothing was visited.
+    /// Nothing has been visited yet.
     #[default]
     Start,
-    /// A table up to this cursor.
+    /// A table has been visited up to this cursor.
     Cursor(u64),
-    /// All that comes behind this score and member.
+    /// All members from this score and member upwards have been visited.
     Above(f64, Box<[u8]>),
 }
 
-/// What was visited in one step.
+/// The amount of data visited in one step.
 #[derive(Debug, Default)]
 pub(crate) struct Step {
     members: usize,
@@ -94,7 +95,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// Counts in a member of so many bytes.
+    /// Counts a member of `bytes` bytes.
     pub(crate) fn count(&mut self, bytes: usize) {
         self.members += 1;
         self.bytes += bytes;
@@ -106,8 +107,8 @@ impl Step {
 }
 
 impl Position {
-    /// Goes on through a table until a step is full. `scan` visits what comes at a cursor, and gives the
-    /// next one, zero at the end. False when there is no more.
+    /// Continues to scan a table until the step is full. `scan` visits the members at a cursor and returns the next
+    /// cursor, or zero at the end. Returns false when the table is finished.
     pub(crate) fn advance(&mut self, mut scan: impl FnMut(u64, &mut Step) -> u64) -> bool {
         let mut cursor = if let Position::Cursor(cursor) = self { *cursor } else { 0 };
         let mut step = Step::default();
@@ -122,126 +123,134 @@ impl Position {
     }
 }
 
-/// A collection or string that is saved fragment by fragment; the head of this file says what it owes.
+/// A collection or string that is saved fragment by fragment. See the module documentation for the requirements.
 pub trait Fragmented: Send {
-    /// The sides.
-    fn sides(&self) -> &Sides;
-    /// The sides, to let one join or leave.
-    fn sides_mut(&mut self) -> &mut Sides;
-    /// What the head of its record says of it.
-    fn outline(&self) -> Outline;
-    /// Bytes on the heap. O(1).
+    /// Returns the attached sinks.
+    fn sinks(&self) -> &FragmentSinks;
+    /// Returns the sinks, to attach or detach one.
+    fn sinks_mut(&mut self) -> &mut FragmentSinks;
+    /// Returns the metadata for the header of the collection's record.
+    fn outline(&self) -> CollectionHeader;
+    /// Returns the heap usage in bytes. O(1).
     fn heap_bytes(&self) -> usize;
-    /// Visits about [`STEP_MEMBERS`] members from `position` on, and saves for the side of `cut` what it
-    /// lacks. False when there are no more.
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool;
+    /// Visits about [`STEP_MEMBERS`] members starting at `position`, and saves those that the sink with epoch `scan_epoch`
+    /// still needs. Returns false when no members remain.
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool;
 }
 
-/// What the head of a record says of its members.
+/// The metadata in the header of a collection's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outline {
+pub struct CollectionHeader {
     /// The type.
     pub kind: Kind,
-    /// How many members there are; of a string, how many bytes.
+    /// The number of members, or the number of bytes for a string.
     pub len: usize,
-    /// A time before which no member ends, if any ever does.
+    /// A lower bound on the next expiry of a member, or `None` if no member expires.
     pub soonest: Option<Millis>,
 }
 
-/// The sides of a collection. Without one, a null pointer.
+/// The sinks attached to a collection. A null pointer if there are none.
 #[derive(Debug, Default)]
-pub struct Sides(Option<Box<List>>);
+pub struct FragmentSinks(Option<Box<List>>);
 
 #[derive(Debug, Default)]
 struct List {
-    /// By rising cuts; never empty.
-    joined: Vec<(u32, Arc<dyn Side>)>,
+    /// The sinks in ascending order of epoch. Never empty.
+    joined: Vec<(u32, Arc<dyn FragmentSink>)>,
 }
 
-impl Sides {
-    /// No sides.
-    pub const fn none() -> Sides {
-        Sides(None)
+impl FragmentSinks {
+    /// Returns an empty set of sinks.
+    pub const fn none() -> FragmentSinks {
+        FragmentSinks(None)
     }
 
-    /// Whether nobody saves the collection.
+    /// Returns whether no scan is saving the collection.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    fn joined(&self) -> &[(u32, Arc<dyn Side>)] {
+    fn joined(&self) -> &[(u32, Arc<dyn FragmentSink>)] {
         self.0.as_ref().map_or(&[], |list| &list.joined)
     }
 
-    /// The epoch of fragments that are made now.
+    /// Returns the epoch for newly created fragments.
     pub fn epoch(&self) -> u32 {
-        self.joined().last().map_or(0, |(cut, _)| *cut)
+        self.joined().last().map_or(0, |(scan_epoch, _)| *scan_epoch)
     }
 
-    /// Lets `save` give a fragment of epoch `from`, which is about to change, to every side that lacks it.
-    /// The fragment then has the epoch that this returns.
-    #[must_use = "the fragment has this epoch from here on"]
-    pub fn raise(&self, from: u32, save: impl FnMut(&dyn Side)) -> u32 {
+    /// Calls `save` for every sink that still needs a fragment with epoch `from`, which is about to change. Returns the
+    /// fragment's new epoch.
+    #[must_use = "this is the new epoch of the fragment"]
+    pub fn raise(&self, from: u32, save: impl FnMut(&dyn FragmentSink)) -> u32 {
         self.raise_to(from, self.epoch(), save)
     }
 
-    /// As [`Sides::raise`], for the sides up to the one of `cut`.
-    #[must_use = "the fragment has this epoch from here on"]
-    pub fn raise_to(&self, from: u32, cut: u32, mut save: impl FnMut(&dyn Side)) -> u32 {
-        for (own, side) in self.joined() {
-            if from < *own && *own <= cut {
-                save(&**side);
+    /// Like [`FragmentSinks::raise`], but only for sinks with epochs up to `scan_epoch`.
+    #[must_use = "this is the new epoch of the fragment"]
+    pub fn raise_to(
+        &self,
+        from: u32,
+        scan_epoch: u32,
+        mut save: impl FnMut(&dyn FragmentSink),
+    ) -> u32 {
+        for (own, sink) in self.joined() {
+            if from < *own && *own <= scan_epoch {
+                save(&**sink);
             }
         }
-        from.max(cut)
+        from.max(scan_epoch)
     }
 
-    /// Adds the side of a walk with a higher cut than all that are there.
-    pub fn join(&mut self, cut: u32, side: Arc<dyn Side>) {
+    /// Attaches a sink, whose epoch must be higher than that of all attached sinks.
+    pub fn join(&mut self, scan_epoch: u32, sink: Arc<dyn FragmentSink>) {
         let list = self.0.get_or_insert_default();
-        list.joined.retain(|(_, side)| !side.is_over());
-        debug_assert!(list.joined.iter().all(|(other, _)| *other < cut), "cuts rise");
-        list.joined.push((cut, side));
+        list.joined.retain(|(_, sink)| !sink.is_over());
+        debug_assert!(
+            list.joined.iter().all(|(other, _)| *other < scan_epoch),
+            "epochs must increase"
+        );
+        list.joined.push((scan_epoch, sink));
     }
 
-    /// Whether `side` has joined and not left.
-    pub fn has(&self, side: &Arc<dyn Side>) -> bool {
-        self.joined().iter().any(|(_, other)| Arc::ptr_eq(other, side))
+    /// Returns whether `sink` is attached.
+    pub fn has(&self, sink: &Arc<dyn FragmentSink>) -> bool {
+        self.joined().iter().any(|(_, other)| Arc::ptr_eq(other, sink))
     }
 
-    /// Takes a side out that is through.
-    pub fn leave(&mut self, side: &Arc<dyn Side>) {
+    /// Detaches a sink that has finished.
+    pub fn leave(&mut self, sink: &Arc<dyn FragmentSink>) {
         if let Some(list) = &mut self.0 {
-            list.joined.retain(|(_, other)| !Arc::ptr_eq(other, side));
+            list.joined.retain(|(_, other)| !Arc::ptr_eq(other, sink));
             if list.joined.is_empty() {
                 self.0 = None;
             }
         }
     }
 
-    /// Tells the sides that the collection stands at `key` from here on.
+    /// Notifies the sinks that the collection is now stored at `key`.
     pub fn moved(&self, key: &[u8]) {
-        self.joined().iter().for_each(|(_, side)| side.moved(key));
+        self.joined().iter().for_each(|(_, sink)| sink.moved(key));
     }
 
-    /// Gives a collection that is being dropped to the sides that still want it. `rest` makes one of what
-    /// it was and of the sides. O(1).
+    /// Transfers a collection that is being dropped to the sinks that still need it. `rest` builds the detached
+    /// collection from the old contents and the sinks. O(1).
     #[cold]
-    pub fn hand_over(&mut self, rest: impl FnOnce(Sides) -> Box<dyn Fragmented>) {
+    pub fn transfer(&mut self, rest: impl FnOnce(FragmentSinks) -> Box<dyn Fragmented>) {
         let Some(mut list) = self.0.take() else { return };
-        list.joined.retain(|(_, side)| !side.is_over());
+        list.joined.retain(|(_, sink)| !sink.is_over());
         if list.joined.is_empty() {
             return;
         }
-        let sides: Vec<_> = list.joined.iter().map(|(_, side)| Arc::clone(side)).collect();
-        let rest = rest(Sides(Some(list)));
-        // Several sides have one collection.
-        let share = rest.heap_bytes() / sides.len();
+        let sinks: Vec<_> = list.joined.iter().map(|(_, sink)| Arc::clone(sink)).collect();
+        let rest = rest(FragmentSinks(Some(list)));
+        // The sinks share the collection, so each accounts for an equal part.
+        let share = rest.heap_bytes() / sinks.len();
         let detached = Arc::new(Mutex::new(Rank::Detached, rest));
-        for side in sides {
-            if !side.adopt(&detached, share) {
-                detached.lock().sides_mut().leave(&side);
+        for sink in sinks {
+            if !sink.adopt(&detached, share) {
+                detached.lock().sinks_mut().leave(&sink);
             }
         }
     }

@@ -1,27 +1,27 @@
-//! The types of values, and how an entry notes the one of its own.
+//! Value types and their encoding in the tag of an entry.
 
-/// The type of a value as TYPE answers it.
+/// The type of a value, as reported by TYPE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// Bytes or an integer.
     String,
-    /// Elements in the order in which they were put in.
+    /// Elements in insertion order.
     List,
-    /// Members, each once.
+    /// Distinct members.
     Set,
     /// Members in the order of their scores.
     SortedSet,
     /// Fields with values.
     Hash,
-    /// Entries by id, and groups of consumers.
+    /// Entries ordered by ID, and consumer groups.
     Stream,
-    /// What only a module that is not there understands.
+    /// An opaque value of a module that is not loaded.
     Module,
 }
 
 impl Kind {
-    /// The name that TYPE answers and SCAN's TYPE option accepts; for modules those are the names of
-    /// their types.
+    /// Returns the name that TYPE reports and that the TYPE option of SCAN accepts. Module values use their own type
+    /// names instead.
     pub const fn name(self) -> &'static str {
         match self {
             Kind::String => "string",
@@ -34,7 +34,7 @@ impl Kind {
         }
     }
 
-    /// The number of the type in stock's digests and module interface.
+    /// Returns the type number that Redis uses in digests and in its module API.
     pub const fn number(self) -> u32 {
         match self {
             Kind::String => 0,
@@ -47,7 +47,7 @@ impl Kind {
         }
     }
 
-    /// The tag of an entry with such a value in packed form number `form` (0 for other forms).
+    /// Returns the entry tag for this type with packed encoding number `form` (0 for other encodings).
     pub const fn tag(self, form: u8) -> u8 {
         match (self, form) {
             (Kind::String, _) => 0,
@@ -62,10 +62,10 @@ impl Kind {
         }
     }
 
-    /// What an entry's tag says: the type, and the number of the packed form.
+    /// Decodes an entry tag into the type and the packed encoding number.
     ///
     /// # Panics
-    /// On a tag that `tag` does not give.
+    /// Panics on a value that `tag` never returns.
     pub const fn of_tag(tag: u8) -> (Kind, u8) {
         match tag {
             0 => (Kind::String, 0),
@@ -77,7 +77,7 @@ impl Kind {
             6 => (Kind::Stream, 0),
             7 => (Kind::Set, 1),
             8 => (Kind::Hash, 1),
-            _ => panic!("a tag that no entry has"),
+            _ => panic!("invalid entry tag"),
         }
     }
 }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_tell_kind_and_form() {
+    fn tags_encode_type_and_encoding() {
         use Kind::{Hash, List, Module, Set, SortedSet, Stream, String};
         for (kind, forms) in
             [(String, 1), (List, 1), (Set, 2), (SortedSet, 1), (Hash, 2), (Stream, 1), (Module, 1)]

@@ -1,18 +1,18 @@
-//! What values are and do: operations on bytes that know no keys, clients or protocol.
+//! Value types and their operations, independent of keys, clients and the protocol.
 //!
-//! [`string`] holds the pure operations on strings, each with the limits and the rounding of stock
-//! 7.0; a [`Collection`] has elements; [`Object`] is the boxed form of a value too large to lie inline
-//! beside its key; [`digest`] compares whole datasets. Nothing here allocates more than its result needs, and nothing panics on the bytes it is given.
+//! [`string`] contains the pure string operations, with the limits and rounding of Redis 7.0. A [`Collection`] is a
+//! value with elements. [`Object`] is the boxed form of a value that is too large to be stored inline with its key.
+//! [`digest`] compares entire datasets. No operation allocates more than its result needs or panics on its input bytes.
 
 pub mod bitmap;
 pub mod collection;
 pub mod digest;
 pub mod fields;
-pub mod foreign;
 pub mod fragment;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
+pub mod import;
 mod kind;
 pub mod list;
 pub mod object;

@@ -1,8 +1,7 @@
-//! The boxed form of a value that does not lie inline beside its key.
+//! The boxed form of a value that is not stored inline with its key.
 //!
-//! Short strings and integers live in the entry itself; what is longer, or grows by being appended
-//! to, is an `Object`. A later type is one more variant here and one folder beside `string`, which implements
-//! [`Value`].
+//! Short strings and integers are stored in the entry itself. A value that is longer, or is appended to, is an
+//! `Object`. To add a type, add a variant to `Object` and a directory next to `string` that implements [`Value`].
 
 use crate::fragment::{FRAGMENTED_BYTES_MIN, FRAGMENTED_TEXT_BYTES_MIN};
 use crate::string::RawString;
@@ -23,14 +22,14 @@ pub enum Object {
     Hash(Hash),
     /// A sorted set.
     SortedSet(SortedSet),
-    /// Entries by id.
+    /// A stream.
     Stream(Box<Stream>),
-    /// A value of a module that is not there.
+    /// An opaque value of a module that is not loaded.
     Module(Arc<Opaque>),
 }
 
 impl Object {
-    /// Whether a walk should not save it at once. O(1).
+    /// Returns whether the value is too large for a snapshot scan to save in one step. O(1).
     pub fn is_large(&self) -> bool {
         self.heap_bytes()
             >= match self {
@@ -39,7 +38,7 @@ impl Object {
             }
     }
 
-    /// All bytes of the boxed value: the object itself and its heap. O(1).
+    /// Returns the total size in bytes: the object itself plus its heap usage. O(1).
     pub fn memory_bytes(&self) -> usize {
         size_of::<Object>() + self.heap_bytes()
     }
@@ -77,17 +76,17 @@ impl DerefMut for Object {
     }
 }
 
-/// A collection as an [`Object`] holds it.
+/// A collection that can be stored in an [`Object`].
 pub trait Boxed: Collection {
-    /// Boxes it.
+    /// Wraps the collection in an object.
     fn into_object(self) -> Object;
-    /// The value in `object`, if it is of this type.
+    /// Returns the value in `object` if it has this type.
     fn of(object: &Object) -> Option<&Self>;
-    /// The value in `object`, to be changed, if it is of this type.
+    /// Returns the value in `object` for modification if it has this type.
     fn of_mut(object: &mut Object) -> Option<&mut Self>;
 }
 
-/// Each stands in the variant of its name.
+/// Implements `Boxed` for types that are stored in the variant of the same name.
 macro_rules! boxed {
     ($($name:ident)*) => {$(
         impl Boxed for $name {

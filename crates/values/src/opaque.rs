@@ -1,23 +1,23 @@
-//! Values that nobody here understands, kept as they came: those of modules that are not there, and those of
-//! types that newer servers have.
+//! Values that Redoubt cannot interpret and stores verbatim: values of modules that are not loaded, and types that only
+//! newer servers support.
 //!
-//! The bytes are those of the snapshot format behind type and key. A module's begin with the id of its type,
-//! whose upper 54 bits spell its name in nine letters of six bits. Nothing here looks into the rest.
+//! The bytes are the RDB payload that follows the type and the key. A module value starts with its type ID, whose upper
+//! 54 bits encode the name as 9 characters of 6 bits. The rest is not parsed.
 
 use crate::{Kind, Value};
 use std::sync::Arc;
 use structures::Mover;
 
-/// The letters a module type's name is made of, by their number.
-const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// The alphabet of module type names.
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// The letters in a module type's name.
+/// The length of a module type name.
 const NAME_LEN: u32 = 9;
 
-/// The number of module values' type in snapshots.
+/// The RDB type number of module values.
 const MODULE: u8 = 7;
 
-/// The names that TYPE answers for types of newer servers, by their numbers in snapshots.
+/// The names that TYPE returns for the types of newer servers, by RDB type number.
 const TYPE_NAMES: [(u8, &str); 4] = [(28, "array"), (33, "bitmap"), (36, "gcra"), (64, "cron")];
 
 /// The type of an opaque value.
@@ -30,12 +30,12 @@ pub struct OpaqueType {
 }
 
 impl OpaqueType {
-    /// Whether a module defines the type. Other types are built into Redis or `KeyDB`.
+    /// Returns whether a module defines the type. Other types are built into Redis or `KeyDB`.
     pub fn is_module(self) -> bool {
         self.kind == MODULE
     }
 
-    /// The name that TYPE returns.
+    /// Returns the name that TYPE returns.
     pub fn name(self) -> String {
         match TYPE_NAMES.iter().find(|(kind, _)| *kind == self.kind) {
             Some((_, name)) => (*name).to_owned(),
@@ -43,15 +43,15 @@ impl OpaqueType {
         }
     }
 
-    /// Whether an opaque type can have this name.
+    /// Returns whether an opaque type can have this name.
     pub fn is_name(name: &[u8]) -> bool {
         let is_of_module =
-            name.len() == NAME_LEN as usize && name.iter().all(|byte| LETTERS.contains(byte));
+            name.len() == NAME_LEN as usize && name.iter().all(|byte| ALPHABET.contains(byte));
         is_of_module || TYPE_NAMES.iter().any(|(_, known)| known.as_bytes() == name)
     }
 }
 
-/// A value that nobody here understands.
+/// A value that Redoubt stores but cannot interpret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opaque {
     value_type: OpaqueType,
@@ -59,32 +59,32 @@ pub struct Opaque {
 }
 
 impl Opaque {
-    /// The value of the module type `type_id` that is saved as `bytes`, the id included.
+    /// Creates a value of module type `type_id` from its RDB payload, which includes the ID.
     pub fn new(type_id: u64, bytes: Vec<u8>) -> Opaque {
         Opaque { value_type: OpaqueType { kind: MODULE, module_id: type_id }, bytes }
     }
 
-    /// A value of the type that has the number `kind` in snapshots, and is saved as `bytes` there.
+    /// Creates a value from its RDB type number and payload.
     pub fn of_type(kind: u8, bytes: Vec<u8>) -> Opaque {
         Opaque { value_type: OpaqueType { kind, module_id: 0 }, bytes }
     }
 
-    /// The type of the value.
+    /// Returns the type of the value.
     pub fn value_type(&self) -> OpaqueType {
         self.value_type
     }
 
-    /// The number of its type in snapshots.
+    /// Returns the RDB type number.
     pub fn kind(&self) -> u8 {
         self.value_type.kind
     }
 
-    /// How it is saved.
+    /// Returns the RDB payload.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The name of its type, as TYPE answers it.
+    /// Returns the type name that TYPE reports.
     pub fn type_name(&self) -> String {
         self.value_type.name()
     }
@@ -103,17 +103,17 @@ impl Value for Arc<Opaque> {
         size_of::<Opaque>() + self.bytes.capacity()
     }
 
-    /// A walk may hold it, too.
+    /// Does nothing, because a snapshot scan may hold a reference to the value.
     fn relocate(&mut self, _: u128, _: usize, _: &mut Mover) -> u128 {
         0
     }
 }
 
-/// The name of the module type of that id.
+/// Decodes the name of a module type from its ID.
 pub fn module_type_name(id: u64) -> String {
     let letter = |n: u32| {
         let number = (id >> (10 + 6 * (NAME_LEN - 1 - n))) & 0x3f;
-        let letter = usize::try_from(number).ok().and_then(|number| LETTERS.get(number));
+        let letter = usize::try_from(number).ok().and_then(|number| ALPHABET.get(number));
         char::from(letter.copied().unwrap_or(b'?'))
     };
     (0..NAME_LEN).map(letter).collect()

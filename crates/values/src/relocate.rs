@@ -1,15 +1,15 @@
-//! Moving what a value owns to better places in memory, some elements at a time.
+//! Incremental defragmentation of the allocations that a value owns.
 //!
-//! Where a value lies is no business of its walks, so one that is being saved is moved as any other: the
-//! epochs go along. Only what a walk has taken a reference to stays (`shared`).
+//! Snapshot scans do not depend on addresses, so a value that is being saved is relocated like any other, along with
+//! its epochs. Only data to which a scan holds a reference stays in place (see `shared`).
 //!
-//! Not moved: the nodes of a stream's tree of blocks, its groups, and values of modules.
+//! The nodes of a stream's block tree, its consumer groups and module values are not relocated.
 
-/// What a node of a list, a block of a stream or a leaf of a tree counts for, in elements.
+/// The cost of a list node, stream block or tree leaf, in elements.
 pub(crate) const NODE_ELEMENTS: usize = 16;
 
-/// Goes through a table from the cursor `reached` on: `visit` is given a cursor, and gives how many
-/// elements it saw and the next cursor.
+/// Scans about `elements` elements of a table, starting at the cursor `reached`. `visit` takes a cursor and returns the
+/// number of elements visited and the next cursor.
 pub(crate) fn through(
     reached: u128,
     elements: usize,
@@ -38,7 +38,7 @@ mod tests {
     use base::Millis;
     use structures::Mover;
 
-    /// Enough for large forms of several nodes and chunks.
+    /// Enough elements for large encodings with several nodes and chunks.
     const ELEMENTS: u32 = if cfg!(miri) { 200 } else { 3_000 };
 
     fn word(number: u32) -> Vec<u8> {
@@ -58,7 +58,7 @@ mod tests {
         let mut stream = Stream::default();
         for number in 0..ELEMENTS {
             let id = StreamId::new(u64::from(number / 2), u64::from(number % 2 + 1));
-            stream.add(id, &[b"field", &word(number)], limits).expect("ids rise");
+            stream.add(id, &[b"field", &word(number)], limits).expect("IDs increase");
         }
         stream
     }
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn values_whose_parts_move_stay_the_same() {
+    fn relocation_preserves_values() {
         for elements in [1, 64, 1_000_000] {
             for mut value in values() {
                 let (copy, bytes) = (value.clone(), value.heap_bytes());
@@ -110,19 +110,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_walk_has_taken_stays_where_it_is() {
+    fn data_referenced_by_a_scan_is_not_relocated() {
         let mut list = list(0);
-        let lent = list.lend().expect("the list is long");
+        let shared = list.share().expect("the list is long");
         let mut mover = Mover::of_all();
         list.relocate(0, usize::MAX, &mut mover);
-        let while_lent = mover.moved;
-        drop(lent);
+        let while_shared = mover.moved;
+        drop(shared);
         list.relocate(0, usize::MAX, &mut mover);
         let nodes = match list.as_ref() {
             crate::ListRef::Large(quick) => quick.node_count() as u64,
             crate::ListRef::Packed(_) => 0,
         };
         assert!(nodes > 1);
-        assert_eq!(mover.moved - while_lent, while_lent + nodes);
+        assert_eq!(mover.moved - while_shared, while_shared + nodes);
     }
 }

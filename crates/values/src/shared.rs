@@ -1,73 +1,73 @@
-//! A value of which a snapshot walk may take a reference while it goes on being changed.
+//! A copy-on-write value that a snapshot scan can reference while writes continue.
 //!
-//! Nodes of lists and blocks of streams are saved by reference: the walk takes one of each, and writes
-//! them later and without a lock; whoever changes such a value meanwhile makes a copy first. Outside of
-//! walks a value costs no allocation more than by itself, and a change one test.
+//! List nodes and stream blocks are saved by reference: the scan takes a reference to each and writes it later without
+//! a lock. A writer that modifies such a value in the meantime copies it first. Outside of scans, the wrapper needs no
+//! extra allocation, and a change costs one branch.
 
 use std::mem;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A value, owned alone or together with walks.
+/// A value that is either owned exclusively or shared with snapshot scans.
 #[derive(Debug)]
 pub enum Shared<T> {
-    /// Owned alone.
-    Own(T),
-    /// A walk has, or had, a reference.
-    Lent(Arc<T>),
+    /// The value is owned exclusively.
+    Owned(T),
+    /// A scan holds, or has held, a reference to the value.
+    CopyOnWrite(Arc<T>),
 }
 
 impl<T: Clone + Default> Shared<T> {
-    /// A reference to the value as it is now. O(1), and an allocation the first time.
-    pub fn lend(&mut self) -> Arc<T> {
+    /// Returns a reference to the current value. O(1); allocates on the first call.
+    pub fn share(&mut self) -> Arc<T> {
         match self {
-            Shared::Lent(lent) => Arc::clone(lent),
-            Shared::Own(own) => {
-                let lent = Arc::new(mem::take(own));
-                *self = Shared::Lent(Arc::clone(&lent));
-                lent
+            Shared::CopyOnWrite(shared) => Arc::clone(shared),
+            Shared::Owned(own) => {
+                let shared = Arc::new(mem::take(own));
+                *self = Shared::CopyOnWrite(Arc::clone(&shared));
+                shared
             }
         }
     }
 
-    /// The value, to be changed. O(1), or a copy if somebody has a reference to it.
+    /// Returns the value for modification, copying it first if it is shared. Otherwise O(1).
     #[inline]
-    pub fn own(&mut self) -> &mut T {
-        if let Shared::Lent(lent) = self {
-            *self = Shared::Own(Arc::unwrap_or_clone(mem::take(lent)));
+    pub fn make_mut(&mut self) -> &mut T {
+        if let Shared::CopyOnWrite(shared) = self {
+            *self = Shared::Owned(Arc::unwrap_or_clone(mem::take(shared)));
         }
         match self {
-            Shared::Own(own) => own,
-            Shared::Lent(_) => unreachable!("it was just made its own"),
-        }
-    }
-
-    /// The value, to be changed, unless somebody has a reference to it. O(1).
-    pub fn alone(&mut self) -> Option<&mut T> {
-        match self {
-            Shared::Own(own) => Some(own),
-            Shared::Lent(lent) => Arc::get_mut(lent),
+            Shared::Owned(own) => own,
+            Shared::CopyOnWrite(_) => unreachable!("the value was just made exclusive"),
         }
     }
 
-    /// The value. O(1), or a copy if somebody has a reference to it.
-    pub fn into_own(self) -> T {
+    /// Returns the value for modification, or `None` if it is shared. O(1).
+    pub fn unique_mut(&mut self) -> Option<&mut T> {
         match self {
-            Shared::Own(own) => own,
-            Shared::Lent(lent) => Arc::unwrap_or_clone(lent),
+            Shared::Owned(own) => Some(own),
+            Shared::CopyOnWrite(shared) => Arc::get_mut(shared),
+        }
+    }
+
+    /// Returns the owned value, copying it if it is shared. Otherwise O(1).
+    pub fn into_owned(self) -> T {
+        match self {
+            Shared::Owned(own) => own,
+            Shared::CopyOnWrite(shared) => Arc::unwrap_or_clone(shared),
         }
     }
 }
 
 impl<T> From<T> for Shared<T> {
     fn from(own: T) -> Shared<T> {
-        Shared::Own(own)
+        Shared::Owned(own)
     }
 }
 
 impl<T: Default> Default for Shared<T> {
     fn default() -> Shared<T> {
-        Shared::Own(T::default())
+        Shared::Owned(T::default())
     }
 }
 
@@ -77,15 +77,15 @@ impl<T> Deref for Shared<T> {
     #[inline]
     fn deref(&self) -> &T {
         match self {
-            Shared::Own(own) => own,
-            Shared::Lent(lent) => lent,
+            Shared::Owned(own) => own,
+            Shared::CopyOnWrite(shared) => shared,
         }
     }
 }
 
 impl<T: Clone> Clone for Shared<T> {
     fn clone(&self) -> Shared<T> {
-        Shared::Own(T::clone(self))
+        Shared::Owned(T::clone(self))
     }
 }
 
@@ -102,19 +102,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_lent_stays_as_it_was() {
+    fn shared_references_do_not_see_later_changes() {
         let mut value = Shared::from(vec![1]);
-        let before = value.lend();
-        value.own().push(2);
-        let after = value.lend();
+        let before = value.share();
+        value.make_mut().push(2);
+        let after = value.share();
         assert_eq!((&**before, &**after, &**value), (&[1][..], &[1, 2][..], &[1, 2][..]));
-        assert!(value.alone().is_none());
+        assert!(value.unique_mut().is_none());
         drop(after);
-        assert!(value.alone().is_some());
-        // Alone again, it is changed in place.
+        assert!(value.unique_mut().is_some());
+        // Once the references are dropped, the value is modified in place.
         let place = value.as_ptr();
-        value.own()[0] = 7;
+        value.make_mut()[0] = 7;
         assert_eq!((value.as_ptr(), &**value), (place, &[7, 2][..]));
-        assert_eq!(value.clone().into_own(), [7, 2]);
+        assert_eq!(value.clone().into_owned(), [7, 2]);
     }
 }

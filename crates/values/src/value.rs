@@ -1,50 +1,51 @@
-//! What a boxed value does, whatever its type. A type implements this in its own folder; whoever has an
-//! [`Object`](crate::Object) calls it without asking which type it is.
+//! The operations common to all boxed values. Each type implements the trait in its own directory, so code that holds
+//! an [`Object`](crate::Object) does not need to match on the type.
 
 use crate::Kind;
 use crate::fragment::Fragmented;
 use base::Millis;
 use structures::Mover;
 
-/// A value that does not lie inline beside its key.
+/// A value that is not stored inline with its key.
 pub trait Value {
-    /// Its type.
+    /// Returns the type of the value.
     fn kind(&self) -> Kind;
 
-    /// The heap bytes it holds beside its own size, spare capacity included. O(1).
+    /// Returns the heap usage in bytes, including spare capacity but not the size of the value itself. O(1).
     fn heap_bytes(&self) -> usize;
 
-    /// Whether it has lost its last element, so that its key is to go.
+    /// Returns whether the value has no elements left, so that its key must be deleted.
     fn is_empty(&self) -> bool;
 
-    /// The value as one that is saved fragment by fragment, if its form is such.
+    /// Returns the value as a [`Fragmented`] if its encoding can be saved fragment by fragment.
     fn fragmented(&self) -> Option<&dyn Fragmented> {
         None
     }
 
-    /// As [`Value::fragmented`].
+    /// Like [`Value::fragmented`], but returns a mutable reference.
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
         None
     }
 
-    /// A time before which none of its elements ends by itself, if any ever does. O(1).
+    /// Returns a lower bound on the next expiry of an element, or `None` if no element expires. O(1).
     fn soonest(&self) -> Option<Millis> {
         None
     }
 
-    /// The members that end by themselves, and when, unless its form in a snapshot tells them, as that of a hash
-    /// does. O(elements), if there are any.
+    /// Iterates over the members that have an expiry, with their expiries. Empty for types whose snapshot encoding
+    /// already includes expiries, such as hashes. O(elements) if there are any.
     fn expiring_members(&self) -> Box<dyn Iterator<Item = (&[u8], Millis)> + '_> {
         Box::new(std::iter::empty())
     }
 
-    /// Takes out elements that have ended by `now` in at most `buckets` buckets. True if all are out.
+    /// Removes the elements that have expired by `now` from at most `buckets` buckets. Returns true if the pass is
+    /// complete.
     fn sweep(&mut self, _now: Millis, _buckets: usize, _removed: &mut dyn FnMut(&[u8])) -> bool {
         true
     }
 
-    /// Moves what it owns where `mover` wants it, the parts behind `reached` and about `elements` elements of them;
-    /// `reached` is zero at first. Gives how far it has come, zero at the end. The value may change in between: then
-    /// some of its parts may not be looked at.
+    /// Relocates the allocations that `mover` selects, for about `elements` elements starting at the cursor `reached`,
+    /// which is initially zero. Returns the next cursor, or zero at the end. If the value changes between calls, some
+    /// of its allocations may be skipped.
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128;
 }

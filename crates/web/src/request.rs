@@ -37,7 +37,7 @@ impl Request {
     }
 
     /// Returns the first non-empty query parameter that has one of these names.
-    pub fn asked(&self, names: &[&str]) -> Option<&str> {
+    pub fn parameter(&self, names: &[&str]) -> Option<&str> {
         let pairs = self.query.iter().filter(|(name, _)| names.contains(&name.as_str()));
         pairs.map(|(_, value)| value.as_str()).find(|value| !value.is_empty())
     }

@@ -41,7 +41,7 @@ impl Response {
     }
 
     /// Returns a 401 response that requests basic authentication.
-    pub fn wants_login(realm: &str, text: &str) -> Response {
+    pub fn unauthorized(realm: &str, text: &str) -> Response {
         let challenge = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
         Response::text(401, text).with_header("WWW-Authenticate", challenge)
     }
@@ -74,7 +74,7 @@ impl Response {
     }
 }
 
-/// Whether `Accept-Encoding` lists gzip with a weight other than 0.
+/// Returns whether `Accept-Encoding` lists gzip with a weight other than 0.
 fn accepts_gzip(request: &HeaderMap) -> bool {
     let values = request.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {

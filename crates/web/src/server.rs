@@ -17,9 +17,9 @@ use std::time::Duration;
 use tokio::{net, runtime, task, time};
 use transport::Socket;
 
-/// Handlers that run at once per listener. Further requests are queued.
+/// Maximum number of concurrent handlers per listener. Further requests are queued.
 const HANDLERS_MAX: usize = 64;
-/// The largest request head.
+/// Maximum size of a request head, in bytes.
 pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// The longest time between two checks for expired connections.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ type Handler = dyn Fn(&Request) -> Response + Send + Sync;
 /// Listens on the first usable address of `host`, or on all addresses if `host` is empty.
 ///
 /// # Errors
-/// The host cannot be resolved or the port cannot be bound.
+/// Returns an error if the host cannot be resolved or the port cannot be bound.
 pub fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
     let addresses: Vec<SocketAddr> = if host.is_empty() {
         // On a dual-stack host, the IPv6 address also accepts IPv4 connections.
@@ -47,7 +47,7 @@ pub fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
 /// Serves `listener` on a new thread until the process exits. `handler` may block.
 ///
 /// # Errors
-/// The thread or its event loop cannot be created.
+/// Returns an error if the thread or its event loop cannot be created.
 pub fn serve(
     listener: TcpListener,
     encrypt: Option<Arc<Encrypt>>,

@@ -53,12 +53,12 @@ impl Stream {
 
     /// Sends the TLS records that the socket has buffered.
     fn poll_send_buffered(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.socket.owed_bytes() == 0 {
+        if self.socket.pending_tls_bytes() == 0 {
             return Poll::Ready(Ok(()));
         }
         self.poll_send(cx, |socket| {
             socket.write(&[])?;
-            if socket.owed_bytes() == 0 { Ok(()) } else { Err(ErrorKind::WouldBlock.into()) }
+            if socket.pending_tls_bytes() == 0 { Ok(()) } else { Err(ErrorKind::WouldBlock.into()) }
         })
     }
 }

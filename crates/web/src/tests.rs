@@ -11,18 +11,18 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 use transport::Socket;
-use transport::tls::authority::{Authority, Term};
-use transport::tls::{Acceptor, Authorities, ClientRules, Connector, Pair, ServerRules};
+use transport::tls::authority::{Authority, Lifetime};
+use transport::tls::{Acceptor, Authorities, ClientTlsOptions, Connector, Pair, ServerTlsOptions};
 
 /// Larger than the socket buffers of a loopback connection.
 const LARGE_BYTES: usize = 8 << 20;
 
 fn handle(request: &Request) -> Response {
-    if let Some(bytes) = request.asked(&["bytes"]) {
+    if let Some(bytes) = request.parameter(&["bytes"]) {
         return Response::page("text/plain", "x".repeat(bytes.parse().unwrap()));
     }
     let login = request.login.clone().unwrap_or_default();
-    Response::text(200, &format!("{} {:?} {login:?}", request.path, request.asked(&["q"])))
+    Response::text(200, &format!("{} {:?} {login:?}", request.path, request.parameter(&["q"])))
 }
 
 fn start_with(
@@ -169,22 +169,25 @@ fn tls_serves_large_responses_despite_stalled_handshakes() {
         path
     };
     let ca = Authority::new("test").unwrap();
-    let issued = ca.issue("server", &["localhost"], Term::Open).unwrap();
+    let issued = ca.issue("server", &["localhost"], Lifetime::Unlimited).unwrap();
     let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
     let pair = Pair { certificate, key, password: Vec::new() };
     let authorities = Authorities { file: Some(write("ca", ca.certificate())), directory: None };
-    let rules = ServerRules {
+    let rules = ServerTlsOptions {
         pair: pair.clone(),
         authorities: authorities.clone(),
-        ..ServerRules::default()
+        ..ServerTlsOptions::default()
     };
     let acceptor = Acceptor::new(&rules).unwrap();
     let address = start_with(Some(Arc::new(move |socket| acceptor.accept(socket))), handle);
     // The first bytes of a handshake record.
     let _stalled: Vec<_> = (0..CONNECTIONS_MAX + 10).map(|_| send(address, [22, 3, 1])).collect();
 
-    let rules =
-        ClientRules { pair: Some(pair), authorities: Some(authorities), ..ClientRules::default() };
+    let rules = ClientTlsOptions {
+        pair: Some(pair),
+        authorities: Some(authorities),
+        ..ClientTlsOptions::default()
+    };
     let socket = Socket::from(OwnedFd::from(send(address, "")));
     let socket = Connector::new(&rules).unwrap().connect(socket, Some("localhost")).unwrap();
     // The first record is larger than one read from the socket.

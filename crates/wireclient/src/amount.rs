@@ -1,6 +1,6 @@
-//! Amounts as people read them.
+//! Human-readable sizes.
 
-/// A number of bytes as people write it.
+/// Formats a number of bytes with a unit, such as `1.5 KB`.
 pub fn bytes(count: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("GB", 30), ("MB", 20), ("KB", 10), ("bytes", 0)];
     let (unit, shift) = UNITS.into_iter().find(|(_, shift)| count >> shift > 0).unwrap_or(UNITS[3]);
@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_written_for_people() {
+    fn sizes_are_human_readable() {
         for (count, expected) in [
             (0, "0 bytes"),
             (1023, "1023 bytes"),

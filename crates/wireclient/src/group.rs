@@ -1,28 +1,32 @@
-//! A group as its servers describe it: who is the primary, who follows it, whether it can spare one.
+//! Discovers the primary and replicas of a replication group, and checks whether it can tolerate a failure.
 
-use crate::Way;
+use crate::ConnectionConfig;
 use base::HostPort;
 use resp::Value;
 
-/// Who belongs to a group.
+/// The members of a replication group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Who takes writes.
+    /// The address of the primary.
     pub primary: HostPort,
-    /// Who follows it.
+    /// The addresses of the replicas.
     pub replicas: Vec<HostPort>,
 }
 
 impl Group {
-    /// The group of the server or sentinel at `from`; of the sentinel's the one called `name`.
+    /// Discovers the group of the server or sentinel at `from`. For a sentinel, `name` selects one of its groups.
     ///
     /// # Errors
-    /// One line about who did not answer, or which name is lacking.
-    pub fn find(way: &Way, from: &HostPort, name: Option<&str>) -> Result<Group, String> {
-        let role = way.ask(from, &["ROLE"])?;
+    /// Returns a one-line message if a node cannot be queried, or if `name` is required but missing.
+    pub fn find(
+        config: &ConnectionConfig,
+        from: &HostPort,
+        name: Option<&str>,
+    ) -> Result<Group, String> {
+        let role = config.ask(from, &["ROLE"])?;
         let primary = match kind(&role).as_deref() {
             Some("master") => {
-                return Ok(Group { primary: from.clone(), replicas: followers(&role) });
+                return Ok(Group { primary: from.clone(), replicas: replica_addresses(&role) });
             }
             Some("slave") => address(role.as_array(), 1),
             Some("sentinel") => {
@@ -34,40 +38,42 @@ impl Group {
                     (None, [name]) => name,
                     (None, _) => {
                         let known = known.join(", ");
-                        return Err(format!("{from} knows the groups {known}: choose by --name"));
+                        return Err(format!(
+                            "{from} monitors [{known}]; select a group with --name"
+                        ));
                     }
                 };
-                let told = way.ask(from, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
-                address(told.as_array(), 0)
+                let reply = config.ask(from, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
+                address(reply.as_array(), 0)
             }
             _ => None,
         };
-        let primary = primary.ok_or_else(|| format!("{from} does not say who the primary is"))?;
-        let role = way.ask(&primary, &["ROLE"])?;
+        let primary = primary.ok_or_else(|| format!("{from} did not report a primary"))?;
+        let role = config.ask(&primary, &["ROLE"])?;
         if kind(&role).as_deref() != Some("master") {
-            return Err(format!("{primary} should be the primary and is none"));
+            return Err(format!("{primary} is reported as the primary but has another role"));
         }
-        Ok(Group { primary, replicas: followers(&role) })
+        Ok(Group { primary, replicas: replica_addresses(&role) })
     }
 
-    /// All of its servers, the primary first.
+    /// Returns all servers of the group, with the primary first.
     pub fn nodes(&self) -> Vec<HostPort> {
         [&self.primary].into_iter().chain(&self.replicas).cloned().collect()
     }
 
-    /// Whether it can spare a node.
+    /// Checks that the group can tolerate the loss of a node.
     ///
     /// # Errors
-    /// One line that says why not.
-    pub fn check(&self, way: &Way) -> Result<(), String> {
+    /// Returns a one-line message if the group has no replica, or if a replica is not in sync.
+    pub fn check(&self, config: &ConnectionConfig) -> Result<(), String> {
         if self.replicas.is_empty() {
             return Err(format!("{} has no replica: a fault would be an outage", self.primary));
         }
         for replica in &self.replicas {
-            let role = way.ask(replica, &["ROLE"])?;
+            let role = config.ask(replica, &["ROLE"])?;
             let state = role.as_array().and_then(|role| role.get(3)?.as_text());
             if state.as_deref() != Some("connected") {
-                return Err(format!("the group is not whole: {replica} is not in step"));
+                return Err(format!("the group is degraded: replica {replica} is not in sync"));
             }
         }
         Ok(())
@@ -78,18 +84,18 @@ fn kind(role: &Value) -> Option<String> {
     role.as_array()?.first()?.as_text().map(std::borrow::Cow::into_owned)
 }
 
-fn followers(role: &Value) -> Vec<HostPort> {
+fn replica_addresses(role: &Value) -> Vec<HostPort> {
     let listed = role.as_array().and_then(|role| role.get(2)?.as_array());
     listed.into_iter().flatten().filter_map(|row| address(row.as_array(), 0)).collect()
 }
 
-/// A host and, behind it, a port, which comes as a number or as text.
-pub fn address(words: Option<&[Value]>, at: usize) -> Option<HostPort> {
-    let words = words?.get(at..)?;
-    let port = words.get(1)?;
+/// Parses the host at index `at` and the port after it, which may be an integer or a string.
+pub fn address(values: Option<&[Value]>, at: usize) -> Option<HostPort> {
+    let values = values?.get(at..)?;
+    let port = values.get(1)?;
     let port = match port.as_integer() {
         Some(port) => u16::try_from(port).ok()?,
         None => port.as_text()?.parse().ok()?,
     };
-    Some(HostPort::new(words.first()?.as_text()?.into_owned(), port))
+    Some(HostPort::new(values.first()?.as_text()?.into_owned(), port))
 }

@@ -1,12 +1,12 @@
-//! The fields of INFO and of replies like it: `name:value` in lines.
+//! Parses the `name:value` lines of INFO and similar replies.
 
-/// The value of a field.
+/// Returns the value of a field.
 pub fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
     fields.find(|(field, _)| *field == name).map(|(_, value)| value.trim_end())
 }
 
-/// The value of a field that is a number.
+/// Returns the value of an integer field.
 pub fn number(text: &str, name: &str) -> Option<i64> {
     field(text, name)?.parse().ok()
 }
@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_by_their_whole_name() {
+    fn fields_are_found_by_their_exact_name() {
         let text = "# Memory\r\nused_memory_rss:5\r\nused_memory:7\r\nmem:x\r\n";
         assert_eq!(number(text, "used_memory"), Some(7));
         assert_eq!((field(text, "mem"), number(text, "mem")), (Some("x"), None));

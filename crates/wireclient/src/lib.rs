@@ -1,67 +1,67 @@
-//! A small blocking client: one connection, requests out, replies in.
+//! A small blocking client for a single connection.
 //!
-//! For tests, `redoubt cli`, `up`, `drill`, `doctor` and `bench`: programs that ask few questions at a time and
-//! want to see exactly what the server said. So error replies are values, nothing is retried, and
-//! nothing is redirected; a connection that failed is to be dropped.
+//! It is used by tests and by `redoubt cli`, `up`, `drill`, `doctor` and `bench`, which send few requests at a time and
+//! need the server's exact replies. Error replies are therefore returned as values, and requests are never retried or
+//! redirected. Drop a client whose connection has failed.
 //!
-//! Requests may be sent ahead ([`Client::send`], [`Client::flush`]) and their replies read later, in
-//! order. RESP3 pushes are not replies: [`Client::receive`] puts them aside for [`Client::take_push`],
-//! [`Client::receive_any`] returns them where they stand.
+//! Requests can be pipelined ([`Client::send`], [`Client::flush`]) and their replies read later, in order. RESP3 pushes
+//! are not replies: [`Client::receive`] queues them for [`Client::take_push`], and [`Client::receive_any`] returns them
+//! in stream order.
 //!
-//! Beside it stands what several of them need: how servers are reached ([`Way`]), who belongs to a group ([`Group`]),
-//! and how INFO and CLUSTER NODES are read ([`info`], [`member`]).
+//! The crate also contains code that these tools share: connection settings ([`ConnectionConfig`]), group discovery ([`Group`]), and
+//! parsers for INFO and CLUSTER NODES ([`info`], [`member`]).
 //!
-//! Invariants: every wait is bounded by the timeout that was set; memory is bounded by the longest
-//! reply accepted and [`PUSHES_MAX`].
+//! Invariants: every wait is bounded by the configured timeout. Memory usage is bounded by the maximum reply length and
+//! by [`PUSHES_MAX`].
 
 mod amount;
+mod connection_config;
 pub mod group;
 pub mod info;
 pub mod json;
 pub mod member;
-mod secure;
 pub mod shard;
 pub mod slots;
+mod tls_options;
 pub mod uri;
-mod way;
 
 pub use amount::bytes;
+pub use connection_config::{ConnectionConfig, Login, shell_word};
 pub use group::Group;
 use resp::value::FRAME_BYTES_MAX_DEFAULT;
 use resp::{DecodeError, Decoder, Protocol, Value};
-pub use secure::Secure;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 use thiserror::Error;
+pub use tls_options::TlsOptions;
 pub use transport::Address;
 pub use transport::tls;
 use transport::tls::Connector;
 use transport::{Read, Socket};
-pub use way::{Login, Way, shell_word};
 
-/// The most pushes put aside while replies are awaited.
+/// Maximum number of pushes that are queued while waiting for replies.
 pub const PUSHES_MAX: usize = 100_000;
 /// Bytes read from the connection at a time.
 const READ_BYTES: usize = 64 * 1024;
-/// A read buffer that grew beyond this many bytes is given back when it is empty.
-const KEPT_BUFFER_BYTES_MAX: usize = 1024 * 1024;
-/// Requests sent ahead are written out when they exceed this many bytes.
-const SEND_AHEAD_BYTES_MAX: usize = 256 * 1024;
+/// The read buffer shrinks to this many bytes when it is empty.
+const RETAINED_BUFFER_BYTES_MAX: usize = 1024 * 1024;
+/// Pipelined requests are flushed when they exceed this many bytes.
+const PIPELINE_BYTES_MAX: usize = 256 * 1024;
 
-/// What went wrong on a connection.
+/// A client error.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// No connection came about.
+    /// The connection could not be established.
     #[error("could not connect to {address}: {source}")]
     Connect {
-        /// Where to.
+        /// The address of the server.
         address: String,
-        /// Why.
+        /// The cause of the failure.
         source: io::Error,
     },
-    /// Nothing came within the read timeout. A later `receive` may still get the reply.
+    /// The read timeout expired. A later `receive` may still return the reply.
     #[error("timed out")]
     TimedOut,
     /// The server closed the connection.
@@ -70,13 +70,13 @@ pub enum ClientError {
     /// Reading or writing failed.
     #[error("connection failed: {0}")]
     Io(io::Error),
-    /// The server sent what is no reply.
+    /// The server sent an invalid reply.
     #[error(transparent)]
     Protocol(#[from] DecodeError),
-    /// More than [`PUSHES_MAX`] pushes came before a reply.
+    /// More than [`PUSHES_MAX`] pushes arrived before a reply.
     #[error("too many pushes before a reply")]
     TooManyPushes,
-    /// AUTH or HELLO was answered by this error.
+    /// The server rejected AUTH or HELLO with this error.
     #[error("{0}")]
     Refused(String),
 }
@@ -94,12 +94,12 @@ impl From<io::Error> for ClientError {
     }
 }
 
-/// One connection.
+/// A blocking connection to one server.
 #[derive(Debug)]
 pub struct Client {
     socket: Socket,
     decoder: Decoder,
-    /// What was read; the bytes before `front` are used up.
+    /// The read buffer. The bytes before `front` have been consumed.
     input: Vec<u8>,
     front: usize,
     output: Vec<u8>,
@@ -107,11 +107,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects, trying every address the host has. `timeout` bounds each attempt, and then every read
-    /// and write until it is changed; `None` waits for ever.
+    /// Connects to each address of the host in turn. `timeout` applies to each attempt, and then to every read and
+    /// write until it is changed. `None` waits indefinitely.
     ///
     /// # Errors
-    /// `Connect` with the last attempt's reason.
+    /// Returns `Connect` with the error of the last attempt.
     pub fn connect(
         address: &Address,
         timeout: impl Into<Option<Duration>>,
@@ -119,10 +119,10 @@ impl Client {
         Client::connect_over(address, timeout, None)
     }
 
-    /// The same, encrypted if a connector is given; the server must have the name that comes with it.
+    /// Connects like `connect`, using TLS if `tls` provides a connector and, optionally, the expected server name.
     ///
     /// # Errors
-    /// `Connect` with the last attempt's reason, or why the two do not agree on keys.
+    /// Returns `Connect` with the error of the last attempt or of the TLS handshake.
     pub fn connect_over(
         address: &Address,
         timeout: impl Into<Option<Duration>>,
@@ -143,7 +143,7 @@ impl Client {
         Ok(Client::over(socket))
     }
 
-    /// Speaks over a socket that is connected, and whose timeouts are set.
+    /// Creates a client from a connected socket whose timeouts are already set.
     pub fn over(socket: Socket) -> Client {
         Client {
             socket,
@@ -155,35 +155,35 @@ impl Client {
         }
     }
 
-    /// Where the server was reached: one of its host's addresses.
+    /// Returns the server address that the client connected to.
     ///
     /// # Errors
-    /// The connection has ended, or goes through a unix socket.
+    /// Returns an error if the connection is closed or uses a Unix socket.
     pub fn peer(&self) -> io::Result<SocketAddr> {
         self.socket.peer()
     }
 
-    /// Bounds every later wait for bytes; `None` waits for ever.
+    /// Sets the read timeout. `None` waits indefinitely.
     ///
     /// # Errors
-    /// `Io` if the system refuses, or the timeout is zero.
+    /// Returns `Io` if the timeout is zero or the system call fails.
     pub fn set_read_timeout(&mut self, timeout: Option<Duration>) -> Result<(), ClientError> {
         self.socket.set_read_timeout(timeout).map_err(ClientError::Io)
     }
 
-    /// Bounds every later read and write.
+    /// Sets the read and write timeouts.
     ///
     /// # Errors
-    /// `Io` if the system refuses, or the timeout is zero.
+    /// Returns `Io` if the timeout is zero or the system call fails.
     pub fn set_timeout(&mut self, timeout: Option<Duration>) -> Result<(), ClientError> {
         self.socket.set_write_timeout(timeout).map_err(ClientError::Io)?;
         self.set_read_timeout(timeout)
     }
 
-    /// Authenticates; without a user as `default`.
+    /// Authenticates as `user`, or as `default` if no user is given.
     ///
     /// # Errors
-    /// `Refused` with the server's text, or what happened to the connection.
+    /// Returns `Refused` with the server's message, or a connection error.
     pub fn auth(&mut self, user: Option<&str>, password: &str) -> Result<(), ClientError> {
         let reply = match user {
             Some(user) => self.call(&["AUTH", user, password])?,
@@ -192,21 +192,23 @@ impl Client {
         refused(reply).map(|_| ())
     }
 
-    /// The same, for who has a password that the server may not ask for: that is no reason to go away.
+    /// Authenticates like `auth`, but also succeeds if the server requires no password.
     ///
     /// # Errors
-    /// Those of [`Client::auth`].
+    /// Returns the other errors of [`Client::auth`].
     pub fn log_in(&mut self, user: Option<&str>, password: &str) -> Result<(), ClientError> {
         match self.auth(user, password) {
-            Err(ClientError::Refused(text)) if resp::asks_for_none(text.as_bytes()) => Ok(()),
+            Err(ClientError::Refused(text)) if resp::is_no_password_error(text.as_bytes()) => {
+                Ok(())
+            }
             other => other,
         }
     }
 
-    /// Chooses the protocol and returns what the server says about itself.
+    /// Selects the protocol with HELLO and returns the server's reply.
     ///
     /// # Errors
-    /// `Refused` with the server's text, or what happened to the connection.
+    /// Returns `Refused` with the server's message, or a connection error.
     pub fn hello(&mut self, protocol: Protocol) -> Result<Value, ClientError> {
         let version = match protocol {
             Protocol::Resp2 => "2",
@@ -218,35 +220,35 @@ impl Client {
     /// Sends a request and waits for its reply, which may be an error reply.
     ///
     /// # Errors
-    /// What happened to the connection.
+    /// Returns an error if the connection fails.
     pub fn call<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> Result<Value, ClientError> {
         self.send(arguments)?;
         self.receive()
     }
 
-    /// Adds a request to those sent at the next `flush` or wait. Replies must be read before the
-    /// server has sent more than the sockets hold, or both ends wait for each other.
+    /// Buffers a request until the next flush or receive. The caller must read replies before they fill the socket
+    /// buffers, or the client and server deadlock.
     ///
     /// # Errors
-    /// What happened to the connection; much at once is written already here.
+    /// Returns an error if the buffer is full and flushing it fails.
     pub fn send<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> Result<(), ClientError> {
         resp::command_into(&mut self.output, arguments);
-        if self.output.len() > SEND_AHEAD_BYTES_MAX { self.flush() } else { Ok(()) }
+        if self.output.len() > PIPELINE_BYTES_MAX { self.flush() } else { Ok(()) }
     }
 
-    /// Writes bytes as they are, after what was sent before.
+    /// Writes raw bytes after any buffered requests.
     ///
     /// # Errors
-    /// What happened to the connection.
+    /// Returns an error if the connection fails.
     pub fn send_raw(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
         self.output.extend_from_slice(bytes);
         self.flush()
     }
 
-    /// Writes out all requests sent so far.
+    /// Writes all buffered requests.
     ///
     /// # Errors
-    /// What happened to the connection.
+    /// Returns an error if the connection fails.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         if !self.output.is_empty() {
             let written = self.write_output();
@@ -258,9 +260,9 @@ impl Client {
 
     fn write_output(&self) -> Result<(), ClientError> {
         let mut rest = self.output.as_slice();
-        while !rest.is_empty() || self.socket.owed_bytes() > 0 {
+        while !rest.is_empty() || self.socket.pending_tls_bytes() > 0 {
             match self.socket.write(rest)? {
-                0 if !rest.is_empty() || self.socket.owed_bytes() > 0 => {
+                0 if !rest.is_empty() || self.socket.pending_tls_bytes() > 0 => {
                     return Err(ClientError::TimedOut);
                 }
                 count => rest = rest.get(count..).unwrap_or_default(),
@@ -269,10 +271,10 @@ impl Client {
         Ok(())
     }
 
-    /// The next reply that is not a push.
+    /// Returns the next reply, and queues any pushes that precede it.
     ///
     /// # Errors
-    /// What happened to the connection; after `TimedOut` it may be called again.
+    /// Returns an error if the connection fails. The call can be retried after `TimedOut`.
     pub fn receive(&mut self) -> Result<Value, ClientError> {
         loop {
             let value = self.receive_any()?;
@@ -286,10 +288,10 @@ impl Client {
         }
     }
 
-    /// The next thing the server says, reply or push. Pushes put aside earlier come first.
+    /// Returns the next reply or push, starting with queued pushes.
     ///
     /// # Errors
-    /// What happened to the connection; after `TimedOut` it may be called again.
+    /// Returns an error if the connection fails. The call can be retried after `TimedOut`.
     pub fn receive_next(&mut self) -> Result<Value, ClientError> {
         match self.pushes.pop_front() {
             Some(push) => Ok(push),
@@ -297,10 +299,10 @@ impl Client {
         }
     }
 
-    /// The next thing the server sends, reply or push, leaving aside what was put aside.
+    /// Returns the next reply or push from the connection, ignoring queued pushes.
     ///
     /// # Errors
-    /// What happened to the connection; after `TimedOut` it may be called again.
+    /// Returns an error if the connection fails. The call can be retried after `TimedOut`.
     pub fn receive_any(&mut self) -> Result<Value, ClientError> {
         self.flush()?;
         loop {
@@ -311,15 +313,15 @@ impl Client {
         }
     }
 
-    /// The oldest push put aside by [`Client::receive`].
+    /// Removes and returns the oldest push queued by [`Client::receive`].
     pub fn take_push(&mut self) -> Option<Value> {
         self.pushes.pop_front()
     }
 
-    /// The bytes the server sends until it closes the connection, at most `bytes_max`.
+    /// Reads until the server closes the connection, and returns at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// `TimedOut` if it does not close in time, or another failure.
+    /// Returns `TimedOut` if the server does not close the connection in time, or another connection error.
     pub fn read_until_closed(&mut self, bytes_max: usize) -> Result<Vec<u8>, ClientError> {
         self.flush()?;
         loop {
@@ -336,11 +338,11 @@ impl Client {
         Ok(bytes)
     }
 
-    /// Waits for raw bytes that are no reply, such as a snapshot: whatever is at hand, at least one and at most
-    /// `bytes_max`. The rest stays for whoever asks next.
+    /// Waits for raw data, such as a snapshot, and returns between 1 and `bytes_max` bytes. The rest remains buffered
+    /// for the next call.
     ///
     /// # Errors
-    /// What happened to the connection.
+    /// Returns an error if the connection fails.
     pub fn receive_raw(&mut self, bytes_max: usize) -> Result<Vec<u8>, ClientError> {
         self.flush()?;
         if self.front == self.input.len() {
@@ -348,31 +350,31 @@ impl Client {
         }
         let end = self.input.len().min(self.front.saturating_add(bytes_max));
         let bytes = self.input.get(self.front..end).unwrap_or_default().to_vec();
-        self.use_up(bytes.len());
+        self.consume(bytes.len());
         Ok(bytes)
     }
 
-    /// A decoded reply, if one is whole.
+    /// Decodes a reply from the read buffer, if it contains a complete one.
     fn buffered(&mut self) -> Result<Option<Value>, ClientError> {
         let unread = self.input.get(self.front..).unwrap_or_default();
         let Some((value, consumed)) = self.decoder.decode(unread)? else {
             return Ok(None);
         };
-        self.use_up(consumed);
+        self.consume(consumed);
         Ok(Some(value))
     }
 
-    /// Takes bytes off the front of what was read.
-    fn use_up(&mut self, count: usize) {
+    /// Consumes `count` bytes of the read buffer.
+    fn consume(&mut self, count: usize) {
         self.front += count;
         if self.front == self.input.len() {
             self.front = 0;
             self.input.clear();
-            self.input.shrink_to(KEPT_BUFFER_BYTES_MAX);
+            self.input.shrink_to(RETAINED_BUFFER_BYTES_MAX);
         }
     }
 
-    /// Reads more, moving what is unread to the front first.
+    /// Moves the unread bytes to the start of the buffer and reads more.
     fn fill(&mut self) -> Result<(), ClientError> {
         if self.front > 0 {
             self.input.drain(..self.front);

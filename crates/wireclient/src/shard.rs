@@ -1,8 +1,8 @@
-//! The shards of a cluster as one of its nodes describes them.
+//! Discovers the shards of a cluster by querying one of its nodes.
 
 use crate::member::{self, Member};
 use crate::slots::Slots;
-use crate::{Group, Way, info};
+use crate::{ConnectionConfig, Group, info};
 use base::HostPort;
 
 /// A primary that owns slots, with its replicas.
@@ -18,13 +18,16 @@ impl Shard {
     /// Returns the shards of the cluster that `node` belongs to, in slot order, or `None` if it is not a cluster node.
     ///
     /// # Errors
-    /// The node cannot be queried, or no slot is assigned.
-    pub fn discover(way: &Way, node: &HostPort) -> Result<Option<Vec<Shard>>, String> {
-        let reply = way.ask(node, &["INFO", "cluster"])?;
+    /// Returns an error if the node cannot be queried or no slot is assigned.
+    pub fn discover(
+        config: &ConnectionConfig,
+        node: &HostPort,
+    ) -> Result<Option<Vec<Shard>>, String> {
+        let reply = config.ask(node, &["INFO", "cluster"])?;
         if info::field(&reply.as_text().unwrap_or_default(), "cluster_enabled") != Some("1") {
             return Ok(None);
         }
-        let shards = shards(&members(way, node)?, node);
+        let shards = shards(&members(config, node)?, node);
         if shards.is_empty() {
             return Err(format!("the cluster of {node} has no slots assigned; create it first"));
         }
@@ -35,9 +38,9 @@ impl Shard {
 /// Returns the members of the cluster according to `node`.
 ///
 /// # Errors
-/// The node cannot be queried, or its reply is invalid.
-pub fn members(way: &Way, node: &HostPort) -> Result<Vec<Member>, String> {
-    let reply = way.ask(node, &["CLUSTER", "NODES"])?;
+/// Returns an error if the node cannot be queried or its reply is invalid.
+pub fn members(config: &ConnectionConfig, node: &HostPort) -> Result<Vec<Member>, String> {
+    let reply = config.ask(node, &["CLUSTER", "NODES"])?;
     let members = member::read(&reply.as_text().unwrap_or_default());
     members.ok_or_else(|| format!("{node} returned an invalid reply to CLUSTER NODES"))
 }

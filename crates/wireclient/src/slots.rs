@@ -1,22 +1,22 @@
-//! Sets of hash slots, and how they are written: `[0-5460],[5462]`.
+//! Sets of hash slots, displayed as `[0-5460],[5462]`.
 
 use std::fmt;
 
-/// How many slots there are.
+/// The number of hash slots.
 pub const SLOTS: u16 = 16_384;
-/// Slots to a word, and words to all of them.
+/// The number of slots per word of the bitmap.
 const BITS: u16 = 64;
 const WORDS: usize = (SLOTS / BITS) as usize;
 
-/// How errors begin that say where a slot is, or that it changes hands.
+/// The prefixes of errors that report a slot as moved, migrating or unavailable.
 const MOVED: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
 
-/// Whether an error says that a slot is elsewhere, or on its way: the same request may succeed later.
+/// Returns whether an error reports a slot as moved, migrating or unavailable, so that a retry may succeed.
 pub fn has_moved(error: &[u8]) -> bool {
     MOVED.iter().any(|start| error.starts_with(start))
 }
 
-/// Some of the slots, a bit for each: sets of them are compared and copied all the time.
+/// A set of slots. It is stored as a bitmap, because sets are frequently compared and copied.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Slots(Box<[u64; WORDS]>);
 
@@ -33,36 +33,36 @@ impl fmt::Debug for Slots {
 }
 
 impl Slots {
-    /// How many they are.
+    /// Returns the number of slots in the set.
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    /// Whether `slot` is one of them.
+    /// Returns whether the set contains `slot`.
     pub fn contains(&self, slot: u16) -> bool {
         self.0.get(usize::from(slot / BITS)).is_some_and(|word| word >> (slot % BITS) & 1 == 1)
     }
 
-    /// Adds one; there are no others than [`SLOTS`].
+    /// Adds a slot. Values of [`SLOTS`] or more are ignored.
     pub fn insert(&mut self, slot: u16) {
         if let Some(word) = self.0.get_mut(usize::from(slot / BITS)) {
             *word |= 1 << (slot % BITS);
         }
     }
 
-    /// Takes one away.
+    /// Removes a slot.
     pub fn remove(&mut self, slot: u16) {
         if let Some(word) = self.0.get_mut(usize::from(slot / BITS)) {
             *word &= !(1 << (slot % BITS));
         }
     }
 
-    /// They, ascending.
+    /// Returns the slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u16> {
         let words = self.0.iter().zip((0..SLOTS).step_by(usize::from(BITS)));
         words.filter(|(word, _)| **word != 0).flat_map(|(word, first)| {
@@ -70,7 +70,7 @@ impl Slots {
         })
     }
 
-    /// First and last of each row without a gap.
+    /// Returns the first and last slot of each contiguous range.
     pub fn ranges(&self) -> Vec<(u16, u16)> {
         let mut ranges: Vec<(u16, u16)> = Vec::new();
         for slot in self.iter() {
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_about_slots_are_known_from_others() {
+    fn slot_errors_are_recognized() {
         for error in ["MOVED 5 a:1", "ASK 5 a:1", "TRYAGAIN Multiple", "CLUSTERDOWN The cluster"] {
             assert!(has_moved(error.as_bytes()), "{error}");
         }
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_written_by_their_ends() {
+    fn contiguous_slots_are_displayed_as_ranges() {
         for (slots, expected) in [
             (vec![], ""),
             (vec![5], "[5]"),

@@ -1,4 +1,4 @@
-//! The client against a scripted peer on loopback: it reads so many bytes, then writes its lines.
+//! Tests the client against a scripted peer on loopback, which reads expected bytes and writes fixed replies.
 
 use super::*;
 use std::io::{Read, Write};
@@ -6,25 +6,25 @@ use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
 use std::thread::{JoinHandle, spawn};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One step of the peer: wait for exactly these bytes, then send those.
+/// One step of the peer: the exact bytes to expect, and the bytes to send in response.
 type Step = (&'static [u8], &'static [u8]);
 
-fn play(mut peer: impl Read + Write, script: &[Step]) {
-    for (expected, answer) in script {
+fn run_script(mut peer: impl Read + Write, script: &[Step]) {
+    for (expected, reply) in script {
         let mut got = vec![0; expected.len()];
         peer.read_exact(&mut got).unwrap();
         assert_eq!(got.escape_ascii().to_string(), expected.escape_ascii().to_string());
-        peer.write_all(answer).unwrap();
+        peer.write_all(reply).unwrap();
     }
 }
 
 fn peer(script: &'static [Step]) -> (Client, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let server = spawn(move || play(listener.accept().unwrap().0, script));
-    (Client::connect(&Address::tcp("127.0.0.1", port), PATIENCE).unwrap(), server)
+    let server = spawn(move || run_script(listener.accept().unwrap().0, script));
+    (Client::connect(&Address::tcp("127.0.0.1", port), TIMEOUT).unwrap(), server)
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn calls_and_reads_pipelined_replies_in_order() {
 }
 
 #[test]
-fn pushes_are_put_aside() {
+fn pushes_are_queued() {
     let (mut client, server) =
         peer(&[(b"*1\r\n$1\r\na\r\n", b">1\r\n+x\r\n>1\r\n+y\r\n:1\r\n>1\r\n+z\r\n")]);
     let push = |text: &str| Value::Push(vec![Value::Simple(text.into())]);
@@ -57,7 +57,7 @@ fn pushes_are_put_aside() {
 }
 
 #[test]
-fn authenticates_and_says_hello() {
+fn authenticates_and_sends_hello() {
     let (mut client, server) = peer(&[
         (b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n", b"+OK\r\n"),
         (b"*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$1\r\np\r\n", b"-WRONGPASS no\r\n"),
@@ -72,16 +72,16 @@ fn authenticates_and_says_hello() {
 }
 
 #[test]
-fn a_silent_server_times_out_and_may_answer_later() {
+fn a_reply_can_be_received_after_a_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let mut client = Client::connect(&Address::tcp("127.0.0.1", port), PATIENCE).unwrap();
+    let mut client = Client::connect(&Address::tcp("127.0.0.1", port), TIMEOUT).unwrap();
     let (mut peer, _) = listener.accept().unwrap();
     client.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     peer.write_all(b"+O").unwrap();
     assert!(matches!(client.call(&["a"]), Err(ClientError::TimedOut)));
     peer.write_all(b"K\r\n").unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert!(client.receive().unwrap().is_status("OK"));
 }
 
@@ -105,7 +105,7 @@ fn garbage_is_a_protocol_error_and_raw_bytes_pass() {
 }
 
 #[test]
-fn long_replies_arrive_whole() {
+fn long_replies_arrive_intact() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let server = spawn(move || {
@@ -114,7 +114,7 @@ fn long_replies_arrive_whole() {
         peer.write_all(&vec![b'x'; 5_000_000]).unwrap();
         peer.write_all(b"\r\n:7\r\n+next\r\n").unwrap();
     });
-    let mut client = Client::connect(&Address::tcp("127.0.0.1", port), PATIENCE).unwrap();
+    let mut client = Client::connect(&Address::tcp("127.0.0.1", port), TIMEOUT).unwrap();
     let reply = client.receive().unwrap();
     let elements = reply.as_array().unwrap();
     assert_eq!(elements[0].as_bytes().map(<[u8]>::len), Some(5_000_000));
@@ -125,12 +125,13 @@ fn long_replies_arrive_whole() {
 
 #[test]
 fn unix_sockets_work() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("s");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("s");
     let listener = UnixListener::bind(&path).unwrap();
-    let server =
-        spawn(move || play(listener.accept().unwrap().0, &[(b"*1\r\n$1\r\na\r\n", b"+OK\r\n")]));
-    let mut client = Client::connect(&Address::Unix(path), PATIENCE).unwrap();
+    let server = spawn(move || {
+        run_script(listener.accept().unwrap().0, &[(b"*1\r\n$1\r\na\r\n", b"+OK\r\n")]);
+    });
+    let mut client = Client::connect(&Address::Unix(path), TIMEOUT).unwrap();
     assert!(client.call(&["a"]).unwrap().is_status("OK"));
     server.join().unwrap();
 }
@@ -138,7 +139,7 @@ fn unix_sockets_work() {
 #[test]
 fn a_refused_connection_names_the_address() {
     let port = ports::free(1).unwrap();
-    let error = Client::connect(&Address::tcp("127.0.0.1", port), PATIENCE).unwrap_err();
+    let error = Client::connect(&Address::tcp("127.0.0.1", port), TIMEOUT).unwrap_err();
     let text = error.to_string();
     assert!(text.starts_with(&format!("could not connect to 127.0.0.1:{port}: ")), "{text}");
 }

@@ -1,51 +1,51 @@
-//! `redis://[[user]:password@]host[:port][/db]`, the address of a server in one word.
+//! Parses server URIs of the form `redis://[[user]:password@]host[:port][/db]`.
 //!
-//! User, password and host may be percent-encoded. A word before `@` without a colon is the password. A
-//! `valkey://` scheme means the same; `rediss://` and `valkeys://` ask for TLS.
+//! The user, password and host may be percent-encoded. Text before `@` without a colon is the password. The `valkey://`
+//! scheme is equivalent, and `rediss://` and `valkeys://` enable TLS.
 
 use thiserror::Error;
 
-/// What an address said.
+/// A parsed server URI.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Uri {
-    /// The connection is to be encrypted.
+    /// Whether the scheme enables TLS.
     pub is_encrypted: bool,
-    /// User.
+    /// The username.
     pub user: Option<String>,
-    /// Password.
+    /// The password.
     pub password: Option<String>,
-    /// Host name or address, IPv6 without brackets.
+    /// The host name or IP address. IPv6 addresses have no brackets.
     pub host: Option<String>,
-    /// Port.
+    /// The port.
     pub port: Option<u16>,
-    /// Database.
+    /// The database number.
     pub db: Option<u32>,
 }
 
-/// Why an address cannot be used.
+/// The reason why a URI is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum UriError {
-    /// It does not begin with a known scheme.
+    /// The scheme is missing or unknown.
     #[error("Invalid URI scheme")]
     Scheme,
-    /// It ends within a percent-encoded byte.
+    /// A percent-encoded byte is truncated.
     #[error("Incomplete URI encoding")]
     IncompleteEncoding,
-    /// A percent sign without two hexadecimal digits, or what is encoded is not UTF-8.
+    /// A percent sign is not followed by two hexadecimal digits, or the decoded text is not UTF-8.
     #[error("Illegal character in URI encoding")]
     Encoding,
-    /// The port is no port.
+    /// The port is invalid.
     #[error("Invalid server port.")]
     Port,
-    /// The database is no number.
+    /// The database is not a number.
     #[error("Invalid database number in URI")]
     Db,
 }
 
-/// Reads `text`.
+/// Parses a server URI.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns an error that identifies the invalid part.
 pub fn parse(text: &str) -> Result<Uri, UriError> {
     let (scheme, rest) = text.split_once("://").ok_or(UriError::Scheme)?;
     let is_encrypted = match scheme.to_ascii_lowercase().as_str() {
@@ -83,7 +83,7 @@ fn not_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-/// Host and port; an IPv6 address stands in brackets.
+/// Splits the host from the port. An IPv6 address is enclosed in brackets.
 fn split_port(location: &str) -> (&str, Option<&str>) {
     if let Some((host, rest)) = location.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return (host, rest.strip_prefix(':'));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_cannot_read() {
+    fn rejects_invalid_uris() {
         let rows: &[(&str, UriError)] = &[
             ("h:1", UriError::Scheme),
             ("http://h", UriError::Scheme),

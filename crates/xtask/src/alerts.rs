@@ -1,4 +1,4 @@
-//! The rules in `deploy/prometheus`: Prometheus takes them, and each fires when it should and not otherwise.
+//! Tests the alerting rules in `deploy/prometheus`: Prometheus accepts them, and each fires only when it should.
 
 pub mod drill;
 
@@ -11,9 +11,9 @@ use crate::{run, workspace};
 use std::fs;
 use std::process::Command;
 
-/// Where the rules lie.
-const FOLDER: &str = "deploy/prometheus";
-/// What stands above them in an object of Prometheus's operator.
+/// The directory of the rule files.
+const DIRECTORY: &str = "deploy/prometheus";
+/// The text that precedes the rules in a `PrometheusRule` object.
 const OBJECT: &str = "\
 # The rules of deploy/prometheus/redis.rules.yml for Prometheus's operator; written by `cargo xtask gen`.
 apiVersion: monitoring.coreos.com/v1
@@ -25,13 +25,15 @@ spec:
   groups:
 ";
 
-/// The rules as an object for Kubernetes.
+/// Returns the rules as a Kubernetes `PrometheusRule` object.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Returns an error if the rule file cannot be read.
 pub fn object() -> Outcome<String> {
-    let rules = fs::read_to_string(workspace::root().join(FOLDER).join("redis.rules.yml"))?;
-    let (_, groups) = rules.split_once("\ngroups:\n").ok_or_else(|| Failure::new("no groups"))?;
+    let rules = fs::read_to_string(workspace::root().join(DIRECTORY).join("redis.rules.yml"))?;
+    let (_, groups) = rules
+        .split_once("\ngroups:\n")
+        .ok_or_else(|| Failure::new("the rule file has no `groups` key"))?;
     let deeper = groups.lines().map(|line| format!("  {line}\n"));
     Ok([OBJECT.to_owned()].into_iter().chain(deeper).collect())
 }
@@ -39,30 +41,30 @@ pub fn object() -> Outcome<String> {
 /// Runs the task.
 ///
 /// # Errors
-/// When a rule is wrong, silent or false.
+/// Returns an error if a rule is invalid, does not fire, or raises a false alarm.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     arguments.finish()?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     let mut verdicts = Verdicts::default();
     verdicts.outcome("alerts: promtool's tests", check());
-    verdicts.outcome("alerts: each fires when it should", drill::play(&program));
+    verdicts.outcome("alerts: each fires when it should", drill::execute(&program));
     verdicts.finish()
 }
 
-/// Has `promtool` read the rules and the example, and run their tests.
+/// Validates the rules and the example configuration with `promtool`, and runs the rule tests.
 ///
 /// # Errors
-/// What it finds, or that there is none.
+/// Returns an error if `promtool` is missing or reports a problem.
 pub fn check() -> Outcome {
     let program = promtool::find()?;
-    for words in [
+    for arguments in [
         &["check", "config", "prometheus.yml"][..],
         &["check", "rules", "guide.rules.yml"],
         &["test", "rules", "redis.test.yml", "guide.test.yml"],
     ] {
         let mut command = Command::new(&program);
-        command.args(words).current_dir(workspace::root().join(FOLDER));
+        command.args(arguments).current_dir(workspace::root().join(DIRECTORY));
         run::output(&mut command)?;
     }
     Ok(())

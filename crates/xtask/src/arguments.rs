@@ -1,49 +1,49 @@
-//! The words after a task's name: `--name value`, `--flag` and positional words.
+//! Parses the arguments of a task: `--name value`, `--flag` and positional arguments.
 //!
-//! Every word must be asked for: [`Arguments::finish`] refuses what nobody took, so that a mistyped
-//! option is not silently ignored.
+//! [`Arguments::finish`] rejects any argument that the task has not consumed, so a mistyped option is not silently
+//! ignored.
 
 use crate::failure::{During, Failure, Outcome, ensure};
 use std::str::FromStr;
 
-/// The words that were not taken yet.
+/// The arguments that have not been consumed yet.
 pub struct Arguments {
-    words: Vec<String>,
+    remaining: Vec<String>,
 }
 
 impl Arguments {
-    /// All of `words`.
-    pub fn new(words: impl IntoIterator<Item = String>) -> Arguments {
-        Arguments { words: words.into_iter().collect() }
+    /// Creates a parser for the given arguments.
+    pub fn new(remaining: impl IntoIterator<Item = String>) -> Arguments {
+        Arguments { remaining: remaining.into_iter().collect() }
     }
 
-    /// Takes the first word if it is not an option.
+    /// Consumes the first argument if it is not an option.
     pub fn word(&mut self) -> Option<String> {
-        let is_word = self.words.first().is_some_and(|word| !word.starts_with("--"));
-        is_word.then(|| self.words.remove(0))
+        let is_word = self.remaining.first().is_some_and(|word| !word.starts_with("--"));
+        is_word.then(|| self.remaining.remove(0))
     }
 
-    /// Takes `name` and says whether it was there.
+    /// Consumes the flag `name` and returns whether it was present.
     pub fn flag(&mut self, name: &str) -> bool {
-        let place = self.words.iter().position(|word| word == name);
-        place.map(|at| self.words.remove(at)).is_some()
+        let place = self.remaining.iter().position(|word| word == name);
+        place.map(|at| self.remaining.remove(at)).is_some()
     }
 
-    /// Takes the value after `name`.
+    /// Consumes the option `name` and returns its value.
     ///
     /// # Errors
-    /// When `name` is the last word.
+    /// Returns an error if the option has no value.
     pub fn text(&mut self, name: &str) -> Outcome<Option<String>> {
-        let Some(at) = self.words.iter().position(|word| word == name) else { return Ok(None) };
-        self.words.remove(at);
-        ensure(at < self.words.len(), || format!("{name} wants a value"))?;
-        Ok(Some(self.words.remove(at)))
+        let Some(at) = self.remaining.iter().position(|word| word == name) else { return Ok(None) };
+        self.remaining.remove(at);
+        ensure(at < self.remaining.len(), || format!("{name} requires a value"))?;
+        Ok(Some(self.remaining.remove(at)))
     }
 
-    /// Takes the number after `name`, or `default` when it is absent.
+    /// Consumes the numeric option `name` and returns its value, or `default` if it is absent.
     ///
     /// # Errors
-    /// When it is not such a number.
+    /// Returns an error if the value is not a valid `T`.
     pub fn number<T: FromStr>(&mut self, name: &str, default: T) -> Outcome<T>
     where
         T::Err: std::error::Error,
@@ -54,14 +54,14 @@ impl Arguments {
         }
     }
 
-    /// Refuses words that nobody took.
+    /// Checks that all arguments have been consumed.
     ///
     /// # Errors
-    /// Naming the first of them.
+    /// Returns an error that names the first unexpected argument.
     pub fn finish(self) -> Outcome {
-        match self.words.first() {
+        match self.remaining.first() {
             None => Ok(()),
-            Some(word) => Err(Failure::new(format!("`{word}` is not understood here"))),
+            Some(word) => Err(Failure::new(format!("unexpected argument '{word}'"))),
         }
     }
 }
@@ -70,12 +70,12 @@ impl Arguments {
 mod tests {
     use super::*;
 
-    fn arguments(words: &[&str]) -> Arguments {
-        Arguments::new(words.iter().map(ToString::to_string))
+    fn arguments(remaining: &[&str]) -> Arguments {
+        Arguments::new(remaining.iter().map(ToString::to_string))
     }
 
     #[test]
-    fn options_are_taken_in_any_order() {
+    fn options_are_parsed_in_any_order() {
         let mut given = arguments(&["name", "--runs", "7", "--freeze"]);
         assert_eq!(given.word().as_deref(), Some("name"));
         assert!(given.flag("--freeze"));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_took_is_refused() {
+    fn unconsumed_arguments_are_rejected() {
         assert!(arguments(&["--rusn", "7"]).finish().is_err());
         assert!(arguments(&["--runs"]).text("--runs").is_err());
         assert!(arguments(&["--runs", "x"]).number("--runs", 1).is_err());

@@ -1,13 +1,13 @@
-//! `cargo xtask backups`: the server, the store and the backup are killed with -9 while clients write.
+//! `cargo xtask backups`: kills the server, the store and the backup process with SIGKILL while clients write.
 //!
-//! Each client counts up its own key, and notes when that was acknowledged. At drawn moments one of the three dies; it
-//! comes back, or does not; in the end the server dies with its disk. The newest backup that is listed is then restored
-//! into a new server, which must know all that was acknowledged more than a second before things went wrong, and with
-//! which the next cycle goes on. New snapshots are made all the while, and old ones removed.
+//! Each client increments its own key and records when each write was acknowledged. At a random time the backup process
+//! or the store may be killed, and may be restarted. Finally the server is killed and its disk is discarded. The newest
+//! listed backup is then restored into a new server, which must contain every write that was acknowledged more than 1 s
+//! before the fault. The next cycle uses that server. Snapshots are created and pruned throughout.
 
 mod memory;
-pub mod place;
-mod stores;
+mod mocks;
+pub mod store;
 
 use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -15,40 +15,40 @@ use crate::node::Node;
 use crate::process::Process;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use crate::{run, wait, workspace};
 use base::random::Random;
 use base::{Millis, clock};
-use place::{Kind, Place};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fs, sync::Arc};
+use store::{Kind, Store};
 
-/// Connections that write.
+/// The number of writing connections.
 const CLIENTS: usize = 8;
-/// Cycles with each kind of store, unless somebody asks for another number.
+/// The default number of cycles for each kind of store.
 const SHORT: u32 = 4;
 /// The kinds of store, by their names in `--store`.
 const STORES: [(Kind, &str); 3] =
-    [(Kind::Folder, "directory"), (Kind::S3, "s3"), (Kind::Azure, "azure")];
-/// The longest between two things that go wrong.
+    [(Kind::Directory, "directory"), (Kind::S3, "s3"), (Kind::Azure, "azure")];
+/// The maximum delay between two faults.
 const PAUSE_MS_MAX: u64 = 1_500;
-/// What may be missing of the time before things went wrong, as is promised.
+/// The documented recovery point objective: writes this recent at the time of a fault may be lost.
 const LOST_MS_MAX: u64 = 1_000;
-/// How long a new backup may take until it has everything.
-const KEPT_MS: u64 = 60_000;
-/// Keys beside the clients'. They take half a second to save, so that kills meet snapshots.
+/// The timeout for a new backup to catch up with the server.
+const CATCH_UP_MS: u64 = 60_000;
+/// The number of filler keys. Saving them takes about 500 ms, so that kills occur during snapshots.
 const KEYS: &str = "20000";
 const SETTINGS: [&str; 3] = ["appendonly yes", "rdb-key-save-delay 20", "enable-debug-command yes"];
-/// A new snapshot every so often, and the old ones for longer than a restore takes.
+/// Frequent snapshots, retained for longer than a restore takes.
 const OPTIONS: [&str; 4] = ["--every", "3s", "--keep", "20s"];
 
 /// Runs the task.
 ///
 /// # Errors
-/// When a backup does not restore, or lacks something.
+/// Returns an error if a backup cannot be restored or is missing writes.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let cycles = arguments.number("--cycles", SHORT)?;
@@ -62,18 +62,18 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     ensure(!stores.is_empty(), || "--store must be directory, s3 or azure".to_owned())?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     if uses_mocks {
-        return stores::run(&program);
+        return mocks::run(&program);
     }
     if gigabytes > 0 {
-        return memory::play(&program, gigabytes);
+        return memory::execute(&program, gigabytes);
     }
     let mut verdicts = Verdicts::default();
-    play(&program, &stores, cycles, seed, &mut verdicts);
+    execute(&program, &stores, cycles, seed, &mut verdicts);
     verdicts.finish()
 }
 
 /// Runs `cycles` cycles with each of the `stores`.
-fn play(
+fn execute(
     program: &Program,
     stores: &[(Kind, &str)],
     cycles: u32,
@@ -81,92 +81,93 @@ fn play(
     verdicts: &mut Verdicts,
 ) {
     for &(kind, name) in stores {
-        let played = workspace::scratch(&format!("backups-{name}")).and_then(|folder| {
-            let mut drill = Drill::start(program, kind, &folder, seed)?;
+        let result = workspace::scratch(&format!("backups-{name}")).and_then(|directory| {
+            let mut drill = Drill::start(program, kind, &directory, seed)?;
             (0..cycles).try_for_each(|cycle| {
-                let context = || format!("cycle {cycle} of seed {seed}, {}", folder.display());
+                let context = || format!("cycle {cycle} of seed {seed}, {}", directory.display());
                 drill.cycle(cycle).during(context)
             })?;
-            let Sum { acknowledged, lost_ms, early } = drill.sum;
+            let Totals { acknowledged, lost_ms, early } = drill.totals;
             println!(
-                "  {name}: {cycles} restores, {early} of them from before a snapshot was whole; \
+                "  {name}: {cycles} restores, {early} of them from before a snapshot was complete; \
                  {acknowledged} writes acknowledged; at most {lost_ms} ms of them missing"
             );
             Ok(())
         });
-        verdicts.outcome(&format!("backups survive kill -9: {name}"), played);
+        verdicts.outcome(&format!("backups survive kill -9: {name}"), result);
     }
 }
 
-/// What came of all cycles.
+/// The totals over all cycles.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct Totals {
     acknowledged: usize,
-    /// The most that was missing, by time.
+    /// The age of the oldest lost write at the time of its fault.
     lost_ms: u64,
-    /// Kills before the cycle's backup was whole.
+    /// The number of kills that occurred before the cycle's backup was complete.
     early: u32,
 }
 
 struct Drill {
     program: Program,
-    folder: PathBuf,
-    place: Place,
+    directory: PathBuf,
+    store: Store,
     server: Node,
-    keeper: Option<Process>,
+    backup_process: Option<Process>,
     random: Random,
-    /// What each client's key holds at the beginning of a cycle.
+    /// The value of each client's key at the start of the cycle.
     counts: Vec<u64>,
-    sum: Sum,
+    totals: Totals,
 }
 
-/// A client: when each count behind the first was acknowledged.
+/// A client thread. It returns the time at which each of its writes was acknowledged.
 type Client = JoinHandle<Vec<Millis>>;
 
 impl Drill {
-    fn start(program: &Program, kind: Kind, folder: &Path, seed: u64) -> Outcome<Drill> {
-        let place = Place::start(kind, &folder.join("store"))?;
+    fn start(program: &Program, kind: Kind, directory: &Path, seed: u64) -> Outcome<Drill> {
+        let store = Store::start(kind, &directory.join("store"))?;
         let settings = SETTINGS.map(str::to_owned);
-        let server = Node::server(program, &folder.join("server"), ports::free(1)?, &settings)?;
-        server.ask(&["DEBUG", "POPULATE", KEYS])?;
+        let server = Node::server(program, &directory.join("server"), ports::free(1)?, &settings)?;
+        server.query(&["DEBUG", "POPULATE", KEYS])?;
         let mut drill = Drill {
             program: program.clone(),
-            folder: folder.to_path_buf(),
-            place,
+            directory: directory.to_path_buf(),
+            store,
             server,
-            keeper: None,
+            backup_process: None,
             random: Random::from_seed(seed),
             counts: vec![0; CLIENTS],
-            sum: Sum::default(),
+            totals: Totals::default(),
         };
-        // There has to be one before the first can be lost.
-        drill.keep()?;
-        drill.is_kept()?;
+        // A backup must exist before the first server is lost.
+        drill.start_backup()?;
+        drill.await_backup()?;
         Ok(drill)
     }
 
-    fn backup(&self, words: &[&str]) -> std::process::Command {
+    fn backup(&self, arguments: &[&str]) -> std::process::Command {
         let mut command = self.program.command();
-        command.args(["backup", words[0], &self.place.name()]).args(&words[1..]);
-        command.envs(self.place.variables());
+        command.args(["backup", arguments[0], &self.store.name()]).args(&arguments[1..]);
+        command.envs(self.store.variables());
         command
     }
 
-    /// Starts the backup, unless it runs.
-    fn keep(&mut self) -> Outcome {
-        if self.keeper.is_none() {
+    /// Starts the backup process unless it is running.
+    fn start_backup(&mut self) -> Outcome {
+        if self.backup_process.is_none() {
             let address = format!("127.0.0.1:{}", self.server.port);
             let mut command = self.backup(&["run", &address]);
             command.args(OPTIONS);
-            self.keeper = Some(Process::start(command, &self.folder.join("backup.log"))?);
+            self.backup_process =
+                Some(Process::start(command, &self.directory.join("backup.log"))?);
         }
         Ok(())
     }
 
-    /// Waits until everything is in the store.
-    fn is_kept(&self) -> Outcome {
+    /// Waits until all writes are in the store.
+    fn await_backup(&self) -> Outcome {
         let mut wire = self.server.wire()?;
-        wait::until("a backup that has everything", KEPT_MS, || {
+        wait::until("the backup to catch up", CATCH_UP_MS, || {
             wire.ok(&["SET", "probe", "1"]).ok()?;
             (wire.ok(&["WAIT", "1", "1000"]).ok()?.text() == "1").then_some(())
         })
@@ -176,7 +177,7 @@ impl Drill {
         wait::pause(Duration::from_millis(self.random.below(PAUSE_MS_MAX)));
     }
 
-    /// Writes, lets things go wrong, and goes on with what the backup has.
+    /// Runs one cycle: writes, injects faults, and restores the backup into a new server.
     fn cycle(&mut self, cycle: u32) -> Outcome {
         let ends = Arc::new(AtomicBool::new(false));
         let clients: Vec<Client> = (0..CLIENTS)
@@ -186,80 +187,81 @@ impl Drill {
                 Ok(thread::spawn(move || count_up(wire, client, count, &ends)))
             })
             .collect::<Outcome<_>>()?;
-        self.keep()?;
+        self.start_backup()?;
         let is_early = self.random.one_in(4);
         if !is_early {
-            self.is_kept()?;
+            self.await_backup()?;
         }
         self.pause();
-        let wrong_since = self.let_die(is_early)?;
+        let wrong_since = self.inject_fault(is_early)?;
         self.server.kill();
         ends.store(true, Ordering::SeqCst);
-        // The other half of them finds the next server by itself.
+        // Otherwise the backup process has to reconnect to the next server by itself.
         if self.random.one_in(2) {
-            self.keeper = None;
+            self.backup_process = None;
         }
         let acknowledged = clients
             .into_iter()
             .map(|client| client.join().map_err(|_| Failure::new("a client's thread panicked")))
             .collect::<Outcome<Vec<_>>>()?;
-        self.place.revive()?;
+        self.store.ensure_running()?;
         self.restore(cycle)?;
-        let found = held(&self.server)?;
+        let found = read_counters(&self.server)?;
         for (client, (found, times)) in found.iter().zip(&acknowledged).enumerate() {
             let begin = self.counts[client];
             ensure(*found >= begin, || {
-                format!("client {client} had {begin} at the beginning, {found} are restored")
+                format!("client {client} started at {begin}, but {found} was restored")
             })?;
-            self.sum.acknowledged += times.len();
+            self.totals.acknowledged += times.len();
             let missing = usize::try_from(found - begin).ok().and_then(|count| times.get(count));
             if let Some(missing) = missing.filter(|_| !is_early) {
                 let lost_ms = wrong_since.since(*missing).0;
-                self.sum.lost_ms = self.sum.lost_ms.max(lost_ms);
+                self.totals.lost_ms = self.totals.lost_ms.max(lost_ms);
                 ensure(lost_ms <= LOST_MS_MAX, || {
-                    format!("client {client} lacks a write that was {lost_ms} ms old")
+                    format!("client {client} lost a write that was {lost_ms} ms old")
                 })?;
             }
         }
-        self.sum.early += u32::from(is_early);
+        self.totals.early += u32::from(is_early);
         self.counts = found;
         Ok(())
     }
 
-    /// Perhaps the backup or the store dies, and perhaps comes back. Gives the time since which nothing more is kept.
-    fn let_die(&mut self, is_early: bool) -> Outcome<Millis> {
+    /// Randomly kills the backup process or the store, and randomly restarts it. Returns the time after which writes
+    /// may not have been backed up.
+    fn inject_fault(&mut self, is_early: bool) -> Outcome<Millis> {
         let fault = self.random.below(3);
         let dies = clock::monotonic();
         match fault {
             0 => return Ok(dies),
-            1 => self.keeper = None,
-            _ => self.place.kill(),
+            1 => self.backup_process = None,
+            _ => self.store.kill(),
         }
         self.pause();
         if self.random.one_in(2) {
             return Ok(dies);
         }
-        self.place.revive()?;
-        self.keep()?;
+        self.store.ensure_running()?;
+        self.start_backup()?;
         if !is_early {
-            self.is_kept()?;
+            self.await_backup()?;
         }
         self.pause();
         Ok(clock::monotonic())
     }
 
-    /// A new server with what the newest backup has, in the place of the dead one.
+    /// Replaces the killed server with one that is restored from the newest backup.
     fn restore(&mut self, cycle: u32) -> Outcome {
-        let folder = self.folder.join(format!("restored-{cycle}"));
-        run::output(self.backup(&["restore"]).arg(&folder))?;
+        let directory = self.directory.join(format!("restored-{cycle}"));
+        run::output(self.backup(&["restore"]).arg(&directory))?;
         let settings = SETTINGS.map(str::to_owned);
-        let old = self.server.folder.clone();
-        self.server = Node::server(&self.program, &folder, self.server.port, &settings)?;
+        let old = self.server.directory.clone();
+        self.server = Node::server(&self.program, &directory, self.server.port, &settings)?;
         Ok(fs::remove_dir_all(old)?)
     }
 }
 
-/// Counts up a key until the server is gone; gives when each count was acknowledged.
+/// Increments a key until the server is killed. Returns the time at which each write was acknowledged.
 fn count_up(mut wire: Wire, client: usize, mut count: u64, ends: &AtomicBool) -> Vec<Millis> {
     let (key, mut times) = (format!("client:{client}"), Vec::new());
     while !ends.load(Ordering::SeqCst) {
@@ -272,8 +274,8 @@ fn count_up(mut wire: Wire, client: usize, mut count: u64, ends: &AtomicBool) ->
     times
 }
 
-/// What each client's key holds.
-fn held(server: &Node) -> Outcome<Vec<u64>> {
+/// Returns the value of each client's key.
+fn read_counters(server: &Node) -> Outcome<Vec<u64>> {
     let mut wire = server.wire()?;
     let get = |client: usize| Ok(wire.ok(&["GET", &format!("client:{client}")])?.text());
     let texts: Vec<String> = (0..CLIENTS).map(get).collect::<Outcome<_>>()?;

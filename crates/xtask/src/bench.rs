@@ -1,14 +1,14 @@
-//! `cargo xtask bench`: Redoubt and stock redis-server on the same core, in turns.
+//! `cargo xtask bench`: benchmarks Redoubt and Redis alternately on the same core.
 //!
-//! Servers are pinned to cpu 0 with one event loop, the generator to cpu 1; the servers whose turn it
-//! is not are stopped with SIGSTOP. The figure to compare is the server's CPU time per operation: run
-//! time of all its threads, from the scheduler's statistics, over operations answered. It does not
-//! depend on how fast the generator is. Rounds are interleaved and the median is taken, so that what
-//! else happens on the machine meets all servers alike.
+//! Servers are pinned to CPU 0 with one event loop, and the load generator to CPU 1. Servers that are not being
+//! measured are suspended with SIGSTOP. The metric is the server's CPU time per operation: the run time of all its
+//! threads, from the scheduler statistics, divided by the number of replies. It does not depend on the speed of the
+//! generator. Rounds are interleaved and aggregated, so that other activity on the host affects all servers equally.
 //!
-//! An option chooses what is measured ([`MEASURES`]); each has its block in `docs/performance.md`.
+//! An option selects the benchmark ([`BENCHMARKS`]). Each has its own block in `docs/performance.md`.
 
-mod contests;
+mod client_latency;
+mod comparisons;
 mod failovers;
 mod generator;
 mod handshakes;
@@ -27,7 +27,6 @@ mod server;
 mod syncing;
 pub mod training;
 mod turns;
-mod waits;
 mod workload;
 
 use crate::arguments::Arguments;
@@ -38,117 +37,116 @@ use crate::{run, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Connections of the generator.
+/// The number of connections of the load generator.
 const CONNECTIONS: usize = 50;
-/// Commands sent at once.
+/// The pipeline depths.
 const PIPELINES: [usize; 2] = [1, 16];
-/// The cpu of the servers, and that of the generator.
+/// The CPU of the servers.
 const SERVER_CPU: usize = 0;
-/// See above.
+/// The CPU of the load generator.
 const GENERATOR_CPU: usize = 1;
-/// The place of the program under test.
+/// The index of the program under test.
 const REDOUBT: usize = 0;
-/// The place of the program that it is compared with.
-const STOCK: usize = 1;
-/// Keys of each kind in a quick run.
+/// The index of the baseline program.
+const REDIS: usize = 1;
+/// The number of keys of each kind with `--quick`.
 const QUICK_KEYS: u64 = 100_000;
 
-/// How much is measured.
+/// The duration and size of a benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Rounds over all servers; the median of them is taken.
+    /// The number of rounds. Each round measures every server.
     pub rounds: usize,
-    /// Milliseconds before a measurement counts.
+    /// The warm-up time before each measurement.
     pub warm_ms: u64,
-    /// Milliseconds of a measurement.
+    /// The duration of each measurement.
     pub window_ms: u64,
-    /// Keys of each kind.
+    /// The number of keys of each kind.
     pub keys: u64,
-    /// Where the drawing of keys begins.
+    /// The seed for random key selection.
     pub seed: u64,
 }
 
-/// What a measurement is given.
-pub struct Measuring<'a> {
-    /// Redoubt, stock, and others, with the names a table shows.
+/// The inputs of a benchmark.
+pub struct BenchContext<'a> {
+    /// Redoubt, Redis and any other programs, with their table labels.
     pub programs: &'a [(String, Program)],
-    /// How much.
+    /// The duration and size of the benchmark.
     pub plan: Plan,
-    /// Connections that stay idle.
+    /// The number of idle connections.
     pub idle: usize,
-    /// What the names of data sets must contain.
+    /// A substring that selects datasets by name.
     pub only: String,
-    /// A folder for what servers write.
-    pub folder: PathBuf,
-    /// The words of the command, for the head of the text.
-    pub words: &'a [String],
+    /// The directory for the servers' files.
+    pub directory: PathBuf,
+    /// The command line, which is quoted in the report's header.
+    pub argv: &'a [String],
 }
 
-/// A measurement: the option that asks for it, which is the name of its block in the document as well,
-/// the keys it uses, and what it does.
-struct Measure {
+/// A benchmark. Its name is both the option that selects it and its block in `docs/performance.md`.
+struct Benchmark {
     name: &'static str,
     keys: u64,
-    run: fn(&Measuring<'_>, &mut Verdicts) -> Outcome<String>,
+    run: fn(&BenchContext<'_>, &mut Verdicts) -> Outcome<String>,
 }
 
-/// All measurements; the first is made when none is asked for.
-const MEASURES: [Measure; 19] = [
-    Measure { name: "bench", keys: 1_000_000, run: contests::hot },
-    Measure { name: "commands", keys: 1_000_000, run: contests::commands },
-    Measure { name: "scripts", keys: 1_000_000, run: contests::scripts },
-    Measure { name: "long-script", keys: 0, run: long_script::measure },
-    Measure { name: "drivers", keys: 1_000_000, run: contests::drivers },
-    Measure { name: "loops", keys: 1_000_000, run: contests::loops },
-    Measure { name: "attached", keys: 1_000_000, run: contests::attached },
-    Measure { name: "encrypted", keys: 1_000_000, run: contests::encrypted },
-    Measure { name: "handshakes", keys: 100_000, run: handshakes::measure },
-    Measure { name: "latency", keys: 1_000_000, run: latency::measure },
-    Measure { name: "idle", keys: 1_000_000, run: idle::measure },
-    Measure { name: "turns", keys: 20_000_000, run: turns::measure },
-    Measure { name: "memory", keys: 0, run: memory::measure },
-    Measure { name: "persistence", keys: 2_000_000, run: persistence::measure },
-    Measure { name: "saving", keys: 2_000_000, run: saving::measure },
-    Measure { name: "syncing", keys: 2_000_000, run: syncing::measure },
-    Measure { name: "joining", keys: 1_000_000, run: joining::measure },
-    Measure { name: "failovers", keys: 0, run: failovers::measure },
-    Measure { name: "moves", keys: 1_000_000, run: moves::measure },
+/// All benchmarks. The first is the default.
+const BENCHMARKS: [Benchmark; 19] = [
+    Benchmark { name: "bench", keys: 1_000_000, run: comparisons::hot },
+    Benchmark { name: "commands", keys: 1_000_000, run: comparisons::commands },
+    Benchmark { name: "scripts", keys: 1_000_000, run: comparisons::scripts },
+    Benchmark { name: "long-script", keys: 0, run: long_script::measure },
+    Benchmark { name: "drivers", keys: 1_000_000, run: comparisons::drivers },
+    Benchmark { name: "loops", keys: 1_000_000, run: comparisons::loops },
+    Benchmark { name: "attached", keys: 1_000_000, run: comparisons::attached },
+    Benchmark { name: "encrypted", keys: 1_000_000, run: comparisons::encrypted },
+    Benchmark { name: "handshakes", keys: 100_000, run: handshakes::measure },
+    Benchmark { name: "latency", keys: 1_000_000, run: latency::measure },
+    Benchmark { name: "idle", keys: 1_000_000, run: idle::measure },
+    Benchmark { name: "turns", keys: 20_000_000, run: turns::measure },
+    Benchmark { name: "memory", keys: 0, run: memory::measure },
+    Benchmark { name: "persistence", keys: 2_000_000, run: persistence::measure },
+    Benchmark { name: "saving", keys: 2_000_000, run: saving::measure },
+    Benchmark { name: "syncing", keys: 2_000_000, run: syncing::measure },
+    Benchmark { name: "joining", keys: 1_000_000, run: joining::measure },
+    Benchmark { name: "failovers", keys: 0, run: failovers::measure },
+    Benchmark { name: "moves", keys: 1_000_000, run: moves::measure },
 ];
 
 /// Runs the task.
 ///
 /// # Errors
-/// When a server does not start or answers wrongly, or Redoubt is above a bar.
-pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
+/// Returns an error if a server fails to start or sends an unexpected reply, or Redoubt misses a target.
+pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     if arguments.flag("--instructions") {
-        return instructions::task(arguments, words);
+        return instructions::task(arguments, argv);
     }
     if cfg!(debug_assertions) {
-        // An unoptimised generator would be what is measured.
+        // An unoptimized load generator would be the bottleneck.
         let mut cargo = run::command("cargo", &["run", "--release", "--package", "xtask"]);
-        return run::finish(cargo.arg("--").args(words)).map_err(|_| Failure::new(""));
+        return run::finish(cargo.arg("--").args(argv)).map_err(|_| Failure::new(""));
     }
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
     let against = arguments.text("--against")?;
     let write_docs = arguments.flag("--write-docs");
-    let chosen = MEASURES.iter().skip(1).find(|one| arguments.flag(&format!("--{}", one.name)));
-    let measure = chosen.unwrap_or(&MEASURES[0]);
+    let chosen = BENCHMARKS.iter().skip(1).find(|one| arguments.flag(&format!("--{}", one.name)));
+    let measure = chosen.unwrap_or(&BENCHMARKS[0]);
     let plan = plan(&mut arguments, measure)?;
     let idle = arguments.number("--connections", 10_000)?;
     let only = arguments.text("--only")?.unwrap_or_default();
     arguments.finish()?;
-    let ours = Program::chosen(path.as_deref(), &kind)?;
-    let mut programs = vec![(ours.label().to_owned(), ours)];
-    programs.push(("stock 7.0.15".to_owned(), Program::stock()?));
+    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
+    programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
     if let Some(path) = against {
-        programs.push((path.clone(), Program::at(Kind::Stock, Path::new(&path))?));
+        programs.push((path.clone(), Program::at(Kind::Redis, Path::new(&path))?));
     }
     let mut verdicts = Verdicts::default();
-    let folder = workspace::scratch("bench")?;
-    let measuring = Measuring { programs: &programs, plan, idle, only, folder, words };
+    let directory = workspace::scratch("bench")?;
+    let measuring = BenchContext { programs: &programs, plan, idle, only, directory, argv };
     let text = (measure.run)(&measuring, &mut verdicts)?;
-    fs::remove_dir_all(&measuring.folder)?;
+    fs::remove_dir_all(&measuring.directory)?;
     println!("{text}");
     if write_docs {
         report::write_docs(&workspace::root().join("docs/performance.md"), measure.name, &text)?;
@@ -156,7 +154,7 @@ pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
     verdicts.finish()
 }
 
-fn plan(arguments: &mut Arguments, measure: &Measure) -> Outcome<Plan> {
+fn plan(arguments: &mut Arguments, measure: &Benchmark) -> Outcome<Plan> {
     let quick = arguments.flag("--quick");
     let (rounds, window_ms) = if quick { (5, 400) } else { (25, 500) };
     let keys = if quick { measure.keys.min(QUICK_KEYS) } else { measure.keys };
@@ -167,6 +165,8 @@ fn plan(arguments: &mut Arguments, measure: &Measure) -> Outcome<Plan> {
         keys: arguments.number("--keys", keys)?,
         seed: arguments.number("--seed", 1)?,
     };
-    ensure(plan.rounds > 0 && plan.window_ms > 0, || "nothing would be measured".to_owned())?;
+    ensure(plan.rounds > 0 && plan.window_ms > 0, || {
+        "--rounds and --window must be positive".to_owned()
+    })?;
     Ok(plan)
 }

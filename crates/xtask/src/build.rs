@@ -29,7 +29,7 @@ pub struct TestBinary {
 /// Builds the development binaries and returns their directory.
 ///
 /// # Errors
-/// When the build fails.
+/// Returns an error if the build fails.
 pub fn binaries() -> Outcome<PathBuf> {
     run::loudly("cargo", &BINARIES)?;
     Ok(workspace::target().join("debug"))
@@ -38,7 +38,7 @@ pub fn binaries() -> Outcome<PathBuf> {
 /// Builds the development binaries and all tests, and returns the tests with those that start servers first.
 ///
 /// # Errors
-/// When the build fails.
+/// Returns an error if the build fails.
 pub fn tests() -> Outcome<Vec<TestBinary>> {
     let mut cargo = run::command("cargo", &BINARIES);
     cargo.args(["--tests", "--message-format", "json-render-diagnostics"]);
@@ -53,7 +53,7 @@ pub fn tests() -> Outcome<Vec<TestBinary>> {
 }
 
 impl TestBinary {
-    /// Reads one of cargo's JSON messages. Returns `None` unless it announces a test binary.
+    /// Parses one of cargo's JSON messages. Returns `None` unless it announces a test binary.
     fn parse(line: &str) -> Option<TestBinary> {
         let message: Value = serde_json::from_str(line).ok()?;
         message["profile"]["test"].as_bool()?.then_some(())?;
@@ -76,14 +76,14 @@ impl TestBinary {
         format!("test {}/{}", package.display(), self.target)
     }
 
-    /// The files that the binary's own target was compiled from, according to the compiler's dependency file.
+    /// Returns the source files of the binary's own target, according to the compiler's dependency file.
     pub fn sources(&self) -> Vec<PathBuf> {
         let rules = fs::read_to_string(self.path.with_extension("d")).unwrap_or_default();
         let files = rules.lines().filter_map(|line| line.strip_suffix(':'));
         files.filter_map(|file| workspace::root().join(file).canonicalize().ok()).collect()
     }
 
-    /// The job that runs the tests, in the directory and with the environment that `cargo test` provides.
+    /// Returns the job that runs the tests, in the directory and with the environment that `cargo test` provides.
     pub fn job(&self) -> Job {
         // Tests that start servers mostly wait for them.
         let threads = (parallel::cores() * if self.starts_servers() { 2 } else { 1 }).to_string();

@@ -27,7 +27,7 @@ struct Package {
 /// Runs the task.
 ///
 /// # Errors
-/// When a check or a test fails.
+/// Returns an error if a check or a test fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let base = arguments.text("--base")?.unwrap_or_else(|| "HEAD".to_owned());
     arguments.finish()?;
@@ -50,7 +50,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     verdicts.finish()
 }
 
-/// The files that differ from the commit `base` or are untracked.
+/// Returns the files that differ from the commit `base` or are untracked.
 fn changed_files(base: &str) -> Outcome<Vec<PathBuf>> {
     let git = |arguments: &[&str]| run::output(&mut run::command("git", arguments));
     let modified = git(&["diff", "--name-only", "--no-renames", "-z", base, "--"])?;
@@ -80,7 +80,7 @@ fn relative(path: &Path) -> PathBuf {
     workspace::name_of(path).into()
 }
 
-/// The directories of the packages whose tests can be affected by the `changed` files.
+/// Returns the directories of the packages whose tests can be affected by the `changed` files.
 fn affected(packages: &[Package], changed: &[PathBuf]) -> BTreeSet<PathBuf> {
     let is_changed = |package: &Package| {
         changed.iter().any(|file| {

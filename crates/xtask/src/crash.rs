@@ -1,43 +1,42 @@
-//! `cargo xtask crash`: a server with `appendfsync always` is killed with -9 under fifty clients.
+//! `cargo xtask crash`: kills a server that has `appendfsync always` with SIGKILL while 50 clients write.
 //!
-//! Each client counts up its own key, several writes on their way at a time, and notes what was
-//! acknowledged. The kill comes at a drawn moment, sometimes while the file is rewritten, sometimes
-//! while a replica is given a full sync; then the server starts again with what is on the disk, and every
-//! key must hold at least what its client was told. The replica, killed as well, must start too.
+//! Each client increments its own key with pipelined writes and records what was acknowledged. The kill occurs at a
+//! random time, sometimes during an AOF rewrite or a full sync. The server then restarts from its files, and every key
+//! must have at least the last acknowledged value. The replica is killed too, and must also restart.
 //!
-//! A kill leaves what the system holds; the death of the machine is played on a disk in memory
-//! (`crates/commands/tests/durability.rs`).
+//! Killing a process preserves the page cache. Power loss is simulated with an in-memory disk in
+//! `crates/commands/tests/durability.rs`.
 
 use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
-use crate::interop::Stage;
+use crate::interop::CaseContext;
 use crate::node::Node;
 use crate::program::Program;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use crate::{wait, workspace};
 use base::random::Random;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Connections that write.
+/// The number of writing connections.
 const CLIENTS: usize = 50;
-/// Writes of one connection on their way at a time.
+/// The pipeline depth of each connection.
 const DEPTH: u64 = 8;
-/// Kills of `cargo xtask test`.
+/// The number of kills in `cargo xtask test`.
 const SHORT: u32 = 30;
-/// The longest that is written before a kill, in milliseconds.
+/// The maximum duration of writing before a kill.
 const WRITE_MS_MAX: u64 = 400;
 
-/// Of both servers; snapshots take about half a second, so that kills meet them.
+/// The settings of both servers. A snapshot takes about 500 ms, so that kills occur during snapshots.
 const SETTINGS: [&str; 4] =
     ["appendonly yes", "appendfsync always", "rdb-key-save-delay 20", "enable-debug-command yes"];
-/// Keys beside the clients'.
+/// The number of filler keys.
 const KEYS: &str = "20000";
 
-/// What came of all cycles.
+/// The totals over all cycles.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct Totals {
     acknowledged: u64,
     rewriting: u32,
     syncing: u32,
@@ -46,7 +45,7 @@ struct Sum {
 /// Runs the task.
 ///
 /// # Errors
-/// When a program is not there, a start fails, or something acknowledged is lost.
+/// Returns an error if the program is missing, a server fails to start, or an acknowledged write is lost.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
@@ -56,28 +55,28 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     cycles_of(&Program::chosen(path.as_deref(), &kind)?, cycles, seed)
 }
 
-/// The short run of `cargo xtask test`.
+/// Runs the short version for `cargo xtask test`.
 ///
 /// # Errors
-/// As [`task`].
-pub fn short(stage: &Stage) -> Outcome {
-    cycles_of(&stage.ours, SHORT, 1)
+/// See [`task`].
+pub fn short(context: &CaseContext) -> Outcome {
+    cycles_of(&context.redoubt, SHORT, 1)
 }
 
-/// So many cycles, on the same files.
+/// Runs `cycles` cycles on the same files.
 fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
-    let folder = workspace::scratch("crash")?;
+    let directory = workspace::scratch("crash")?;
     let port = ports::free(2)?;
     let settings = SETTINGS.map(str::to_owned);
-    let mut primary = Node::server(program, &folder.join("primary"), port, &settings)?;
-    let mut replica = Node::server(program, &folder.join("replica"), port + 1, &settings)?;
+    let mut primary = Node::server(program, &directory.join("primary"), port, &settings)?;
+    let mut replica = Node::server(program, &directory.join("replica"), port + 1, &settings)?;
     let mut random = Random::from_seed(seed);
-    primary.ask(&["DEBUG", "POPULATE", KEYS])?;
-    primary.ask(&["BGREWRITEAOF"])?;
-    let (mut counts, mut sum) = (vec![0; CLIENTS], Sum::default());
+    primary.query(&["DEBUG", "POPULATE", KEYS])?;
+    primary.query(&["BGREWRITEAOF"])?;
+    let (mut counts, mut totals) = (vec![0; CLIENTS], Totals::default());
     for cycle in 0..cycles {
-        let context = || format!("cycle {cycle} of seed {seed}, {}", primary_log(&folder));
-        let acknowledged = one(&primary, &mut replica, &counts, &mut random, &mut sum);
+        let context = || format!("cycle {cycle} of seed {seed}, {}", primary_log(&directory));
+        let acknowledged = one(&primary, &mut replica, &counts, &mut random, &mut totals);
         let acknowledged = acknowledged.during(context)?;
         primary.kill();
         replica.kill();
@@ -86,33 +85,33 @@ fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
         counts = held(&primary).during(context)?;
         for (client, (held, acknowledged)) in counts.iter().zip(&acknowledged).enumerate() {
             ensure(held >= acknowledged, || {
-                format!("{}: client {client} was told {acknowledged}, {held} is held", context())
+                format!("{}: client {client} wrote {acknowledged}, found {held}", context())
             })?;
         }
-        sum.acknowledged += acknowledged.iter().sum::<u64>();
+        totals.acknowledged += acknowledged.iter().sum::<u64>();
     }
-    ensure(sum.acknowledged > 0 && (sum.rewriting > 0 || cycles < SHORT), || {
-        "the kills met neither a write nor a rewrite: they test nothing".to_owned()
+    ensure(totals.acknowledged > 0 && (totals.rewriting > 0 || cycles < SHORT), || {
+        "no kill occurred during a write or a rewrite, so nothing was tested".to_owned()
     })?;
     println!(
         "{cycles} kills of seed {seed}: 0 of {} acknowledged counts lost, every start succeeded; {} kills \
          were in a rewrite, {} in a full sync",
-        sum.acknowledged, sum.rewriting, sum.syncing
+        totals.acknowledged, totals.rewriting, totals.syncing
     );
     Ok(())
 }
 
-fn primary_log(folder: &std::path::Path) -> String {
-    format!("log {}", folder.join("primary/server.log").display())
+fn primary_log(directory: &std::path::Path) -> String {
+    format!("log {}", directory.join("primary/server.log").display())
 }
 
-/// Writes for a while, and kills the server under it. Gives what each client was told last.
+/// Writes for a random time and kills the server during the writes. Returns each client's last acknowledged value.
 fn one(
     primary: &Node,
     replica: &mut Node,
     counts: &[u64],
     random: &mut Random,
-    sum: &mut Sum,
+    totals: &mut Totals,
 ) -> Outcome<Vec<u64>> {
     let span = Duration::from_millis(random.below(WRITE_MS_MAX));
     let (rewrites, syncs) = (random.one_in(2), random.one_in(3));
@@ -130,22 +129,22 @@ fn one(
             })
             .collect();
         if syncs {
-            // A replica of a history that it does not know is given everything.
-            replica.ask(&["REPLICAOF", "NO", "ONE"])?;
-            replica.ask(&["SET", "stray", "1"])?;
-            replica.ask(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
+            // A replica with an unknown replication history needs a full sync.
+            replica.query(&["REPLICAOF", "NO", "ONE"])?;
+            replica.query(&["SET", "stray", "1"])?;
+            replica.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
         }
         wait::pause(span);
         if rewrites {
-            // One may be under way already.
+            // This fails harmlessly if a rewrite is already running.
             primary.wire()?.call(&["BGREWRITEAOF"])?;
             wait::pause(Duration::from_millis(random.below(30)));
-            sum.rewriting +=
+            totals.rewriting +=
                 u32::from(primary.info("persistence", "aof_rewrite_in_progress") == "1");
         }
         if syncs {
             let syncs_now = replica.info("replication", "master_sync_in_progress") == "1";
-            sum.syncing += u32::from(syncs_now);
+            totals.syncing += u32::from(syncs_now);
         }
         crate::process::signal_process(process_id, rustix::process::Signal::KILL);
         ends.store(true, Ordering::SeqCst);
@@ -156,7 +155,7 @@ fn one(
     })
 }
 
-/// Counts up a key until the server is gone; gives what was acknowledged last.
+/// Increments a key until the server is killed. Returns the last acknowledged value.
 fn count_up(wire: Option<Wire>, client: usize, count: u64, ends: &AtomicBool) -> u64 {
     let (mut acknowledged, Some(mut wire)) = (count, wire) else { return count };
     while !ends.load(Ordering::SeqCst) {
@@ -174,7 +173,7 @@ fn count_up(wire: Option<Wire>, client: usize, count: u64, ends: &AtomicBool) ->
     acknowledged
 }
 
-/// What each client's key holds.
+/// Returns the value of each client's key.
 fn held(primary: &Node) -> Outcome<Vec<u64>> {
     let mut wire = primary.wire()?;
     (0..CLIENTS)

@@ -1,40 +1,40 @@
-//! `cargo xtask differential`: the same drawn commands to Redoubt and to stock 7.0.15, and the same
-//! replies, expiries, digests and payloads from both.
+//! `cargo xtask differential`: sends the same random commands to Redoubt and Redis 7.0.15, and compares replies, expiry
+//! times, digests and DUMP payloads.
 //!
-//! Commands come in rounds, each on empty servers and each from a seed of its own, so that a round can
-//! be run again. When a round differs, its commands are thinned out to the few that matter.
+//! Commands run in rounds. Each round starts with empty servers and has its own seed, so it can be reproduced. A round
+//! that differs is shrunk to the few commands that cause the difference.
 
-mod draw;
+mod generator;
 mod shapes;
 mod shrink;
 mod state;
 
 use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
-use crate::interop::Stage;
+use crate::interop::CaseContext;
 use crate::node::Node;
 use crate::program::Program;
 use crate::setup::peers::Peer;
 use crate::wait;
 use crate::wire::{Wire, shown};
 use crate::workspace;
-use draw::{Draw, Mark, Step};
+use generator::{CommandGenerator, CompareMode, Step};
 use resp::Value;
 
-/// Commands in a round.
+/// The number of commands in a round.
 const ROUND: usize = 1000;
-/// Commands that are sent at once.
+/// The pipeline depth.
 const BATCH: usize = 100;
-/// Differences that are shown before the task gives up.
+/// The number of differences after which the task stops.
 const DIFFERENCES_MAX: usize = 12;
-/// How long replicas may take to have all of a round.
+/// The timeout for replicas to catch up after a round.
 const REPLICA_MS: u64 = 20_000;
-/// What `cargo xtask test` draws.
+/// The number of commands in `cargo xtask test`.
 const SHORT: usize = 40_000;
-/// What it draws for replicas.
+/// The number of commands with replicas in `cargo xtask test`.
 const SHORT_REPLICATED: usize = 10_000;
 
-/// Groups of shapes by the name that `--types` knows.
+/// The groups of command shapes, by their name in `--types`.
 const TYPES: [(&str, &[&str]); 6] = [
     ("strings", shapes::STRINGS),
     ("lists", shapes::LISTS),
@@ -47,7 +47,7 @@ const TYPES: [(&str, &[&str]); 6] = [
 /// Runs the task.
 ///
 /// # Errors
-/// When a program is not there, or something differed.
+/// Returns an error if a program is missing or a difference is found.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
@@ -56,34 +56,34 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let types = arguments.text("--types")?.unwrap_or_default();
     let replicated = arguments.flag("--replicated");
     arguments.finish()?;
-    let ours = Program::chosen(path.as_deref(), &kind)?;
-    let stage = Stage::new(&ours, Peer::Redis7, workspace::scratch("differential")?);
+    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    let context = CaseContext::new(&redoubt, Peer::Redis7, workspace::scratch("differential")?);
     if replicated {
-        return replicas(&stage, commands, seed, &types);
+        return replicas(&context, commands, seed, &types);
     }
-    compare(&stage, commands, seed, &types)
+    compare(&context, commands, seed, &types)
 }
 
-/// The short run of `cargo xtask test`.
+/// Runs the short version for `cargo xtask test`.
 ///
 /// # Errors
-/// The differences.
-pub fn drawn(stage: &Stage) -> Outcome {
-    compare(stage, SHORT, 6, "")
+/// Returns an error that lists the differences.
+pub fn short(context: &CaseContext) -> Outcome {
+    compare(context, SHORT, 6, "")
 }
 
-/// The short run with replicas.
+/// Runs the short version with replicas.
 ///
 /// # Errors
-/// The differences.
-pub fn drawn_replicated(stage: &Stage) -> Outcome {
-    replicas(stage, SHORT_REPLICATED, 7, "")
+/// Returns an error that describes the difference.
+pub fn short_replicated(context: &CaseContext) -> Outcome {
+    replicas(context, SHORT_REPLICATED, 7, "")
 }
 
 fn chosen(types: &str) -> Outcome<Vec<&'static str>> {
     let known = |name: &str| TYPES.iter().any(|(known, _)| *known == name);
     let unknown = types.split(',').find(|name| !name.is_empty() && !known(name));
-    ensure(unknown.is_none(), || format!("no such type: {}", unknown.unwrap_or_default()))?;
+    ensure(unknown.is_none(), || format!("unknown type: {}", unknown.unwrap_or_default()))?;
     let wanted = |name: &str| types.is_empty() || types.split(',').any(|word| word == name);
     let mut shapes: Vec<&str> = shapes::KEYS.to_vec();
     for (_, of_type) in TYPES.iter().filter(|(name, _)| wanted(name)) {
@@ -92,25 +92,27 @@ fn chosen(types: &str) -> Outcome<Vec<&'static str>> {
     Ok(shapes)
 }
 
-fn start(stage: &Stage, program: &Program, name: &str) -> Outcome<Node> {
+fn start(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node> {
     let settings = ["enable-debug-command yes".to_owned()];
-    Node::server(program, &stage.folder.join(name), ports::free(1)?, &settings)
+    Node::server(program, &context.directory.join(name), ports::free(1)?, &settings)
 }
 
-/// Rounds of at least `commands` commands to both; the report of every round that differs.
-fn compare(stage: &Stage, commands: usize, seed: u64, types: &str) -> Outcome {
-    let nodes = [start(stage, &stage.ours, "ours")?, start(stage, &stage.stock, "stock")?];
-    let mut pair = Pair { ours: nodes[0].wire()?, stock: nodes[1].wire()?, resp3: false };
+/// Sends at least `commands` commands to both servers in rounds, and reports each round that differs.
+fn compare(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Outcome {
+    let nodes =
+        [start(context, &context.redoubt, "ours")?, start(context, &context.redis, "stock")?];
+    let mut pair = Pair { redoubt: nodes[0].wire()?, redis: nodes[1].wire()?, resp3: false };
     let (mut sent, mut round, mut differences) = (0, 0, Vec::new());
     while sent < commands && differences.len() < DIFFERENCES_MAX {
         let groups = groups(seed, round, chosen(types)?);
         let steps = groups.concat();
         pair.resp3 = round % 2 == 1;
         sent += steps.len();
-        if pair.play(&steps)?.is_some() {
-            let few = shrink::shrink(groups, |groups| Ok(pair.play(&groups.concat())?.is_some()))?;
+        if pair.execute(&steps)?.is_some() {
+            let few =
+                shrink::shrink(groups, |groups| Ok(pair.execute(&groups.concat())?.is_some()))?;
             let few = few.concat();
-            let found = pair.play(&few)?.unwrap_or_default();
+            let found = pair.execute(&few)?.unwrap_or_default();
             let lines: Vec<String> = few.iter().map(Step::shown).collect();
             let resp = if pair.resp3 { 3 } else { 2 };
             differences.push(format!(
@@ -128,50 +130,55 @@ fn compare(stage: &Stage, commands: usize, seed: u64, types: &str) -> Outcome {
     Err(Failure::new(format!("{count} rounds differ\n  {}", differences.join("\n  "))))
 }
 
-/// The commands of a round, those together that form a transaction.
+/// Generates the commands of a round, grouped by transaction.
 fn groups(seed: u64, round: u64, shapes: Vec<&'static str>) -> Vec<Vec<Step>> {
-    let mut draw = Draw::new(seed.wrapping_mul(1_000_003).wrapping_add(round), shapes);
+    let mut draw = CommandGenerator::new(seed.wrapping_mul(1_000_003).wrapping_add(round), shapes);
     (0..ROUND).map(|_| draw.next()).collect()
 }
 
-/// Ours and stock, side by side.
+/// Connections to Redoubt and to Redis.
 struct Pair {
-    ours: Wire,
-    stock: Wire,
+    redoubt: Wire,
+    redis: Wire,
     resp3: bool,
 }
 
 impl Pair {
-    /// Runs `steps` on empty servers; the first difference.
-    fn play(&mut self, steps: &[Step]) -> Outcome<Option<String>> {
+    /// Runs `steps` on empty servers and returns the first difference.
+    fn execute(&mut self, steps: &[Step]) -> Outcome<Option<String>> {
         let hello = if self.resp3 { "3" } else { "2" };
-        for words in [&["RESET"][..], &["HELLO", hello], &["FLUSHALL"]] {
-            self.ours.ok(words)?;
-            self.stock.ok(words)?;
+        for arguments in [&["RESET"][..], &["HELLO", hello], &["FLUSHALL"]] {
+            self.redoubt.ok(arguments)?;
+            self.redis.ok(arguments)?;
         }
         for batch in steps.chunks(BATCH) {
             let lines = || batch.iter().map(Step::shown).collect::<Vec<_>>().join("\n    ");
-            let words = || batch.iter().map(|step| &step.words);
-            let stock =
-                self.stock.replies(words()).during(|| format!("stock:\n    {}", lines()))?;
-            let ours = self.ours.replies(words()).during(|| format!("ours:\n    {}", lines()))?;
-            for ((step, ours), stock) in batch.iter().zip(&ours).zip(&stock) {
-                if comparable(ours, step.mark) != comparable(stock, step.mark) {
-                    let (ours, stock) = (shown(ours), shown(stock));
+            let arguments = || batch.iter().map(|step| &step.arguments);
+            let redis =
+                self.redis.replies(arguments()).during(|| format!("Redis:\n    {}", lines()))?;
+            let redoubt = self
+                .redoubt
+                .replies(arguments())
+                .during(|| format!("Redoubt:\n    {}", lines()))?;
+            for ((step, redoubt), redis) in batch.iter().zip(&redoubt).zip(&redis) {
+                if comparable(redoubt, step.mark) != comparable(redis, step.mark) {
+                    let (redoubt, redis) = (shown(redoubt), shown(redis));
                     let line = step.shown();
-                    return Ok(Some(format!("{line}\n    ours   {ours}\n    stock  {stock}")));
+                    return Ok(Some(format!(
+                        "{line}\n    Redoubt  {redoubt}\n    Redis    {redis}"
+                    )));
                 }
             }
         }
-        // A transaction that was thinned out of its end would hide what the keys hold.
-        self.ours.ok(&["RESET"])?;
-        self.stock.ok(&["RESET"])?;
-        state::difference(&mut self.ours, &mut self.stock)
+        // Shrinking can remove an EXEC, and an open transaction would queue the commands that inspect the keys.
+        self.redoubt.ok(&["RESET"])?;
+        self.redis.ok(&["RESET"])?;
+        state::difference(&mut self.redoubt, &mut self.redis)
     }
 }
 
-/// `value` as far as it is to be compared.
-fn comparable(value: &Value, mark: Mark) -> Value {
+/// Normalizes `value` for the comparison mode `mark`.
+fn comparable(value: &Value, mark: CompareMode) -> Value {
     let by_text = |items: &[Value]| {
         let mut items = items.to_vec();
         items.sort_by_key(|item| format!("{item:?}"));
@@ -179,32 +186,32 @@ fn comparable(value: &Value, mark: Mark) -> Value {
     };
     match (value, mark) {
         (Value::Set(items), _) => Value::Set(by_text(items)),
-        (Value::Array(items), Mark::Unordered) => Value::Array(by_text(items)),
-        (Value::Array(items), Mark::Pairs) => {
+        (Value::Array(items), CompareMode::Unordered) => Value::Array(by_text(items)),
+        (Value::Array(items), CompareMode::Pairs) => {
             let pairs: Vec<Value> =
                 items.chunks(2).map(|pair| Value::Array(pair.to_vec())).collect();
             Value::Array(by_text(&pairs))
         }
-        (Value::Map(pairs), Mark::Pairs) => {
+        (Value::Map(pairs), CompareMode::Pairs) => {
             let mut pairs = pairs.clone();
             pairs.sort_by_key(|pair| format!("{pair:?}"));
             Value::Map(pairs)
         }
-        (Value::Integer(_), Mark::Numbers) => Value::Integer(0),
-        (Value::Array(items), Mark::Numbers) => {
+        (Value::Integer(_), CompareMode::Numbers) => Value::Integer(0),
+        (Value::Array(items), CompareMode::Numbers) => {
             Value::Array(items.iter().map(|item| comparable(item, mark)).collect())
         }
-        (other, Mark::Failed) => Value::Boolean(other.is_error()),
+        (other, CompareMode::Failed) => Value::Boolean(other.is_error()),
         (other, _) => other.clone(),
     }
 }
 
-/// Draws commands, also those of chance and of the clock, and compares a primary with a stock replica
-/// and one of ours after every round. Effects that stock does not know go to ours alone.
-fn replicas(stage: &Stage, commands: usize, seed: u64, types: &str) -> Outcome {
-    let mut nodes = vec![start(stage, &stage.ours, "primary")?];
-    for (name, program) in [("replica", &stage.ours), ("stock-replica", &stage.stock)] {
-        let node = start(stage, program, name)?;
+/// Sends random commands, including nondeterministic ones, to a primary, and compares it with a Redis replica and a
+/// Redoubt replica after every round. Effects that Redis 7.0 does not support are tested with only the Redoubt replica.
+fn replicas(context: &CaseContext, commands: usize, seed: u64, types: &str) -> Outcome {
+    let mut nodes = vec![start(context, &context.redoubt, "primary")?];
+    for (name, program) in [("replica", &context.redoubt), ("stock-replica", &context.redis)] {
+        let node = start(context, program, name)?;
         node.follow(nodes[0].port)?;
         nodes.push(node);
     }
@@ -223,16 +230,16 @@ fn replicas(stage: &Stage, commands: usize, seed: u64, types: &str) -> Outcome {
         sent += send_and_compare(&nodes, &steps, round)?;
         round += 1;
     }
-    println!("{sent} commands of seed {seed}: replicas hold what their primary holds");
+    println!("{sent} commands of seed {seed}: all replicas match the primary");
     Ok(())
 }
 
-/// Sends `steps` to the first of `nodes`, waits for the others, and compares what they hold.
+/// Sends `steps` to the first of `nodes`, waits for the others to catch up, and compares their data.
 fn send_and_compare(nodes: &[Node], steps: &[Step], round: u64) -> Outcome<usize> {
     let mut primary = nodes[0].wire()?;
     for batch in steps.chunks(BATCH) {
         let lines = || batch.iter().map(Step::shown).collect::<Vec<_>>().join("\n    ");
-        let replies = primary.replies(batch.iter().map(|step| &step.words));
+        let replies = primary.replies(batch.iter().map(|step| &step.arguments));
         replies.during(|| format!("round {round}:\n    {}", lines()))?;
     }
     drop(primary);
@@ -247,8 +254,8 @@ fn send_and_compare(nodes: &[Node], steps: &[Step], round: u64) -> Outcome<usize
         let (left, right) = (digest(&mut primary)?, digest(&mut wire)?);
         if left != right {
             let found = state::replica_difference(&mut primary, &mut wire)?.unwrap_or_default();
-            let folder = replica.folder.display();
-            return Err(Failure::new(format!("round {round}: {folder} differs: {found}")));
+            let directory = replica.directory.display();
+            return Err(Failure::new(format!("round {round}: {directory} differs: {found}")));
         }
     }
     Ok(steps.len())
@@ -259,21 +266,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_order_is_compared_without() {
+    fn unordered_replies_are_compared_without_order() {
         let bulk = |text: &str| Value::Bulk(text.as_bytes().to_vec());
         let (ab, ba) = ([bulk("a"), bulk("b")], [bulk("b"), bulk("a")]);
         let array = |items: &[Value]| Value::Array(items.to_vec());
         let alike =
             |left: &Value, right: &Value, mark| comparable(left, mark) == comparable(right, mark);
-        assert!(alike(&array(&ab), &array(&ba), Mark::Unordered));
-        assert!(!alike(&array(&ab), &array(&ba), Mark::Exact));
-        assert!(!alike(&array(&ab), &array(&ba), Mark::Pairs));
-        assert!(alike(&Value::Set(ab.to_vec()), &Value::Set(ba.to_vec()), Mark::Exact));
-        assert!(alike(&Value::Integer(1), &Value::Integer(2), Mark::Numbers));
+        assert!(alike(&array(&ab), &array(&ba), CompareMode::Unordered));
+        assert!(!alike(&array(&ab), &array(&ba), CompareMode::Exact));
+        assert!(!alike(&array(&ab), &array(&ba), CompareMode::Pairs));
+        assert!(alike(&Value::Set(ab.to_vec()), &Value::Set(ba.to_vec()), CompareMode::Exact));
+        assert!(alike(&Value::Integer(1), &Value::Integer(2), CompareMode::Numbers));
     }
 
-    /// Whether something of the language of shapes is left in a word. Bounds of ranges, which open with a
-    /// bracket before a lower-case letter, and the id `$` are none of it.
+    /// Returns whether an argument still contains shape syntax. Range bounds, which have a bracket before a lowercase
+    /// letter, and the ID `$` do not count.
     fn is_template(word: &[u8]) -> bool {
         let text = String::from_utf8_lossy(word);
         let group = |at: usize| {
@@ -285,22 +292,22 @@ mod tests {
     }
 
     #[test]
-    fn every_command_has_a_word() {
+    fn no_command_is_empty() {
         for round in 0..100 {
             let steps = groups(1, round, vec!["RANDOMKEY"]).concat();
-            assert!(steps.iter().all(|step| !step.words.is_empty()), "round {round}");
+            assert!(steps.iter().all(|step| !step.arguments.is_empty()), "round {round}");
         }
     }
 
     #[test]
-    fn every_shape_can_be_drawn() {
+    fn every_shape_can_be_generated() {
         let mut shapes = chosen("").ok().unwrap();
         shapes.extend_from_slice(shapes::EFFECTS);
         shapes.extend_from_slice(shapes::NEWER_EFFECTS);
         for shape in shapes {
             let steps = groups(1, 1, vec![shape]).concat();
             for step in &steps {
-                let template = step.words.iter().any(|word| is_template(word));
+                let template = step.arguments.iter().any(|word| is_template(word));
                 assert!(!template, "{shape}: {}", step.shown());
             }
             let name = shape.trim_start_matches(['=', '%', '@', '~', ' ', '(']);
@@ -308,7 +315,7 @@ mod tests {
             assert!(
                 steps
                     .iter()
-                    .any(|step| step.words.first().is_some_and(|word| word == name.as_bytes())),
+                    .any(|step| step.arguments.first().is_some_and(|word| word == name.as_bytes())),
                 "{shape}"
             );
         }

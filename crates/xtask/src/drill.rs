@@ -1,14 +1,14 @@
-//! `cargo xtask drill`: clients write through Sentinel while the primary's node is killed with -9.
+//! `cargo xtask drill`: kills the primary's node with SIGKILL while clients write through Sentinel.
 //!
-//! Two times are taken per kill: from there to the first write that any node accepts (what the group
-//! needs), and to each client's first acknowledged write (what a user waits for, its library's own
-//! pauses included). The same clients live through all of them. Losses are what they were promised and do not find at the end.
+//! Two times are measured from each kill: until any node accepts a write (the failover time), and until each client's
+//! first acknowledged write (which includes its library's retry delays). The same clients run through all kills. A lost
+//! write is one that was acknowledged but is missing at the end.
 //!
-//! A kill on loopback cannot lose what the kernel already holds. So `--freeze` first stops a proxy that
-//! stands in the replication links: then the run shows what asynchronous replication loses.
+//! On loopback, a kill cannot lose data that is already in the kernel. `--freeze` therefore first suspends a proxy in
+//! the replication links, which shows what asynchronous replication can lose.
 
-pub mod handovers;
 pub mod prober;
+pub mod switchovers;
 mod table;
 pub mod writers;
 
@@ -19,7 +19,7 @@ use crate::program::Program;
 use crate::proxy::Proxy;
 use crate::setup::clients::{self, Client};
 use crate::verdicts::Verdicts;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use crate::{losses, partitions, wait, workspace};
 use base::clock;
 use prober::Prober;
@@ -29,56 +29,57 @@ use std::time::Duration;
 use table::Table;
 use writers::Writer;
 
-/// Half of the kills must be over in so many milliseconds, and all of them in twice as many.
+/// The maximum median failover time.
 const P50_MAX_MS: u64 = 2_500;
-/// The longest a kill may go unrepaired.
+/// The maximum time of any failover.
 const GAP_MAX_MS: u64 = 5_000;
-/// The longest a client may take, whose library has pauses of its own: go-redis and ioredis wait
-/// for seconds between tries whatever the servers do.
+/// The maximum time for a client to recover. go-redis and ioredis wait seconds between retries, regardless of the
+/// servers.
 const CLIENT_MAX_MS: u64 = 10_000;
-/// After one kill in so many a replica may have to fetch all data.
+/// A replica may need a full sync after one in this many kills.
 const FULL_SYNC_ONE_IN: u32 = 100;
-/// Writing before each fault, and after the last.
+/// The duration of writing before each fault and after the last one.
 const WRITE_FOR: Duration = Duration::from_millis(700);
-/// Writing between the freeze and the kill.
+/// The duration of writing between the freeze and the kill.
 const FROZEN_FOR: Duration = Duration::from_millis(500);
-/// How long a client may take to come back.
+/// The timeout for a client to recover.
 const RETURN_MS: u64 = 60_000;
-/// How long it may take to read back what it wrote.
+/// The timeout for a client to read back its writes.
 const REPORT_MS: u64 = 120_000;
-/// Kills until there is a new group: clients keep what they write, and each node that comes back has to fetch all of it.
+/// The number of kills before a new group is started. The dataset keeps growing, and each restarted node has to copy
+/// all of it.
 const GROUP_RUNS: u32 = 50;
-/// In a frozen drill sentinels must not set replicas right again, which they do after this time.
+/// With `--freeze`, sentinels must not reconfigure the replicas, which they do after this timeout.
 const FREEZE_FAILOVER_TIMEOUT_MS: u64 = 60_000;
 
-/// What is drilled.
+/// The parameters of a drill.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Kills.
+    /// The number of kills.
     pub runs: u32,
     /// Whether the replication links are frozen before each kill.
     pub freeze: bool,
-    /// Whether a replica and a sentinel are stock's.
+    /// Whether one replica and one sentinel are Redis processes.
     pub mixed: bool,
-    /// Milliseconds until a sentinel thinks a node down.
+    /// The sentinels' `down-after-milliseconds`.
     pub down_after_ms: u64,
 }
 
-/// One kill and what came of it.
+/// The results of one kill.
 #[derive(Clone, Debug, Default)]
 pub struct Run {
-    /// From the kill to the first write any node accepted.
+    /// The time from the kill to the first write that any node accepted.
     pub gap_ms: u64,
-    /// Per client: from the kill to its first acknowledged write.
+    /// For each client, the time from the kill to its first acknowledged write.
     pub clients_ms: Vec<u64>,
-    /// Whether the other replica had to fetch all data from the new primary.
+    /// The number of full syncs that the new primary served.
     pub full_syncs: u64,
 }
 
 /// Runs the task.
 ///
 /// # Errors
-/// When a group or a client does not work; bad figures are bad verdicts.
+/// Returns an error if a group or a client fails, or a result misses its target.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
@@ -86,7 +87,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let runs = arguments.number("--runs", if freeze { 3 } else { 20 })?;
     let down_after_ms = arguments.number("--down-after", 1000)?;
     let plan = Plan { runs, freeze, mixed, down_after_ms };
-    let against_stock = arguments.flag("--against-stock");
+    let against_redis = arguments.flag("--against-stock");
     let handovers = arguments.number("--handovers", 0)?;
     let is_about_losses = arguments.flag("--losses");
     let parts = arguments.flag("--partitions");
@@ -100,26 +101,26 @@ pub fn task(mut arguments: Arguments) -> Outcome {
         return if is_inside { verdicts.finish() } else { Ok(()) };
     }
     if handovers > 0 {
-        handovers::play(&program, handovers, &mut verdicts)?;
+        switchovers::execute(&program, handovers, &mut verdicts)?;
         return verdicts.finish();
     }
     if is_about_losses {
-        let stock = against_stock.then(Program::stock).transpose()?;
-        losses::play(&program, stock.as_ref(), &mut verdicts)?;
+        let redis = against_redis.then(Program::redis).transpose()?;
+        losses::execute(&program, redis.as_ref(), &mut verdicts)?;
         return verdicts.finish();
     }
     drill(&program, plan, &mut verdicts)?;
-    if against_stock {
-        // Stock's figures stand beside ours; they are nothing to pass or fail.
-        drill(&Program::stock()?, plan, &mut Verdicts::default())?;
+    if against_redis {
+        // The results of Redis are printed for comparison and are not checked.
+        drill(&Program::redis()?, plan, &mut Verdicts::default())?;
     }
     verdicts.finish()
 }
 
-/// Drills a group of `program` and judges the figures.
+/// Runs the drill on a group of `program` and checks the results.
 ///
 /// # Errors
-/// When the group or a client does not work, or no client library is to be had.
+/// Returns an error if the group or a client fails, or no client library is available.
 pub fn drill(program: &Program, plan: Plan, verdicts: &mut Verdicts) -> Outcome {
     let clients = clients::present()?;
     let kind = match () {
@@ -128,12 +129,12 @@ pub fn drill(program: &Program, plan: Plan, verdicts: &mut Verdicts) -> Outcome 
         () => "",
     };
     let name = format!("drill-{}{kind}", program.label());
-    let folder = workspace::scratch(&name.replace(' ', "-"))?;
+    let directory = workspace::scratch(&name.replace(' ', "-"))?;
     let mut table = Table::new(program.label(), plan, &clients);
     let mut done = 0;
     while done < plan.runs {
         let last = plan.runs.min(done + GROUP_RUNS);
-        drill_group(program, plan, &clients, done + 1..=last, &folder, &mut table)?;
+        drill_group(program, plan, &clients, done + 1..=last, &directory, &mut table)?;
         done = last;
     }
     table.summary();
@@ -141,13 +142,13 @@ pub fn drill(program: &Program, plan: Plan, verdicts: &mut Verdicts) -> Outcome 
     Ok(())
 }
 
-/// Kills primaries of one group under the same clients.
+/// Repeatedly kills the primary of one group while the same clients write.
 fn drill_group(
     program: &Program,
     plan: Plan,
     clients: &[Client],
     runs: RangeInclusive<u32>,
-    folder: &Path,
+    directory: &Path,
     table: &mut Table,
 ) -> Outcome {
     let options = Options {
@@ -157,14 +158,14 @@ fn drill_group(
         } else {
             Options::default().failover_timeout_ms
         },
-        // `up` leaves a node that dies again and again more and more time.
+        // `up` would increase the restart delay of a node that keeps being killed.
         restart: false,
         ..Options::default()
     };
     let mut group =
-        start(program, plan, &folder.join(format!("group-{}", runs.start())), &options)?;
+        start(program, plan, &directory.join(format!("group-{}", runs.start())), &options)?;
     group.watch_closely()?;
-    let start = |&client| Writer::start(client, &group, folder);
+    let start = |&client| Writer::start(client, &group, directory);
     let mut writers = clients.iter().map(start).collect::<Outcome<Vec<_>>>()?;
     for writer in &mut writers {
         writer.ready()?;
@@ -173,8 +174,8 @@ fn drill_group(
         let primary = group.ready()?;
         let syncs = full_syncs(&group, primary)?;
         let mut run = one_run(&mut group, &mut writers, primary, plan)
-            .during(|| format!("run {number}, logs in {}", folder.display()))?;
-        // Not that of the killed node, which comes back with what it had on disk.
+            .during(|| format!("run {number}, logs in {}", directory.display()))?;
+        // This excludes the sync of the killed node, which restarts with the data on its disk.
         run.full_syncs = full_syncs(&group, primary)?.saturating_sub(syncs);
         table.row(number, &run);
         group.heal(primary)?;
@@ -186,14 +187,14 @@ fn drill_group(
     Ok(())
 }
 
-fn start(program: &Program, plan: Plan, folder: &Path, options: &Options) -> Outcome<Group> {
+fn start(program: &Program, plan: Plan, directory: &Path, options: &Options) -> Outcome<Group> {
     if !plan.mixed {
-        return Group::start(program, folder, options);
+        return Group::start(program, directory, options);
     }
-    let stock = Program::stock()?;
-    let (servers, sentinels) = ([program, program, &stock], [program, &stock, program]);
-    let group = Group::of_parts(servers, sentinels, folder, options)?;
-    // A primary of stock's would lose what stock loses.
+    let redis = Program::redis()?;
+    let (servers, sentinels) = ([program, program, &redis], [program, &redis, program]);
+    let group = Group::of_parts(servers, sentinels, directory, options)?;
+    // A Redis primary could lose acknowledged writes.
     group.server(2)?.ok(&["CONFIG", "SET", "replica-priority", "0"])?;
     Ok(group)
 }
@@ -206,18 +207,18 @@ fn judge(name: &str, table: &Table, plan: Plan, verdicts: &mut Verdicts) {
         verdicts
             .outcome(&format!("{name}: nothing lost"), ensure(holds, || format!("{lost} lost")));
     }
-    // Stock's replica may hold more than the one that is promoted, which it must not be.
+    // The Redis replica is never promoted, and may be ahead of the replica that is.
     if !plan.freeze && !plan.mixed {
         let (syncs, few) = (table.full_syncs(), u64::from(plan.runs.div_ceil(FULL_SYNC_ONE_IN)));
-        let outcome = ensure(syncs <= few, || format!("{syncs} fetched all data"));
-        verdicts.outcome(&format!("{name}: replicas go on where they were"), outcome);
+        let outcome = ensure(syncs <= few, || format!("{syncs} full syncs"));
+        verdicts.outcome(&format!("{name}: replicas resync partially"), outcome);
     }
     let fast = p50 <= P50_MAX_MS && max <= GAP_MAX_MS;
-    let figures = || format!("p50 {p50} ms, max {max} ms");
-    verdicts.outcome(&format!("{name}: accepts writes again in time"), ensure(fast, figures));
+    let results = || format!("p50 {p50} ms, max {max} ms");
+    verdicts.outcome(&format!("{name}: accepts writes again in time"), ensure(fast, results));
     let slowest = table.slowest_client();
     let returned = ensure(slowest <= CLIENT_MAX_MS, || format!("the slowest took {slowest} ms"));
-    verdicts.outcome(&format!("{name}: clients return in time"), returned);
+    verdicts.outcome(&format!("{name}: clients recover in time"), returned);
 }
 
 fn one_run(group: &mut Group, writers: &mut [Writer], primary: u16, plan: Plan) -> Outcome<Run> {
@@ -241,14 +242,14 @@ fn one_run(group: &mut Group, writers: &mut [Writer], primary: u16, plan: Plan) 
     Ok(run)
 }
 
-/// How many full synchronisations all nodes but `killed` have served, once one of them follows another.
+/// Waits until one surviving node replicates from another, and returns the number of full syncs that they have served.
 fn full_syncs(group: &Group, killed: u16) -> Outcome<u64> {
     let others = || (0..group::NODES).filter(|node| *node != killed);
-    let ask = |node, section, name| group.server(node)?.info(section, name);
+    let query = |node, section, name| group.server(node)?.info(section, name);
     let follows =
-        |node| ask(node, "replication", "master_link_status").is_ok_and(|link| link == "up");
+        |node| query(node, "replication", "master_link_status").is_ok_and(|link| link == "up");
     wait::until("a replica", RETURN_MS, || others().any(follows).then_some(()))?;
-    others().map(|node| Ok(ask(node, "stats", "sync_full")?.parse::<u64>()?)).sum()
+    others().map(|node| Ok(query(node, "stats", "sync_full")?.parse::<u64>()?)).sum()
 }
 
 /// Puts a proxy between each replica and the primary.
@@ -272,7 +273,7 @@ fn link_through_proxies(group: &Group, primary: u16) -> Outcome<Vec<Proxy>> {
     Ok(proxies)
 }
 
-/// A failure for figures that should be there.
+/// Returns the error for a missing value.
 fn absent(what: &str) -> Failure {
     Failure::new(format!("{what} is missing"))
 }

@@ -1,7 +1,8 @@
 //! `cargo xtask test` runs all tests and a short run of every suite; `cargo xtask soak` runs the long suites.
 //!
-//! Tests mostly wait, and compilers and the simulator only compute. So the release build runs at the lowest priority
-//! behind the unit and integration tests, and clippy and the simulator behind the suites. A failure does not stop the run.
+//! Tests mostly wait, while compilers and the simulator are CPU-bound. So the release build runs at the lowest priority
+//! during the unit and integration tests, and clippy and the simulator run during the suites. A failure does not stop
+//! the run.
 
 use crate::arguments::Arguments;
 use crate::build::{self, TestBinary};
@@ -17,7 +18,7 @@ const PROPERTIES: &str = "properties";
 /// The number of cases of each property in that run.
 const PROPERTY_CASES: &str = "2000";
 
-/// The number of test binaries, or of suites, that run at the same time.
+/// Returns the number of test binaries or suites that run concurrently.
 pub fn test_concurrency() -> usize {
     parallel::cores() + 1
 }
@@ -25,7 +26,7 @@ pub fn test_concurrency() -> usize {
 /// Runs `cargo xtask test`.
 ///
 /// # Errors
-/// When a test fails.
+/// Returns an error if a test fails.
 pub fn test() -> Outcome {
     let mut verdicts = Verdicts::default();
     let xtask = env::current_exe()?;
@@ -87,7 +88,7 @@ fn with_background(
 /// Runs `cargo xtask soak`.
 ///
 /// # Errors
-/// When a suite is unknown or fails.
+/// Returns an error if a suite is unknown or fails.
 pub fn soak(mut arguments: Arguments) -> Outcome {
     let list = arguments.flag("--list");
     let names: Vec<String> = std::iter::from_fn(|| arguments.word()).collect();

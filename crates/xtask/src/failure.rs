@@ -1,36 +1,35 @@
-//! Why a task could not be done: one sentence for a person at a terminal.
+//! The error type of all tasks: a message for the user.
 //!
-//! Tasks are a program's outermost layer, so that an error of any library becomes text here; nobody
-//! reacts to its kind.
+//! Tasks are the outermost layer and no caller matches on error kinds, so every library error is converted to text.
 
 use std::fmt;
 
 /// The exit code of a task that this host cannot run, as in Automake's test protocol.
 pub const EXIT_SKIPPED: u8 = 77;
 
-/// What went wrong, in words.
+/// An error message, and whether its cause is a missing prerequisite.
 #[derive(Clone, Debug)]
 pub struct Failure {
     text: String,
     is_missing: bool,
 }
 
-/// What a task or a step of it comes to.
+/// The result of a task or of one of its steps.
 pub type Outcome<T = ()> = Result<T, Failure>;
 
 impl Failure {
-    /// A failure that says `text`.
+    /// Creates a failure with the message `text`.
     pub fn new(text: impl Into<String>) -> Failure {
         Failure { text: text.into(), is_missing: false }
     }
 
-    /// The same, when its cause is that this machine lacks something and cannot get it (a tool, a package, the
-    /// network): nothing is wrong with Redoubt, and a test that ends so counts as skipped.
+    /// Marks the failure as caused by an unavailable prerequisite, such as a tool, a package or the network. A test
+    /// that fails this way counts as skipped.
     pub fn missing(self) -> Failure {
         Failure { is_missing: true, ..self }
     }
 
-    /// Whether this machine lacks something, rather than Redoubt.
+    /// Returns whether the cause is a missing prerequisite rather than a defect in Redoubt.
     pub fn is_missing(&self) -> bool {
         self.is_missing
     }
@@ -48,12 +47,12 @@ impl<E: std::error::Error> From<E> for Failure {
     }
 }
 
-/// Adds what was being done to an error.
+/// Adds context to an error.
 pub trait During<T> {
-    /// Puts `doing()` before the error's own text.
+    /// Prefixes the error message with `doing()`.
     ///
     /// # Errors
-    /// The error it was called on, longer.
+    /// Returns the original error with the added context.
     fn during(self, doing: impl FnOnce() -> String) -> Outcome<T>;
 }
 
@@ -66,10 +65,10 @@ impl<T, E: Into<Failure>> During<T> for Result<T, E> {
     }
 }
 
-/// Fails with `text` unless `holds`.
+/// Checks a condition.
 ///
 /// # Errors
-/// `text`, when `holds` is false.
+/// Returns an error with the message `text()` if `holds` is false.
 pub fn ensure(holds: bool, text: impl FnOnce() -> String) -> Outcome {
     if holds { Ok(()) } else { Err(Failure::new(text())) }
 }

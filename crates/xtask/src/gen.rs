@@ -1,7 +1,7 @@
-//! `cargo xtask gen`: the documents that come out of the program's own tables.
+//! `cargo xtask gen`: generates files from the tables in the source code.
 //!
-//! The programs print most of them; `--check` compares instead of writing, so
-//! that a document which lags behind its table fails the tests.
+//! Most of them are printed by the binaries. `--check` compares instead of writing, so that a stale file fails the
+//! tests.
 
 use crate::failure::{During, Outcome, ensure};
 use crate::verdicts::Verdicts;
@@ -9,18 +9,18 @@ use crate::{alerts, build, run, workspace};
 use std::fs;
 use std::process::Command;
 
-/// What a document comes out of.
+/// The source of a generated file.
 #[derive(Clone, Copy)]
 enum Source {
-    /// What `redoubt internal-docs` prints under this name.
+    /// The output of `redoubt internal-docs` with this argument.
     Server(&'static str),
-    /// What `redoubt-operator` prints.
+    /// The output of `redoubt-operator` with this argument.
     Operator(&'static str),
-    /// The rules for Prometheus.
+    /// The Prometheus alerting rules.
     Alerts,
 }
 
-/// Documents, and where they stand.
+/// The generated files and their paths.
 const DOCUMENTS: [(Source, &str); 5] = [
     (Source::Server("settings"), "docs/settings.md"),
     (Source::Server("commands"), "docs/commands.md"),
@@ -29,10 +29,10 @@ const DOCUMENTS: [(Source, &str); 5] = [
     (Source::Alerts, "deploy/kubernetes/alerts.yaml"),
 ];
 
-/// Writes every document.
+/// Writes all generated files.
 ///
 /// # Errors
-/// When the program does not build or print one.
+/// Returns an error if the build fails or a file cannot be generated.
 pub fn write() -> Outcome {
     build::binaries()?;
     for (source, path) in DOCUMENTS {
@@ -54,10 +54,10 @@ pub fn check(verdicts: &mut Verdicts) {
 }
 
 fn printed(source: Source) -> Outcome<String> {
-    let (program, words) = match source {
+    let (program, arguments) = match source {
         Source::Server(name) => ("redoubt", vec!["internal-docs", name]),
         Source::Operator(name) => ("redoubt-operator", vec![name]),
         Source::Alerts => return alerts::object(),
     };
-    run::output(Command::new(workspace::target().join("debug").join(program)).args(words))
+    run::output(Command::new(workspace::target().join("debug").join(program)).args(arguments))
 }

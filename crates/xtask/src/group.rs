@@ -1,35 +1,35 @@
-//! A highly available group under test: three servers and three sentinels, of Redoubt or of stock.
+//! A highly available group under test: three servers and three sentinels, of Redoubt or of Redis.
 //!
-//! Redoubt's is what `redoubt up` starts; stock's is put together here from the same parts, a server
-//! and a sentinel being one node that dies as a whole, so that both meet the same fault.
+//! A Redoubt group is started with `redoubt up`. A Redis group is assembled from separate processes. A server and its
+//! sentinel form one node and are killed together, so both products face the same fault.
 
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::process::{self, Process};
 use crate::program::{Kind, Program};
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Servers, and as many sentinels.
+/// The number of servers, and of sentinels.
 pub const NODES: u16 = 3;
-/// How long a group may take until every node is where it belongs.
+/// The timeout for a group to become healthy.
 const READY_MS: u64 = 45_000;
-/// How long a question may take.
-const ASK_MS: u64 = 1_000;
+/// The reply timeout.
+const REPLY_MS: u64 = 1_000;
 
-/// How a group is set.
+/// The configuration of a group.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Milliseconds without an answer until a sentinel thinks a node down.
+    /// The sentinels' `down-after-milliseconds`.
     pub down_after_ms: u64,
-    /// Milliseconds a failover may take.
+    /// The sentinels' `failover-timeout`.
     pub failover_timeout_ms: u64,
     /// Passwords of servers and of sentinels.
     pub passwords: Option<(String, String)>,
-    /// Whether `up` restarts nodes that die.
+    /// Whether `up` restarts nodes that exit.
     pub restart: bool,
 }
 
@@ -41,17 +41,18 @@ impl Default for Options {
 
 /// A running group.
 pub struct Group {
-    /// The first server's port; the others follow.
+    /// The first of the servers' consecutive ports.
     pub port: u16,
-    /// The first sentinel's port; the others follow.
+    /// The first of the sentinels' consecutive ports.
     pub sentinel_port: u16,
     options: Options,
-    folder: PathBuf,
+    directory: PathBuf,
     members: Members,
 }
 
 enum Members {
-    /// `again` are nodes that were started by hand, from their folders, since `up` leaves that to others.
+    /// A group run by `redoubt up`. `again` contains the nodes that were restarted manually because `up` does not
+    /// restart them.
     Up {
         up: Process,
         program: Program,
@@ -64,74 +65,74 @@ enum Members {
 }
 
 impl Group {
-    /// Starts a group in `folder` and waits until it can serve.
+    /// Starts a group in `directory` and waits until it is healthy.
     ///
     /// # Errors
-    /// When it does not come about.
-    pub fn start(program: &Program, folder: &Path, options: &Options) -> Outcome<Group> {
-        if program.kind == Kind::Stock {
-            return Group::of_parts([program; 3], [program; 3], folder, options);
+    /// Returns an error if the group does not become healthy in time.
+    pub fn start(program: &Program, directory: &Path, options: &Options) -> Outcome<Group> {
+        if program.kind == Kind::Redis {
+            return Group::of_parts([program; 3], [program; 3], directory, options);
         }
         let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
-        fs::create_dir_all(folder)?;
-        let up = up(program, folder, port, sentinel_port, options)?;
+        fs::create_dir_all(directory)?;
+        let up = up(program, directory, port, sentinel_port, options)?;
         let members = Members::Up { up, program: program.clone(), again: Vec::new() };
-        Group::finish(port, sentinel_port, members, folder, options)
+        Group::finish(port, sentinel_port, members, directory, options)
     }
 
-    /// Starts servers and sentinels of these programs, each pair being a node.
+    /// Starts separate servers and sentinels of the given programs. Each pair is one node.
     ///
     /// # Errors
-    /// When it does not come about.
+    /// Returns an error if the group does not become healthy in time.
     pub fn of_parts(
         servers: [&Program; NODES as usize],
         sentinels: [&Program; NODES as usize],
-        folder: &Path,
+        directory: &Path,
         options: &Options,
     ) -> Outcome<Group> {
         let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
         let (mut server_nodes, mut sentinel_nodes) = (Vec::new(), Vec::new());
         for (node, (server, sentinel)) in (0..NODES).zip(servers.into_iter().zip(sentinels)) {
-            let folder = folder.join(format!("node-{node}"));
+            let directory = directory.join(format!("node-{node}"));
             let settings = server_settings(node, port, options);
-            server_nodes.push(Node::server(server, &folder, port + node, &settings)?);
+            server_nodes.push(Node::server(server, &directory, port + node, &settings)?);
             let settings = sentinel_settings(port, options);
             sentinel_nodes.push(Node::sentinel(
                 sentinel,
-                &folder,
+                &directory,
                 sentinel_port + node,
                 &settings,
             )?);
         }
         let members = Members::Parts { servers: server_nodes, sentinels: sentinel_nodes };
-        Group::finish(port, sentinel_port, members, folder, options)
+        Group::finish(port, sentinel_port, members, directory, options)
     }
 
     fn finish(
         port: u16,
         sentinel_port: u16,
         members: Members,
-        folder: &Path,
+        directory: &Path,
         options: &Options,
     ) -> Outcome<Group> {
         let group = Group {
             port,
             sentinel_port,
             options: options.clone(),
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
             members,
         };
-        group.ready().during(|| format!("see the logs in {}", folder.display()))?;
+        group.ready().during(|| format!("see the logs in {}", directory.display()))?;
         Ok(group)
     }
 
-    /// `host:port` of every sentinel, separated by commas.
+    /// Returns the `host:port` of every sentinel, separated by commas.
     pub fn sentinels(&self) -> String {
         let ports = (0..NODES).map(|node| format!("127.0.0.1:{}", self.sentinel_port + node));
         ports.collect::<Vec<_>>().join(",")
     }
 
-    /// The passwords of servers and sentinels.
+    /// Returns the passwords of the servers and of the sentinels.
     pub fn passwords(&self) -> (Option<&str>, Option<&str>) {
         match &self.options.passwords {
             None => (None, None),
@@ -139,46 +140,46 @@ impl Group {
         }
     }
 
-    /// A connection to node `node`'s server.
+    /// Connects to the server of `node`.
     ///
     /// # Errors
-    /// When it does not listen.
+    /// Returns an error if the connection fails.
     pub fn server(&self, node: u16) -> Outcome<Wire> {
-        Wire::open(self.port + node, ASK_MS, self.passwords().0)
+        Wire::open(self.port + node, REPLY_MS, self.passwords().0)
     }
 
-    /// A connection to node `node`'s sentinel.
+    /// Connects to the sentinel of `node`.
     ///
     /// # Errors
-    /// When it does not listen.
+    /// Returns an error if the connection fails.
     pub fn sentinel(&self, node: u16) -> Outcome<Wire> {
-        Wire::open(self.sentinel_port + node, ASK_MS, self.passwords().1)
+        Wire::open(self.sentinel_port + node, REPLY_MS, self.passwords().1)
     }
 
-    /// Has sentinels ask replicas how they are more often than every ten seconds: the group would seem out of order for so
-    /// long. Those that are restarted forget it.
+    /// Makes the sentinels poll INFO more often than the default 10 s, during which the group would appear unhealthy.
+    /// The setting does not survive a restart.
     ///
     /// # Errors
-    /// When one refuses.
+    /// Returns an error if a sentinel rejects the command.
     pub fn watch_closely(&self) -> Outcome {
         (0..NODES).try_for_each(|node| {
             self.sentinel(node)?.ok(&["SENTINEL", "DEBUG", "info-period", "300"]).map(drop)
         })
     }
 
-    /// The node that every sentinel takes for the primary, once the whole group is in order.
+    /// Waits until the group is healthy, and returns the node that all sentinels report as the primary.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// Returns an error if the group does not become healthy in time.
     pub fn ready(&self) -> Outcome<u16> {
         let mut last = String::new();
-        let found = wait::until("a group in order", READY_MS, || {
+        let found = wait::until("a healthy group", READY_MS, || {
             self.in_order().map_err(|failure| last = failure.to_string()).ok()
         });
         found.map_err(|failure| Failure::new(format!("{failure}: {last}")))
     }
 
-    /// The primary, if all nodes have their roles and all sentinels know it.
+    /// Returns the primary if all nodes have their roles and all sentinels agree.
     fn in_order(&self) -> Outcome<u16> {
         let mut primary = None;
         for node in 0..NODES {
@@ -229,14 +230,14 @@ impl Group {
         Ok(())
     }
 
-    /// Kills a whole node with -9: the server and its sentinel.
+    /// Kills the server and the sentinel of a node with SIGKILL.
     ///
     /// # Errors
-    /// When there is no such process.
+    /// Returns an error if the node is not running.
     pub fn kill(&mut self, node: u16) -> Outcome {
         match &mut self.members {
             Members::Up { .. } => {
-                let id = pid_of(&self.folder, self.port + node)?;
+                let id = pid_of(&self.directory, self.port + node)?;
                 ensure(process::signal_process(id, Signal::KILL), || format!("no process {id}"))
             }
             Members::Parts { servers, sentinels } => {
@@ -249,10 +250,10 @@ impl Group {
         }
     }
 
-    /// Brings a killed node back, where nobody else does, and waits for order.
+    /// Restarts a killed node unless `up` does, and waits until the group is healthy.
     ///
     /// # Errors
-    /// When order does not return.
+    /// Returns an error if the group does not become healthy in time.
     pub fn heal(&mut self, node: u16) -> Outcome<u16> {
         match &mut self.members {
             Members::Parts { servers, sentinels } => {
@@ -263,15 +264,15 @@ impl Group {
                 }
             }
             Members::Up { program, again, .. } if !self.options.restart => {
-                let folder = folder_of(&self.folder, self.port + node)?;
+                let directory = directory_of(&self.directory, self.port + node)?;
                 let mut command = program.command();
-                command.args(["server", "redoubt.conf"]).current_dir(&folder);
-                again.push(Process::start(command, &folder.join("redoubt.log"))?);
+                command.args(["server", "redoubt.conf"]).current_dir(&directory);
+                again.push(Process::start(command, &directory.join("redoubt.log"))?);
             }
             Members::Up { .. } => {}
         }
         wait::until("all sentinels", READY_MS, || self.watch_closely().ok())?;
-        self.ready().during(|| format!("see the logs in {}", self.folder.display()))
+        self.ready().during(|| format!("see the logs in {}", self.directory.display()))
     }
 }
 
@@ -282,21 +283,21 @@ impl Drop for Group {
             return;
         }
         for node in 0..NODES {
-            if let Ok(id) = pid_of(&self.folder, self.port + node) {
+            if let Ok(id) = pid_of(&self.directory, self.port + node) {
                 process::signal_process(id, Signal::KILL);
             }
         }
     }
 }
 
-/// The process id in the `redoubt.pid` of the node whose settings name `port`.
-pub fn pid_of(folder: &Path, port: u16) -> Outcome<i32> {
-    let text = fs::read_to_string(folder_of(folder, port)?.join("redoubt.pid"))?;
+/// Reads the process ID from `redoubt.pid` of the node that is configured with `port`.
+pub fn pid_of(directory: &Path, port: u16) -> Outcome<i32> {
+    let text = fs::read_to_string(directory_of(directory, port)?.join("redoubt.pid"))?;
     text.trim().parse().during(|| "redoubt.pid".to_owned())
 }
 
-/// The folder of the node whose settings name `port`.
-fn folder_of(group: &Path, port: u16) -> Outcome<PathBuf> {
+/// Returns the directory of the node that is configured with `port`.
+fn directory_of(group: &Path, port: u16) -> Outcome<PathBuf> {
     let lines = [format!("port {port}"), format!("tls-port {port}")];
     for entry in fs::read_dir(group)? {
         let node = entry?.path();
@@ -310,13 +311,13 @@ fn folder_of(group: &Path, port: u16) -> Outcome<PathBuf> {
 
 fn up(
     program: &Program,
-    folder: &Path,
+    directory: &Path,
     port: u16,
     sentinel_port: u16,
     options: &Options,
 ) -> Outcome<Process> {
     let mut command = program.command();
-    command.arg("up").arg("--dir").arg(folder);
+    command.arg("up").arg("--dir").arg(directory);
     command.args(["--port", &port.to_string(), "--sentinel-port", &sentinel_port.to_string()]);
     command.args(["--nodes", &NODES.to_string()]);
     command.args(["--down-after", &options.down_after_ms.to_string()]);
@@ -324,8 +325,8 @@ fn up(
     if !options.restart {
         command.arg("--no-restart");
     }
-    let log = folder.with_extension("log");
-    Ok(Process::start(command, &log)?.asking_first())
+    let log = directory.with_extension("log");
+    Ok(Process::start(command, &log)?.with_graceful_stop())
 }
 
 fn server_settings(node: u16, primary: u16, options: &Options) -> Vec<String> {
@@ -340,7 +341,7 @@ fn server_settings(node: u16, primary: u16, options: &Options) -> Vec<String> {
     settings
 }
 
-/// The settings of a sentinel that watches `mymaster` at `primary` with a quorum of two.
+/// Returns the settings of a sentinel that monitors `mymaster` at the port `primary` with a quorum of 2.
 fn sentinel_settings(primary: u16, options: &Options) -> Vec<String> {
     let mut settings = vec![
         format!("sentinel monitor mymaster 127.0.0.1 {primary} 2"),

@@ -13,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
-/// How long a job may run. A release build in the background of other jobs takes longest.
+/// The timeout for a job. A release build in the background of other jobs takes longest.
 const LIMIT_MS: u64 = 45 * 60_000;
 
 /// A named command.
@@ -33,7 +33,7 @@ pub struct Report {
 }
 
 impl Job {
-    /// A job that runs `program` in the workspace root.
+    /// Creates a job that runs `program` in the workspace root.
     pub fn new(name: &str, program: impl AsRef<OsStr>, arguments: &[&str]) -> Job {
         Job { name: name.to_owned(), command: run::command(program, arguments) }
     }
@@ -63,12 +63,12 @@ impl Job {
 
 fn execute(command: Command, log: &Path) -> Outcome<ExitStatus> {
     // SIGTERM first: a suite then stops the servers that it has started in other process groups.
-    let mut process = Process::start(command, log)?.asking_first();
+    let mut process = Process::start(command, log)?.with_graceful_stop();
     process.wait(LIMIT_MS).during(|| "the job hangs".to_owned())
 }
 
 impl Report {
-    /// Whether the job exited with status 0.
+    /// Returns whether the job exited with status 0.
     pub fn is_success(&self) -> bool {
         self.status.as_ref().is_ok_and(ExitStatus::success)
     }
@@ -106,7 +106,7 @@ pub fn run_all(jobs: Vec<Job>, concurrency: usize, verdicts: &mut Verdicts) {
     parallel::run(jobs, concurrency, Job::run, |report| report.record(verdicts));
 }
 
-/// Whether `line` only shows the progress of a test binary or of cargo.
+/// Returns whether `line` only shows the progress of a test binary or of cargo.
 fn is_progress(line: &str) -> bool {
     let line = line.trim_start();
     ["running ", "Compiling ", "Checking ", "Doc-tests ", "all doctests ran in "]

@@ -1,27 +1,27 @@
-//! `cargo xtask kubernetes`: scenarios on a real Kubernetes cluster on this machine.
+//! `cargo xtask kubernetes`: runs scenarios on a real Kubernetes cluster on this host.
 //!
-//! The task starts the cluster and runs itself again inside, where Services and DNS names work. Each scenario has a namespace
-//! of its own, which enforces the Pod Security Standard "restricted".
+//! The task starts the cluster and runs itself again inside it, where Services and DNS names work. Each scenario has
+//! its own namespace, which enforces the Pod Security Standard "restricted".
 
+mod address_reuse;
 mod backups;
 mod changes;
 mod clients;
 mod cluster;
+mod conflicts;
 mod drills;
+mod examples;
 mod images;
 mod login;
-mod mortal;
-mod neighbours;
+mod namespace;
 mod operator;
+mod operator_crashes;
+mod password_switch;
 mod plain;
 mod protection;
 mod secrets;
-mod served;
 mod sites;
-mod space;
-mod strangers;
 mod strict;
-mod switched;
 mod writer;
 
 use crate::arguments::Arguments;
@@ -31,7 +31,7 @@ use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::{build, setup, workspace};
 use base::clock;
-use space::Space;
+use namespace::Namespace;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, thread};
@@ -41,21 +41,21 @@ const INSIDE: &str = "--inside";
 /// The number of scenarios that run at the same time.
 const CONCURRENCY: usize = 3;
 /// The factor by which clients may wait longer in `cargo xtask test`, where other suites run at the same time.
-const PATIENCE: u64 = 10;
+const GAP_FACTOR: u64 = 10;
 /// The scenarios of `cargo xtask test`.
 const QUICK: &str = "quick-start,primary-killed,guide-cluster";
 /// The scenario that runs only with `--previous-image`.
 const UPGRADE: &str = "upgrade";
 
-type Scenario = (&'static str, fn(&Space) -> Outcome);
+type Scenario = (&'static str, fn(&Namespace) -> Outcome);
 
 /// Scenarios that stay within their namespace.
 const CONCURRENT: [Scenario; 34] = [
-    ("quick-start", served::quick_start),
-    ("guide-failover", served::failover),
-    ("guide-cluster", served::cluster),
-    ("guide-enterprise", served::enterprise),
-    ("guide-chart", served::chart),
+    ("quick-start", examples::quick_start),
+    ("guide-failover", examples::failover),
+    ("guide-cluster", examples::cluster),
+    ("guide-enterprise", examples::enterprise),
+    ("guide-chart", examples::chart),
     ("plain-pods", plain::serve),
     ("primary-killed", drills::killed),
     ("primary-deleted", drills::deleted),
@@ -70,36 +70,36 @@ const CONCURRENT: [Scenario; 34] = [
     ("fixed-volume", changes::fixed_volume),
     ("password", secrets::password),
     ("another-password", secrets::another_password),
-    ("password-switched", switched::own),
-    ("password-switched-failover", switched::failover),
-    ("password-switched-cluster", switched::cluster),
-    ("password-switched-enterprise", switched::enterprise),
+    ("password-switched", password_switch::own),
+    ("password-switched-failover", password_switch::failover),
+    ("password-switched-cluster", password_switch::cluster),
+    ("password-switched-enterprise", password_switch::enterprise),
     ("certificate", secrets::certificate),
     ("default-user-off", protection::default_user_off),
     ("sentinel-password", protection::sentinel_password),
     ("foreign-tls", protection::foreign_tls),
     ("volume-contents", protection::volume_contents),
-    ("strangers", strangers::left_alone),
-    ("name-conflict", strangers::name_conflict),
+    ("strangers", conflicts::left_alone),
+    ("name-conflict", conflicts::name_conflict),
     ("strict-namespace", strict::namespace),
     ("other-site", sites::followed),
     ("bootstrap-node", sites::bootstrapped),
     ("backup", backups::restored),
 ];
 
-/// Scenarios that disturb nodes, the API server or the operator, or that need the processors.
+/// Scenarios that disturb nodes, the API server or the operator, or that need all CPUs.
 const EXCLUSIVE: [Scenario; 15] = [
     ("backup-s3", backups::in_object_store),
     ("memory-limit", changes::memory_limit),
     ("clients", clients::through_service),
     ("without-operator", drills::without_operator),
     ("without-api-server", drills::without_api_server_for_a_moment),
-    ("service-without-api-server", drills::passed_on),
+    ("service-without-api-server", drills::forwarded),
     ("minute-without-api-server", drills::without_api_server),
     ("blocked-api-server", strict::blocked_api_server),
-    ("addresses", neighbours::swapped),
+    ("addresses", address_reuse::swapped),
     ("backup-cluster", backups::resharded),
-    ("operator-killed", mortal::survived),
+    ("operator-killed", operator_crashes::survived),
     ("silent-node", drills::node_silent),
     ("node-lost", drills::node_lost),
     ("many-deployments", strict::many_deployments),
@@ -109,7 +109,7 @@ const EXCLUSIVE: [Scenario; 15] = [
 /// Runs the task.
 ///
 /// # Errors
-/// When this machine cannot run the cluster, or a scenario fails.
+/// Returns an error if this host cannot run the cluster, or a scenario fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let is_quick = arguments.flag("--quick");
     let only = arguments.text("--only")?.or(is_quick.then(|| QUICK.to_owned()));
@@ -129,7 +129,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
         return Ok(());
     }
     if is_inside {
-        return run(&names, if is_quick { PATIENCE } else { 1 });
+        return run(&names, if is_quick { GAP_FACTOR } else { 1 });
     }
     ensure(!names.contains(&UPGRADE) || previous.is_some(), || {
         format!("{UPGRADE} needs --previous-image")
@@ -162,7 +162,7 @@ fn prepare_clients(names: &[&str]) -> Outcome {
     Ok(())
 }
 
-/// The image of `cargo xtask image`, with the server at `program` and the development build of the operator.
+/// Builds the image of `cargo xtask image`, with the server at `program` and the development build of the operator.
 fn development_image(program: Option<&str>) -> Outcome<PathBuf> {
     let server = Program::chosen(program, "redoubt")?.command().get_program().into();
     let programs = [server, workspace::target().join("debug/redoubt-operator")];
@@ -170,7 +170,7 @@ fn development_image(program: Option<&str>) -> Outcome<PathBuf> {
 }
 
 /// Installs the operator and runs the scenarios.
-fn run(names: &[&str], patience: u64) -> Outcome {
+fn run(names: &[&str], gap_factor: u64) -> Outcome {
     operator::install()?;
     let select =
         |all: &[Scenario]| all.iter().copied().filter(|(name, _)| names.contains(name)).collect();
@@ -182,13 +182,14 @@ fn run(names: &[&str], patience: u64) -> Outcome {
             for sender in vec![sender; threads] {
                 let (scenarios, next) = (&scenarios, &next);
                 scope.spawn(move || {
-                    while let Some((name, play)) =
+                    while let Some((name, execute)) =
                         scenarios.get(next.fetch_add(1, Ordering::Relaxed))
                     {
-                        // Concurrent scenarios share the processors.
-                        let (start, patience) = (clock::monotonic(), patience.max(threads as u64));
-                        let outcome = Space::new(name, patience).and_then(|space| {
-                            play(&space).inspect_err(|_| space.save_diagnostics())
+                        // Concurrent scenarios share the CPUs.
+                        let (start, gap_factor) =
+                            (clock::monotonic(), gap_factor.max(threads as u64));
+                        let outcome = Namespace::new(name, gap_factor).and_then(|namespace| {
+                            execute(&namespace).inspect_err(|_| namespace.save_diagnostics())
                         });
                         let seconds = clock::monotonic().since(start).0 / 1000;
                         // The receiver outlives this thread.

@@ -1,17 +1,16 @@
-//! `cargo xtask linear`: whether what several connections saw at once can be put in one order.
+//! `cargo xtask linearizability`: checks that the histories of concurrent connections are linearizable.
 //!
-//! Eight connections send a few drawn commands each, at the same time, to a server with four threads:
-//! commands with several keys, transactions, blocking pops, keys that expire meanwhile. Then a search
-//! looks for an order of all of them that explains every reply: one that a plain model, run one command
-//! after the other, gives too, and in which no command comes before one that had ended when it began.
-//! Each round begins with empty keys, so that the search stays small.
+//! Eight connections each send a few random commands to a server with four threads: multi-key commands, transactions,
+//! blocking pops and expiring keys. A search then looks for a total order in which a sequential model produces the same
+//! replies, and no command precedes one that completed before it started. Each round starts with an empty keyspace,
+//! which keeps the search small.
 
 mod model;
 mod search;
 
 use crate::arguments::Arguments;
 use crate::failure::{Failure, Outcome};
-use crate::interop::Stage;
+use crate::interop::CaseContext;
 use crate::node::Node;
 use crate::program::{Kind, Program};
 use crate::setup::peers::Peer;
@@ -24,47 +23,56 @@ use search::Call;
 use std::sync::Barrier;
 use std::thread;
 
-/// Connections at once.
+/// The number of concurrent connections.
 const CLIENTS: usize = 8;
-/// Commands of one connection in one round.
+/// The number of commands per connection and round.
 const CALLS: usize = 4;
-/// Rounds of `cargo xtask test`.
+/// The number of rounds in `cargo xtask test`.
 const SHORT: u64 = 400;
 
 /// Runs the task.
 ///
 /// # Errors
-/// When a program is not there, or a round has no order.
+/// Returns an error if the program is missing or a round is not linearizable.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
     let rounds = arguments.number("--rounds", 20_000)?;
     let seed = arguments.number("--seed", 1)?;
     arguments.finish()?;
-    let ours = Program::chosen(path.as_deref(), &kind)?;
-    rounds_of(&Stage::new(&ours, Peer::Redis7, workspace::scratch("linear")?), rounds, seed)
+    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    rounds_of(
+        &CaseContext::new(&redoubt, Peer::Redis7, workspace::scratch("linear")?),
+        rounds,
+        seed,
+    )
 }
 
-/// The short run of `cargo xtask test`.
+/// Runs the short version for `cargo xtask test`.
 ///
 /// # Errors
-/// The round that has no order.
-pub fn drawn(stage: &Stage) -> Outcome {
-    rounds_of(stage, SHORT, 5)
+/// Returns an error if a round is not linearizable.
+pub fn short(context: &CaseContext) -> Outcome {
+    rounds_of(context, SHORT, 5)
 }
 
-fn rounds_of(stage: &Stage, rounds: u64, seed: u64) -> Outcome {
-    let settings = match stage.ours.kind {
+fn rounds_of(context: &CaseContext, rounds: u64, seed: u64) -> Outcome {
+    let settings = match context.redoubt.kind {
         Kind::Redoubt => vec!["io-threads 4".to_owned()],
-        Kind::Stock => Vec::new(),
+        Kind::Redis => Vec::new(),
     };
-    let node = Node::server(&stage.ours, &stage.folder.join("node"), ports::free(1)?, &settings)?;
+    let node = Node::server(
+        &context.redoubt,
+        &context.directory.join("node"),
+        ports::free(1)?,
+        &settings,
+    )?;
     let barrier = Barrier::new(CLIENTS);
     let histories: Vec<Outcome<Vec<Vec<Call>>>> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
                 let (node, barrier) = (&node, &barrier);
-                scope.spawn(move || play(node, barrier, (rounds, seed, client)))
+                scope.spawn(move || execute(node, barrier, (rounds, seed, client)))
             })
             .collect();
         clients.into_iter().map(|client| client.join().unwrap_or_else(|_| broken())).collect()
@@ -74,10 +82,13 @@ fn rounds_of(stage: &Stage, rounds: u64, seed: u64) -> Outcome {
         let calls: Vec<Vec<Call>> =
             histories.iter_mut().map(|history| std::mem::take(&mut history[at(round)])).collect();
         if !search::is_linear(&calls) {
-            return Err(Failure::new(format!("round {round} of seed {seed}: {}", told(&calls))));
+            return Err(Failure::new(format!(
+                "round {round} of seed {seed}: {}",
+                format_history(&calls)
+            )));
         }
     }
-    println!("{rounds} rounds of seed {seed}: every one has an order");
+    println!("{rounds} rounds of seed {seed}: all linearizable");
     Ok(())
 }
 
@@ -89,8 +100,8 @@ fn at(round: u64) -> usize {
     usize::try_from(round).unwrap_or(usize::MAX)
 }
 
-/// One connection's part of every round. The first of them empties the keys.
-fn play(
+/// Runs one connection's part of every round. The first connection flushes the keyspace.
+fn execute(
     node: &Node,
     barrier: &Barrier,
     (rounds, seed, client): (u64, u64, usize),
@@ -101,7 +112,7 @@ fn play(
     let mut failed = None;
     let mut wire = opened.map_err(|failure| failed = Some(failure)).ok();
     for _ in 0..rounds {
-        // Who has failed still comes to the barrier, or the others would wait for ever.
+        // A failed client must still reach the barrier, or the others would block forever.
         if client == 0
             && let Some(Err(failure)) = wire.as_mut().map(|wire| wire.ok(&["FLUSHALL"]))
         {
@@ -110,7 +121,7 @@ fn play(
         barrier.wait();
         let mut calls = Vec::new();
         for _ in 0..CALLS {
-            let op = Op::draw(&mut random);
+            let op = Op::generate(&mut random);
             match wire.as_mut().map(|wire| call(wire, op)) {
                 Some(Ok(call)) => calls.push(call),
                 Some(Err(failure)) => (failed, wire) = (Some(failure), None),
@@ -132,8 +143,8 @@ fn call(wire: &mut Wire, op: Op) -> Outcome<Call> {
     Ok(Call { op, reply, start, end })
 }
 
-/// A round as a person reads it, by time.
-fn told(calls: &[Vec<Call>]) -> String {
+/// Formats the history of a round in chronological order.
+fn format_history(calls: &[Vec<Call>]) -> String {
     let mut lines: Vec<_> = calls
         .iter()
         .enumerate()
@@ -144,5 +155,5 @@ fn told(calls: &[Vec<Call>]) -> String {
         let (start, end) = (call.start, call.end);
         format!("\n    client {client} {start}..{end} us: {:?} -> {:?}", call.op, call.reply)
     };
-    format!("no order explains{}", lines.iter().map(line).collect::<String>())
+    format!("not linearizable:{}", lines.iter().map(line).collect::<String>())
 }

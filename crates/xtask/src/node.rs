@@ -1,28 +1,28 @@
-//! One server or one sentinel: its folder, its settings, its process.
+//! A server or sentinel under test, with its directory, configuration and process.
 
 use crate::failure::{During, Outcome};
 use crate::process::Process;
 use crate::program::Program;
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// How long a server may take to answer after its start: it waits for a disk that others may be filling.
+/// The timeout for a server to reply after starting. It allows for a busy disk.
 pub const START_MS: u64 = 60_000;
-/// Lines of a log that say why a server does not answer.
+/// The number of log lines that are shown when a server fails to start.
 const LAST_LINES: usize = 5;
-/// How long a reply may take.
+/// The reply timeout.
 pub const REPLY_MS: u64 = 5_000;
 
 /// A server or a sentinel.
 pub struct Node {
-    /// Where it answers.
+    /// The port that the node listens on.
     pub port: u16,
-    /// Its data, settings and log.
-    pub folder: PathBuf,
-    /// What it asks clients for.
+    /// The directory of the node's data, configuration and log.
+    pub directory: PathBuf,
+    /// The password that the node requires.
     pub password: Option<String>,
     program: Program,
     is_sentinel: bool,
@@ -30,58 +30,58 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a server in `folder` with `settings` beside those that every test wants.
+    /// Starts a server in `directory` with `settings` in addition to the test defaults.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the server does not reply in time.
     pub fn server(
         program: &Program,
-        folder: &Path,
+        directory: &Path,
         port: u16,
         settings: &[String],
     ) -> Outcome<Node> {
         let mut lines = vec![
             format!("port {port}"),
             "bind 127.0.0.1".to_owned(),
-            format!("dir {}", folder.display()),
+            format!("dir {}", directory.display()),
             "save \"\"".to_owned(),
             "repl-diskless-sync-delay 0".to_owned(),
         ];
         lines.extend_from_slice(settings);
-        Node::launch(program, folder, port, &lines, false)
+        Node::launch(program, directory, port, &lines, false)
     }
 
-    /// Starts a sentinel in `folder` that watches the server at `primary`.
+    /// Starts a sentinel in `directory` with `settings`.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the sentinel does not reply in time.
     pub fn sentinel(
         program: &Program,
-        folder: &Path,
+        directory: &Path,
         port: u16,
         settings: &[String],
     ) -> Outcome<Node> {
         let mut lines = vec![
             format!("port {port}"),
             "bind 127.0.0.1".to_owned(),
-            format!("dir {}", folder.display()),
+            format!("dir {}", directory.display()),
         ];
         lines.extend_from_slice(settings);
-        Node::launch(program, folder, port, &lines, true)
+        Node::launch(program, directory, port, &lines, true)
     }
 
     fn launch(
         program: &Program,
-        folder: &Path,
+        directory: &Path,
         port: u16,
         lines: &[String],
         is_sentinel: bool,
     ) -> Outcome<Node> {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(directory)?;
         let password = lines.iter().find_map(|line| line.strip_prefix("requirepass "));
         let mut node = Node {
             port,
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
             password: password.map(str::to_owned),
             program: program.clone(),
             is_sentinel,
@@ -92,23 +92,23 @@ impl Node {
         Ok(node)
     }
 
-    /// The file of its settings.
+    /// Returns the path of the configuration file.
     pub fn settings(&self) -> PathBuf {
-        self.folder.join(if self.is_sentinel { "sentinel.conf" } else { "redis.conf" })
+        self.directory.join(if self.is_sentinel { "sentinel.conf" } else { "redis.conf" })
     }
 
-    /// The file of what it says.
+    /// Returns the path of the log file.
     pub fn log(&self) -> PathBuf {
-        self.folder.join(if self.is_sentinel { "sentinel.log" } else { "server.log" })
+        self.directory.join(if self.is_sentinel { "sentinel.log" } else { "server.log" })
     }
 
-    /// Starts it again with the settings it has.
+    /// Starts the node with its existing configuration and waits until it replies.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the node does not reply in time.
     pub fn start(&mut self) -> Outcome {
         self.launch_only()?;
-        wait::until("a server's answer", START_MS, || self.ask(&["PING"]).ok())
+        wait::until("a reply to PING", START_MS, || self.query(&["PING"]).ok())
             .map(drop)
             .during(|| format!("port {}, whose log ends: {}", self.port, self.last_lines()))
     }
@@ -119,10 +119,10 @@ impl Node {
         lines[lines.len().saturating_sub(LAST_LINES)..].join(" / ")
     }
 
-    /// Starts it again without waiting for it to answer.
+    /// Starts the node without waiting for it to reply.
     ///
     /// # Errors
-    /// When the program cannot be started.
+    /// Returns an error if the program cannot be started.
     pub fn launch_only(&mut self) -> Outcome {
         let settings = self.settings();
         let command: Command = if self.is_sentinel {
@@ -134,52 +134,52 @@ impl Node {
         Ok(())
     }
 
-    /// A new connection.
+    /// Opens a new connection.
     ///
     /// # Errors
-    /// When it does not listen.
+    /// Returns an error if the connection fails.
     pub fn wire(&self) -> Outcome<Wire> {
         Wire::open(self.port, REPLY_MS, self.password.as_deref())
     }
 
-    /// Asks one thing over a new connection and returns the reply's text.
+    /// Sends one command over a new connection and returns the reply as text.
     ///
     /// # Errors
-    /// When it does not listen or answers with an error.
-    pub fn ask(&self, words: &[&str]) -> Outcome<String> {
-        Ok(self.wire()?.ok(words)?.text())
+    /// Returns an error if the connection fails or the reply is an error.
+    pub fn query(&self, arguments: &[&str]) -> Outcome<String> {
+        Ok(self.wire()?.ok(arguments)?.text())
     }
 
-    /// A field of INFO; empty while it does not answer.
+    /// Returns a field of INFO, or an empty string if the node does not reply.
     pub fn info(&self, section: &str, name: &str) -> String {
         self.wire().and_then(|mut wire| wire.info(section, name)).unwrap_or_default()
     }
 
-    /// Its process, if it was not killed.
+    /// Returns the node's process, unless it was killed.
     pub fn process(&mut self) -> Option<&mut Process> {
         self.process.as_mut()
     }
 
-    /// Kills it with -9.
+    /// Kills the node with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.kill();
         }
     }
 
-    /// Makes it a replica of the server at `port` and waits until it follows.
+    /// Makes the node a replica of the server at `port` and waits until the link is up.
     ///
     /// # Errors
-    /// When it does not.
+    /// Returns an error if the link does not come up in time.
     pub fn follow(&self, port: u16) -> Outcome {
-        self.ask(&["REPLICAOF", "127.0.0.1", &port.to_string()])?;
+        self.query(&["REPLICAOF", "127.0.0.1", &port.to_string()])?;
         self.linked()
     }
 
-    /// Waits until its link to its primary is up.
+    /// Waits until the node's replication link is up.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the link does not come up in time.
     pub fn linked(&self) -> Outcome {
         wait::until("a replica's link", 30_000, || {
             (self.info("replication", "master_link_status") == "up").then_some(())

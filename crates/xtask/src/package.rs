@@ -1,8 +1,8 @@
-//! `cargo xtask package`: a static binary for any Linux, as `.tar.gz` and `.deb`, with units, man pages,
-//! completions and configuration files.
+//! `cargo xtask package`: builds a static Linux binary and packages it as `.tar.gz` and `.deb`, with systemd units, man
+//! pages, shell completions and configuration files.
 //!
-//! Man pages and completions come out of what the program says on `--help` and of its table of settings;
-//! the rest stands in `packaging/`. The result is in the folder `package` of cargo's target folder.
+//! Man pages and completions are generated from the `--help` output and the settings table. The other files are in
+//! `packaging/`. The output goes to `package` in cargo's target directory.
 
 mod build;
 mod completion;
@@ -23,9 +23,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tree::Tree;
 
-/// What is built for unless `--target` says otherwise.
+/// The default of `--target`.
 const TARGET: &str = "x86_64-unknown-linux-musl";
-/// The names that links give the program, with the command that each stands for.
+/// The names of the symlinks to the binary, with the subcommand that each runs.
 const LINKS: [(&str, &str); 6] = [
     ("redis-server", "server"),
     ("redis-sentinel", "sentinel"),
@@ -34,82 +34,82 @@ const LINKS: [(&str, &str); 6] = [
     ("redis-check-rdb", "check-rdb"),
     ("redis-check-aof", "check-aof"),
 ];
-/// The command whose program only images bring, and which cannot tell its usage without it.
+/// The subcommand whose binary is shipped only in images. It cannot print its usage without that binary.
 const ELSEWHERE: &str = "operator";
-/// The units, each of which is followed by what they have in common.
+/// The systemd units. The common settings are appended to each.
 const UNITS: [&str; 3] = ["redoubt-server", "redoubt-sentinel", "redoubt-group"];
 
 /// Runs the task.
 ///
 /// # Errors
-/// When something is missing for it, which is named, or the program does not build.
+/// Returns an error if a prerequisite is missing or the build fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let target = arguments.text("--target")?.unwrap_or_else(|| TARGET.to_owned());
     let tests = arguments.flag("--test");
     arguments.finish()?;
     let program = build::program(&target, "redoubt")?;
-    let texts = Texts::ask(&build::runnable(&target, &program)?)?;
+    let texts = HelpTexts::query(&build::runnable(&target, &program)?)?;
     let time = build::commit_time()?;
-    let folder = workspace::target().join("package");
-    fs::create_dir_all(&folder)?;
+    let directory = workspace::target().join("package");
+    fs::create_dir_all(&directory)?;
     let architecture = target.split('-').next().unwrap_or_default();
-    let tree = texts.tree(&folder.join("tree"), time, &fs::read(&program)?)?;
+    let tree = texts.tree(&directory.join("tree"), time, &fs::read(&program)?)?;
     let top = format!("redoubt-{}-{architecture}", texts.version);
-    let archive = folder.join(format!("{top}.tar.gz"));
+    let archive = directory.join(format!("{top}.tar.gz"));
     tree.archive(&archive, &top)?;
-    let alone = folder.join("redoubt");
+    let alone = directory.join("redoubt");
     fs::copy(&program, &alone)?;
     let mut made = vec![alone, archive];
-    made.extend(texts.debian(&tree, &folder, time, architecture)?);
-    fs::remove_dir_all(folder.join("tree"))?;
+    made.extend(texts.debian(&tree, &directory, time, architecture)?);
+    fs::remove_dir_all(directory.join("tree"))?;
     for path in made {
         println!("{:>9} KB  {}", fs::metadata(&path)?.len() / 1024, path.display());
     }
     if tests {
         let script = workspace::root().join("packaging/test.py");
-        run::finish(std::process::Command::new("python3").arg(script).arg(&folder))?;
+        run::finish(std::process::Command::new("python3").arg(script).arg(&directory))?;
     }
     Ok(())
 }
 
-/// A file of `packaging/`.
+/// Reads a file in `packaging/`.
 fn source(name: &str) -> Outcome<String> {
     let path = workspace::root().join("packaging").join(name);
     fs::read_to_string(&path).during(|| workspace::name_of(&path))
 }
 
-/// What the program says about itself.
-struct Texts {
+/// The version and help texts that the binary prints.
+struct HelpTexts {
     version: String,
     help: Help,
     commands: Vec<(String, Help)>,
     settings: Help,
 }
 
-impl Texts {
-    fn ask(program: &Path) -> Outcome<Texts> {
-        let said = |words: &[&str]| run::output(std::process::Command::new(program).args(words));
-        let version = said(&["--version"])?;
+impl HelpTexts {
+    fn query(program: &Path) -> Outcome<HelpTexts> {
+        let output = |words: &[&str]| run::output(std::process::Command::new(program).args(words));
+        let version = output(&["--version"])?;
         let version = version.trim().rsplit(' ').next().unwrap_or_default().to_owned();
-        let help = Help::parse(&said(&["--help"])?);
+        let help = Help::parse(&output(&["--help"])?);
         let mut commands = Vec::new();
         for (name, _) in help.words().filter(|(name, _)| *name != ELSEWHERE) {
-            let mut help = Help::parse(&said(&[name, "--help"])?);
+            let mut help = Help::parse(&output(&[name, "--help"])?);
             help.blocks.retain(|block| *block != Block::Text(format!("redoubt-{name} {version}")));
             commands.push((name.to_owned(), help));
         }
-        let settings = Help::of_settings(&said(&["internal-docs", "redoubt.conf"])?);
-        Ok(Texts { version, help, commands, settings })
+        let settings = Help::of_settings(&output(&["internal-docs", "redoubt.conf"])?);
+        Ok(HelpTexts { version, help, commands, settings })
     }
 
-    /// What a command does, in a few words.
+    /// Returns the one-line description of a subcommand.
     fn summary(&self, command: &str) -> String {
         let found = self.help.words().find(|(name, _)| *name == command);
         let (_, meaning) = found.unwrap_or_default();
         meaning.split(": redoubt").next().unwrap_or_default().to_owned()
     }
 
-    /// What is installed on a machine.
+    /// Creates the tree of installed files.
     fn tree(&self, root: &Path, time: u64, program: &[u8]) -> Outcome<Tree> {
         let tree = Tree::new(root, time)?;
         tree.program("usr/bin/redoubt", program)?;
@@ -131,7 +131,7 @@ impl Texts {
         let share = |path: &str| format!("usr/share/{path}");
         tree.file(&share("bash-completion/completions/redoubt"), completion::bash(&commands))?;
         tree.file(&share("zsh/site-functions/_redoubt"), completion::zsh(&commands))?;
-        // Where Debian's zsh looks.
+        // Debian's zsh searches this directory.
         tree.link(&share("zsh/vendor-completions/_redoubt"), "../site-functions/_redoubt")?;
         tree.file(&share("fish/vendor_completions.d/redoubt.fish"), completion::fish(&commands))?;
         self.pages(&tree, time)?;
@@ -156,7 +156,7 @@ impl Texts {
         let commands = self.commands.iter().map(|(name, help)| {
             let mut options = help.options();
             if name == "server" {
-                // Every setting is an option as well.
+                // Every setting is also a command-line option.
                 options.extend(self.settings.words().map(|(setting, meaning)| {
                     let name = setting.split(' ').next().unwrap_or_default();
                     (format!("--{name}"), meaning.to_owned())
@@ -168,11 +168,11 @@ impl Texts {
         commands.collect()
     }
 
-    /// The packages for Debian: the program, and the names of Redis's programs.
+    /// Builds the Debian packages: one with the binary, and one with the Redis-compatible symlinks.
     fn debian(
         &self,
         tree: &Tree,
-        folder: &Path,
+        directory: &Path,
         time: u64,
         architecture: &str,
     ) -> Outcome<Vec<PathBuf>> {
@@ -181,14 +181,14 @@ impl Texts {
             let text = source(name)?.replace("{version}", &self.version);
             Ok(text.replace("{architecture}", architecture).replace("{size}", &size.to_string()))
         };
-        let about = Tree::new(&folder.join("control"), time)?;
+        let about = Tree::new(&directory.join("control"), time)?;
         about.file("control", control("debian/control", tree.kilobytes()?)?)?;
         for script in ["postinst", "prerm", "postrm"] {
             about.program(script, source(&format!("debian/{script}"))?)?;
         }
-        let program = folder.join(format!("redoubt_{}_{architecture}.deb", self.version));
+        let program = directory.join(format!("redoubt_{}_{architecture}.deb", self.version));
         tree.debian(&program, &about)?;
-        let links = Tree::new(&folder.join("links"), time)?;
+        let links = Tree::new(&directory.join("links"), time)?;
         for (name, command) in LINKS {
             links.link(&format!("usr/bin/{name}"), "redoubt")?;
             let page = format!("redoubt-{command}.1");
@@ -196,12 +196,12 @@ impl Texts {
             let completion = format!("usr/share/bash-completion/completions/{name}");
             links.link(&completion, "redoubt")?;
         }
-        let about = Tree::new(&folder.join("control"), time)?;
+        let about = Tree::new(&directory.join("control"), time)?;
         about.file("control", control("debian/control-compat", links.kilobytes()?)?)?;
-        let names = folder.join(format!("redoubt-redis-compat_{}_all.deb", self.version));
+        let names = directory.join(format!("redoubt-redis-compat_{}_all.deb", self.version));
         links.debian(&names, &about)?;
-        fs::remove_dir_all(folder.join("links"))?;
-        fs::remove_dir_all(folder.join("control"))?;
+        fs::remove_dir_all(directory.join("links"))?;
+        fs::remove_dir_all(directory.join("control"))?;
         Ok(vec![program, names])
     }
 }

@@ -26,7 +26,7 @@ pub fn run<T: Send, R: Send>(
     });
 }
 
-/// The number of CPU cores.
+/// Returns the number of CPU cores.
 pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }

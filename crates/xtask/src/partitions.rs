@@ -1,18 +1,18 @@
-//! `cargo xtask drill --partitions`: groups are split in every way, and must agree again.
+//! `cargo xtask drill --partitions`: applies every network partition to a group, which must then converge again.
 //!
-//! A party is a server, a sentinel, or both in one process. For all ways to part them in two, and for all pairs of which
-//! one does not hear the other, packets are dropped for some seconds; then it is done once more by stopping the smaller
-//! part. The parties have addresses of their own on the loopback device of a network that only this task sees, in which
-//! it runs itself, so that it needs to be root.
+//! A party is a server, a sentinel, or both in one process. Packets are dropped for a few seconds for every split into
+//! two sides, and in one direction for every pair of parties. Each split is also tested by suspending the smaller side.
+//! Each party has its own loopback address in a private network namespace, in which the task runs itself again. This
+//! requires root.
 //!
-//! While a group is parted one server at most may take writes, from the moment on in which the others must have noticed;
-//! afterwards there must be one primary that all name and whose data all hold.
+//! During a partition, at most one server may accept writes once the failure must have been detected. Afterwards all
+//! sentinels must report the same primary, and all servers must have its data.
 
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use crate::{run, setup, wait, workspace};
 use base::clock;
 use rustix::process::Signal;
@@ -23,42 +23,44 @@ use std::process::Command;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
-/// Said to itself inside the network of its own.
+/// The option with which the task runs itself inside the network namespace.
 pub const INSIDE: &str = "--inside";
-/// Groups at a time.
+/// The number of concurrent groups.
 const GROUPS: usize = 6;
-/// Servers of a group, and as many sentinels.
+/// The number of servers in a group, and of sentinels.
 const SERVERS: usize = 3;
-/// How long a group may take until all know all.
+/// The timeout for all members of a group to discover each other.
 const READY_MS: u64 = 45_000;
-/// How long a group is parted.
+/// The duration of a partition.
 const PARTED_MS: u64 = 6_000;
-/// By then a primary that lost its replicas has noticed (`min-replicas-max-lag 1`), and another was elected.
+/// The time by which an isolated primary must reject writes (`min-replicas-max-lag 1`) and a new one must be elected.
 const NOTICED_MS: u64 = 4_500;
-/// How long it may take to agree again.
+/// The maximum time to converge after a partition.
 const AGREED_MAX_MS: u64 = 15_000;
-/// Between two looks at who takes writes.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The pause between two checks of which servers accept writes.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is done to a group. Parties are numbered: the primary, its replicas, then the sentinels, if they are apart.
+/// A fault of a group. Parties are numbered: the primary, its replicas, and then any separate sentinels.
 #[derive(Clone, Debug)]
 enum Fault {
-    /// These do not reach the others, nor those them.
+    /// These parties are partitioned from the others in both directions.
     Split(Vec<usize>),
-    /// The second hears nothing from the first.
-    Deaf(usize, usize),
-    /// These stand still.
+    /// Packets from the first party to the second are dropped.
+    OneWay(usize, usize),
+    /// These parties are suspended.
     Pause(Vec<usize>),
 }
 
 /// Runs the task, entering a new network namespace first. At most `sample` evenly spaced faults run with each layout.
 ///
 /// # Errors
-/// When this machine has no such networks, or a group does not come about; groups that fail are in the verdicts.
+/// Returns an error if this host cannot create network namespaces. Failed groups are recorded in `verdicts`.
 pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Verdicts) -> Outcome {
     if !is_inside {
-        ensure(rustix::process::geteuid().is_root(), || "only root can part networks".to_owned())
-            .map_err(Failure::missing)?;
+        ensure(rustix::process::geteuid().is_root(), || {
+            "partitioning networks requires root".to_owned()
+        })
+        .map_err(Failure::missing)?;
         run::quietly("unshare", &["--net", "true"]).map_err(Failure::missing)?;
         setup::nftables()?;
         let mut again = Command::new("unshare");
@@ -76,15 +78,17 @@ pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Ve
         let faults = faults(if is_apart { 2 * SERVERS } else { SERVERS });
         let step = faults.len().div_ceil(sample.max(1));
         let faults: Vec<Fault> = faults.into_iter().step_by(step).collect();
-        let folder = workspace::scratch(&format!("partitions-{is_apart}"))?;
+        let directory = workspace::scratch(&format!("partitions-{is_apart}"))?;
         let failures: Vec<String> = thread::scope(|scope| {
             let start = |at: usize| {
-                let (faults, folder) = (&faults, folder.join(format!("group-{at}")));
-                scope.spawn(move || play(program, &folder, at, is_apart, faults))
+                let (faults, directory) = (&faults, directory.join(format!("group-{at}")));
+                scope.spawn(move || execute(program, &directory, at, is_apart, faults))
             };
             let running: Vec<_> = (0..GROUPS.min(faults.len())).map(start).collect();
             let ended = running.into_iter().map(ScopedJoinHandle::join);
-            ended.flat_map(|end| end.unwrap_or_else(|_| vec!["it panicked".to_owned()])).collect()
+            ended
+                .flat_map(|end| end.unwrap_or_else(|_| vec!["a thread panicked".to_owned()]))
+                .collect()
         });
         println!("{name}: {} faults", faults.len());
         verdicts.findings(&format!("partitions: {name}"), &failures);
@@ -92,10 +96,10 @@ pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Ve
     Ok(())
 }
 
-/// Every way to part so many.
+/// Returns every fault for the given number of parties.
 fn faults(parties: usize) -> Vec<Fault> {
     let mut faults = Vec::new();
-    // Party 0 is on one side, so that no split comes twice.
+    // Party 0 is always on the same side, so that no split occurs twice.
     for others in 1_usize..1 << (parties - 1) {
         let side: Vec<usize> = (1..parties).filter(|at| others >> (at - 1) & 1 == 1).collect();
         let rest: Vec<usize> = (0..parties).filter(|at| !side.contains(at)).collect();
@@ -103,20 +107,20 @@ fn faults(parties: usize) -> Vec<Fault> {
         faults.push(Fault::Split(side));
     }
     for from in 0..parties {
-        faults.extend((0..parties).filter(|to| *to != from).map(|to| Fault::Deaf(from, to)));
+        faults.extend((0..parties).filter(|to| *to != from).map(|to| Fault::OneWay(from, to)));
     }
     faults
 }
 
-/// Plays every so many-th of the faults with a group; gives what was wrong.
-fn play(
+/// Runs one group's share of the faults and returns the failures.
+fn execute(
     program: &Program,
-    folder: &Path,
+    directory: &Path,
     number: usize,
     is_apart: bool,
     faults: &[Fault],
 ) -> Vec<String> {
-    let mut group = match Parted::start(program, folder, number, is_apart) {
+    let mut group = match PartitionGroup::start(program, directory, number, is_apart) {
         Ok(group) => group,
         Err(failure) => return vec![format!("group {number} does not start: {failure}")],
     };
@@ -132,19 +136,24 @@ fn play(
     failures
 }
 
-/// A group whose parties can be parted.
-struct Parted {
+/// A group whose parties can be partitioned.
+struct PartitionGroup {
     number: usize,
     servers: Vec<Node>,
-    /// None if the servers are their own.
+    /// The separate sentinels. Empty if the sentinels are embedded.
     sentinels: Vec<Node>,
     sentinel_port: u16,
-    /// Counts writes.
+    /// The number of probe writes so far.
     written: u64,
 }
 
-impl Parted {
-    fn start(program: &Program, folder: &Path, number: usize, is_apart: bool) -> Outcome<Parted> {
+impl PartitionGroup {
+    fn start(
+        program: &Program,
+        directory: &Path,
+        number: usize,
+        is_apart: bool,
+    ) -> Outcome<PartitionGroup> {
         let count = u16::try_from(SERVERS).unwrap_or(u16::MAX);
         let (port, sentinel_port) = (ports::free(count)?, ports::free(count)?);
         let (mut servers, mut sentinels) = (Vec::new(), Vec::new());
@@ -175,8 +184,8 @@ impl Parted {
                 settings.push(format!("sentinel-port {}", sentinel_port + offset));
                 settings.append(&mut watch(at));
             }
-            let folder = folder.join(format!("server-{at}"));
-            servers.push(Node::server(program, &folder, port + offset, &settings)?);
+            let directory = directory.join(format!("server-{at}"));
+            servers.push(Node::server(program, &directory, port + offset, &settings)?);
         }
         wait::until("both replicas", READY_MS, || {
             (servers[0].info("replication", "connected_slaves") == "2").then_some(())
@@ -186,25 +195,26 @@ impl Parted {
             let mut settings =
                 vec![format!("bind {own} 127.0.0.1"), format!("bind-source-addr {own}")];
             settings.append(&mut watch(at));
-            let folder = folder.join(format!("sentinel-{at}"));
-            sentinels.push(Node::sentinel(program, &folder, sentinel_port + offset, &settings)?);
+            let directory = directory.join(format!("sentinel-{at}"));
+            sentinels.push(Node::sentinel(program, &directory, sentinel_port + offset, &settings)?);
         }
-        let group = Parted { number, servers, sentinels, sentinel_port, written: 0 };
-        wait::until("sentinels that know each other", READY_MS, || {
+        let group = PartitionGroup { number, servers, sentinels, sentinel_port, written: 0 };
+        wait::until("sentinels to discover each other", READY_MS, || {
             let knows = |offset: u16| -> Outcome<bool> {
                 let mut wire = Wire::open(group.sentinel_port + offset, 1_000, None)?;
-                let told = wire.ok(&["SENTINEL", "MASTER", "mymaster"])?;
-                Ok(["num-slaves", "num-other-sentinels"].map(|name| told.field(name)) == ["2", "2"])
+                let reply = wire.ok(&["SENTINEL", "MASTER", "mymaster"])?;
+                Ok(["num-slaves", "num-other-sentinels"].map(|name| reply.field(name))
+                    == ["2", "2"])
             };
             (0..count).all(|offset| knows(offset).unwrap_or(false)).then_some(())
         })?;
         Ok(group)
     }
 
-    /// Does that to the group, and looks what becomes of it.
+    /// Injects a fault, repairs it, and checks the invariants.
     fn survives(&mut self, fault: &Fault) -> Outcome {
         let primary = self.agreed(READY_MS)?;
-        // Faults name the primary first.
+        // In a fault, party 0 is the current primary.
         let mut order: Vec<usize> = (0..2 * SERVERS).collect();
         order.swap(0, primary);
         self.set(fault, &order, true)?;
@@ -215,15 +225,15 @@ impl Parted {
             if clock::monotonic().since(start).0 > NOTICED_MS {
                 takers.extend(takes);
             }
-            wait::pause(LOOK_EVERY);
+            wait::pause(POLL_INTERVAL);
         }
         self.set(fault, &order, false)?;
         let healed = clock::monotonic();
         let agreed = self.agreed(AGREED_MAX_MS);
-        ensure(takers.len() <= 1, || format!("servers {takers:?} took writes at a time"))?;
+        ensure(takers.len() <= 1, || format!("servers {takers:?} accepted writes concurrently"))?;
         agreed?;
         let took = clock::monotonic().since(healed).0;
-        ensure(took <= AGREED_MAX_MS, || format!("agreed after {took} ms only"))
+        ensure(took <= AGREED_MAX_MS, || format!("convergence took {took} ms"))
     }
 
     fn set(&mut self, fault: &Fault, order: &[usize], begins: bool) -> Outcome {
@@ -243,7 +253,7 @@ impl Parted {
             return shell(&format!("nft flush chain ip parted g{number}"));
         }
         let pairs: Vec<(usize, usize)> = match fault {
-            Fault::Deaf(from, to) => vec![(*from, *to)],
+            Fault::OneWay(from, to) => vec![(*from, *to)],
             Fault::Split(side) | Fault::Pause(side) => {
                 let rest = (0..parties).filter(|at| !side.contains(at));
                 rest.flat_map(|a| side.iter().flat_map(move |&b| [(a, b), (b, a)])).collect()
@@ -256,7 +266,7 @@ impl Parted {
         Ok(())
     }
 
-    /// The servers that take a write at this moment.
+    /// Returns the servers that currently accept a write.
     fn take_writes(&mut self) -> Vec<usize> {
         self.written += 1;
         let key = format!("key:{}", self.written % 1_000);
@@ -268,7 +278,8 @@ impl Parted {
         found.filter(|(_, server)| takes(server).unwrap_or(false)).map(|(at, _)| at).collect()
     }
 
-    /// The server that all sentinels name and all others follow, once all hold the same.
+    /// Waits until all sentinels report the same primary and all servers replicate from it with the same data. Returns
+    /// its index.
     fn agreed(&self, limit_ms: u64) -> Outcome<usize> {
         let mut last = String::new();
         let found = wait::until("one primary and its data everywhere", limit_ms, || {
@@ -281,8 +292,8 @@ impl Parted {
         let mut named = BTreeSet::new();
         for offset in 0..u16::try_from(SERVERS).unwrap_or(u16::MAX) {
             let mut wire = Wire::open(self.sentinel_port + offset, 1_000, None)?;
-            let told = wire.ok(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"])?;
-            named.insert(told.items().get(1).map(Reading::text).unwrap_or_default());
+            let reply = wire.ok(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"])?;
+            named.insert(reply.items().get(1).map(ValueExt::text).unwrap_or_default());
         }
         let primary =
             self.servers.iter().position(|server| named.contains(&server.port.to_string()));
@@ -301,7 +312,7 @@ impl Parted {
     }
 }
 
-/// The address of a party.
+/// Returns the address of a party.
 fn address(group: usize, party: usize) -> String {
     format!("127.0.{}.{}", group + 1, party + 1)
 }
@@ -315,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_part_comes_once() {
+    fn every_partition_occurs_once() {
         let faults = faults(6);
         let splits: BTreeSet<Vec<usize>> = faults
             .iter()

@@ -1,103 +1,103 @@
-//! The program under test: Redoubt or stock Redis, started in the same ways.
+//! The program under test: Redoubt or Redis, behind a common interface.
 
 use crate::failure::{Outcome, ensure};
-use crate::setup::stock::Stock;
+use crate::setup::redis::Redis;
 use crate::{build, run, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Whose command line a program has.
+/// The command-line syntax of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `redoubt server CONF`, `redoubt sentinel CONF`, `redoubt up`.
     Redoubt,
     /// `redis-server CONF`, `redis-server CONF --sentinel`.
-    Stock,
+    Redis,
 }
 
-/// A program and how to call it.
+/// A server executable and how to run it.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// Whose command line it has.
+    /// The program's command-line syntax.
     pub kind: Kind,
     path: PathBuf,
-    stock: Option<Stock>,
-    /// A program that runs it, with its options.
+    redis: Option<Redis>,
+    /// A wrapper command and its options, or empty.
     under: Vec<String>,
 }
 
 impl Program {
-    /// Stock Redis, fetched if need be.
+    /// Returns Redis 7.0, fetching it if necessary.
     ///
     /// # Errors
-    /// When it cannot be fetched.
-    pub fn stock() -> Outcome<Program> {
-        let stock = Stock::find()?;
+    /// Returns an error if Redis cannot be fetched.
+    pub fn redis() -> Outcome<Program> {
+        let redis = Redis::find()?;
         Ok(Program {
-            kind: Kind::Stock,
-            path: stock.server(),
-            stock: Some(stock),
+            kind: Kind::Redis,
+            path: redis.server(),
+            redis: Some(redis),
             under: Vec::new(),
         })
     }
 
-    /// A program that does not start because the tool called `name` is not installed: tests that start it are skipped.
+    /// Returns a placeholder for the uninstalled tool `name`. Tests that start it are skipped.
     pub fn absent(name: &str) -> Program {
-        Program { kind: Kind::Stock, path: name.into(), stock: None, under: Vec::new() }
+        Program { kind: Kind::Redis, path: name.into(), redis: None, under: Vec::new() }
     }
 
-    /// Redoubt's release build, built if need be.
+    /// Returns the release build of Redoubt, building it if necessary.
     ///
     /// # Errors
-    /// When it does not build.
+    /// Returns an error if the build fails.
     pub fn redoubt() -> Outcome<Program> {
         run::loudly("cargo", &build::RELEASE)?;
         Program::at(Kind::Redoubt, &workspace::target().join("release/redoubt"))
     }
 
-    /// The program at `path`.
+    /// Returns the program at `path`.
     ///
     /// # Errors
-    /// When there is no file.
+    /// Returns an error if the file does not exist.
     pub fn at(kind: Kind, path: &Path) -> Outcome<Program> {
-        ensure(path.is_file(), || format!("{} is not there", path.display()))?;
-        Ok(Program { kind, path: std::path::absolute(path)?, stock: None, under: Vec::new() })
+        ensure(path.is_file(), || format!("{} does not exist", path.display()))?;
+        Ok(Program { kind, path: std::path::absolute(path)?, redis: None, under: Vec::new() })
     }
 
-    /// The program that `--program PATH --kind redoubt|stock` names; ours or stock without a path.
+    /// Returns the program selected by `--program PATH --kind redoubt|stock`. Without a path, it is built or fetched.
     ///
     /// # Errors
-    /// When it is not there, or the kind is unknown.
+    /// Returns an error if the program is unavailable or the kind is unknown.
     pub fn chosen(path: Option<&str>, kind: &str) -> Outcome<Program> {
         ensure(matches!(kind, "redoubt" | "stock"), || {
             format!("--kind {kind}: must be redoubt or stock")
         })?;
-        let kind = if kind == "stock" { Kind::Stock } else { Kind::Redoubt };
+        let kind = if kind == "stock" { Kind::Redis } else { Kind::Redoubt };
         match (path, kind) {
             (Some(path), kind) => Program::at(kind, Path::new(path)),
-            (None, Kind::Stock) => Program::stock(),
+            (None, Kind::Redis) => Program::redis(),
             (None, Kind::Redoubt) => Program::redoubt(),
         }
     }
 
-    /// The name a table shows.
+    /// Returns the label for tables and scratch directories.
     pub fn label(&self) -> &'static str {
-        match (self.kind, &self.stock) {
+        match (self.kind, &self.redis) {
             (Kind::Redoubt, _) => "redoubt",
-            (Kind::Stock, Some(_)) => "stock 7.0.15",
-            (Kind::Stock, None) => "other",
+            (Kind::Redis, Some(_)) => "stock 7.0.15",
+            (Kind::Redis, None) => "other",
         }
     }
 
-    /// The same, run by another program that takes it behind its own options.
-    pub fn under(&self, words: Vec<String>) -> Program {
-        Program { under: words, ..self.clone() }
+    /// Returns the same program, run through a wrapper command such as `chrt` or `valgrind`.
+    pub fn under(&self, arguments: Vec<String>) -> Program {
+        Program { under: arguments, ..self.clone() }
     }
 
-    /// The program alone.
+    /// Returns the command that runs the program without arguments.
     pub fn command(&self) -> Command {
-        let start = |first: &Path| match &self.stock {
-            Some(stock) => stock.command(first),
+        let start = |first: &Path| match &self.redis {
+            Some(redis) => redis.command(first),
             None => Command::new(first),
         };
         let Some((runner, options)) = self.under.split_first() else { return start(&self.path) };
@@ -106,7 +106,7 @@ impl Program {
         command
     }
 
-    /// A server with the settings of a file.
+    /// Returns the command that starts a server with a configuration file.
     pub fn server(&self, settings: &Path) -> Command {
         let mut command = self.command();
         if self.kind == Kind::Redoubt {
@@ -116,37 +116,37 @@ impl Program {
         command
     }
 
-    /// The load generator. `None` if it is not known where that is.
+    /// Returns the command for the benchmark tool, or `None` if it cannot be found.
     pub fn benchmark(&self) -> Option<Command> {
         self.tool("benchmark", "redis-benchmark")
     }
 
-    /// The client. `None` if it is not known where that is.
+    /// Returns the command for the CLI, or `None` if it cannot be found.
     pub fn client(&self) -> Option<Command> {
         self.tool("cli", "redis-cli")
     }
 
-    /// Redoubt's subcommand, or the program beside stock's server.
-    fn tool(&self, ours: &str, stocks: &str) -> Option<Command> {
+    /// Returns a subcommand of Redoubt, or a tool in the directory of the Redis server.
+    fn tool(&self, redoubt: &str, redis_name: &str) -> Option<Command> {
         if self.kind == Kind::Redoubt {
             let mut command = self.command();
-            command.arg(ours);
+            command.arg(redoubt);
             return Some(command);
         }
-        let path = self.path.with_file_name(stocks);
+        let path = self.path.with_file_name(redis_name);
         let there = path.is_file();
-        there.then(|| match &self.stock {
-            Some(stock) => stock.command(&path),
+        there.then(|| match &self.redis {
+            Some(redis) => redis.command(&path),
             None => Command::new(&path),
         })
     }
 
-    /// A sentinel of its own with the settings of a file, which it rewrites.
+    /// Returns the command that starts a standalone sentinel with a configuration file, which the sentinel rewrites.
     pub fn sentinel(&self, settings: &Path) -> Command {
         let mut command = self.command();
         match self.kind {
             Kind::Redoubt => command.arg("sentinel").arg(settings),
-            Kind::Stock => command.arg(settings).arg("--sentinel"),
+            Kind::Redis => command.arg(settings).arg("--sentinel"),
         };
         command
     }

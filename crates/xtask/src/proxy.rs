@@ -1,8 +1,7 @@
-//! A TCP proxy on loopback that can be frozen, cut and slowed: the faults a network has.
+//! A loopback TCP proxy that simulates network faults.
 //!
-//! `freeze` holds every byte, also those already received and the end of the stream, and keeps the
-//! connections; `cut` closes them and refuses new ones; `delay` lets every chunk wait. Two threads per
-//! connection.
+//! `freeze` keeps the connections open but holds back all data, including buffered bytes and the end of the stream.
+//! `cut` closes the connections and refuses new ones. `delay` delays every chunk. Each connection uses two threads.
 
 use crate::failure::Outcome;
 use crate::wait;
@@ -14,12 +13,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-/// How long a reader sleeps before it looks at the proxy's state again.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Bytes moved at once.
+/// The interval at which a reader polls the proxy's state.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The size of the copy buffer.
 const CHUNK: usize = 64 << 10;
 
-/// What the threads look at.
+/// The state that is shared with the proxy's threads.
 struct State {
     target: u16,
     frozen: AtomicBool,
@@ -32,16 +31,16 @@ struct State {
 
 /// A proxy; dropping it closes its connections.
 pub struct Proxy {
-    /// Where it listens.
+    /// The port that the proxy listens on.
     pub port: u16,
     state: Arc<State>,
 }
 
 impl Proxy {
-    /// Listens on a port of the kernel's choice and connects to `target` for each who comes.
+    /// Listens on an ephemeral port and forwards each connection to the port `target`.
     ///
     /// # Errors
-    /// When it cannot listen.
+    /// Returns an error if the listener cannot be created.
     pub fn start(target: u16) -> Outcome<Proxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
@@ -59,7 +58,7 @@ impl Proxy {
         Ok(Proxy { port, state })
     }
 
-    /// Holds every byte, or lets them go again.
+    /// Suspends or resumes forwarding.
     pub fn freeze(&self, frozen: bool) {
         self.state.frozen.store(frozen, SeqCst);
     }
@@ -72,12 +71,12 @@ impl Proxy {
         }
     }
 
-    /// Lets every chunk wait for so many milliseconds.
+    /// Delays every chunk by `ms` milliseconds.
     pub fn delay(&self, ms: u64) {
         self.state.delay_ms.store(ms, SeqCst);
     }
 
-    /// Connections that were let through so far.
+    /// Returns the number of connections that have been forwarded.
     pub fn accepted(&self) -> u64 {
         self.state.accepted.load(SeqCst)
     }
@@ -87,7 +86,7 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.state.closed.store(true, SeqCst);
         self.state.shut();
-        // Wakes the listener, which then sees that it is closed.
+        // Wake the listener thread so that it exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }
@@ -99,10 +98,10 @@ impl State {
         }
     }
 
-    /// Waits while frozen. False when the connection is to end.
+    /// Waits while the proxy is frozen. Returns false if the connection must be closed.
     fn passable(&self) -> bool {
         while self.frozen.load(SeqCst) && !self.ends() {
-            wait::pause(LOOK_EVERY);
+            wait::pause(POLL_INTERVAL);
         }
         !self.ends()
     }
@@ -130,7 +129,7 @@ fn connect(near: TcpStream, state: &Arc<State>) -> Outcome {
     let far = TcpStream::connect((Ipv4Addr::LOCALHOST, state.target))?;
     for stream in [&near, &far] {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(LOOK_EVERY))?;
+        stream.set_read_timeout(Some(POLL_INTERVAL))?;
         state.streams.lock().push(stream.try_clone()?);
     }
     for (from, to) in [(near.try_clone()?, far.try_clone()?), (far, near)] {
@@ -154,7 +153,7 @@ fn pump(mut from: TcpStream, mut to: TcpStream, state: &State) {
         if delay_ms > 0 {
             wait::pause(Duration::from_millis(delay_ms));
         }
-        // Bytes that arrived before the freeze wait for its end as well.
+        // The freeze also applies to bytes that were read before it.
         if !state.passable() || length == 0 || to.write_all(&chunk[..length]).is_err() {
             break;
         }

@@ -9,7 +9,7 @@ mod conda;
 pub mod kubernetes;
 pub mod peers;
 pub mod promtool;
-pub mod stock;
+pub mod redis;
 pub mod stores;
 pub mod valgrind;
 pub mod workers;
@@ -21,10 +21,10 @@ use base::lock::{Mutex, Rank};
 use std::collections::BTreeMap;
 use std::fs::File;
 
-/// What was not to be had. Without a network each try takes long, so there is one.
-static LACKING: Mutex<BTreeMap<&str, Failure>> = Mutex::new(Rank::Leaf, BTreeMap::new());
+/// Failed installations by name. Each is attempted only once, because an attempt without a network is slow.
+static FAILED: Mutex<BTreeMap<&str, Failure>> = Mutex::new(Rank::Leaf, BTreeMap::new());
 
-/// Fetches everything.
+/// Fetches all test dependencies.
 pub fn everything(verdicts: &mut Verdicts) {
     for peer in peers::Peer::ALL {
         verdicts.outcome(&format!("setup: {}", peer.name()), peer.program().map(drop));
@@ -46,7 +46,7 @@ pub fn everything(verdicts: &mut Verdicts) {
 /// Installs `nft` and `ip`, which partition networks, unless they are present.
 ///
 /// # Errors
-/// When they cannot be installed.
+/// Returns an error if the packages cannot be installed.
 pub fn nftables() -> Outcome {
     if run::exists("nft") && run::exists("ip") {
         return Ok(());
@@ -54,12 +54,12 @@ pub fn nftables() -> Outcome {
     apt_install(&["iproute2", "nftables"])
 }
 
-/// Runs `prepare` for what is called `name`, unless that has failed before.
+/// Runs `prepare` for the dependency `name`, unless it has failed before.
 fn once(name: &'static str, prepare: impl FnOnce() -> Outcome) -> Outcome {
-    let known = LACKING.lock().get(name).cloned();
+    let known = FAILED.lock().get(name).cloned();
     let outcome = known.map_or_else(prepare, Err);
     if let Err(failure) = &outcome {
-        LACKING.lock().insert(name, failure.clone());
+        FAILED.lock().insert(name, failure.clone());
     }
     outcome
 }
@@ -67,17 +67,17 @@ fn once(name: &'static str, prepare: impl FnOnce() -> Outcome) -> Outcome {
 /// Locks the installation called `name` against other threads and processes until the result is dropped.
 ///
 /// # Errors
-/// When the lock file cannot be created.
+/// Returns an error if the lock file cannot be created.
 fn lock(name: &str) -> Outcome<File> {
     let file = File::create(workspace::target().join(format!("setup-{name}.lock")))?;
     file.lock()?;
     Ok(file)
 }
 
-/// Installs Debian packages, which needs to be root.
+/// Installs Debian packages, which requires root.
 ///
 /// # Errors
-/// When apt-get is missing or refuses: the machine then lacks them.
+/// Returns an error if apt-get is missing or fails. Tests that need the packages are skipped.
 pub fn apt_install(packages: &[&str]) -> Outcome {
     println!("  installing {}", packages.join(" "));
     let mut arguments = vec!["install", "-y", "-qq", "--no-install-recommends"];

@@ -1,23 +1,23 @@
-//! Clusters that tasks start: three shards of a primary and a replica each, or one server that has all slots.
+//! Test clusters: three shards with one primary and one replica each, or a single node that owns all slots.
 
 use crate::failure::Outcome;
 use crate::node::Node;
 use crate::program::Program;
-use crate::{papers, wait};
+use crate::{certificates, wait};
 use std::path::Path;
 
-/// Primaries; as many replicas, one each, follow them in the list of nodes.
+/// The number of shards. In the list of nodes, the primaries come first and their replicas follow.
 pub const SHARDS: usize = 3;
 const NODES: u16 = 6;
-/// The slots of each primary, and a hash tag of one of them.
+/// The slot range of each primary, and a hash tag that maps to it.
 pub const SLOTS: [(&str, &str, &str); SHARDS] =
     [("0", "5460", "b"), ("5461", "10922", "c"), ("10923", "16383", "a")];
-/// How long a cluster may take to form, or to replace a primary.
+/// The timeout for a cluster to form or to fail over.
 pub const LIMIT_MS: u64 = 30_000;
-/// The node timeout of all.
+/// The `cluster-node-timeout` of all nodes.
 pub const NODE_TIMEOUT_MS: u64 = 2_000;
 
-/// What makes a server a node of a cluster, with its bus at that port.
+/// Returns the settings of a cluster node with the bus port `bus`.
 pub fn settings(bus: u16) -> [String; 3] {
     [
         "cluster-enabled yes".to_owned(),
@@ -26,17 +26,17 @@ pub fn settings(bus: u16) -> [String; 3] {
     ]
 }
 
-/// Six nodes as a cluster of three shards.
+/// Starts six nodes as a cluster of three shards.
 ///
 /// # Errors
-/// When a server does not start, or they do not find each other.
+/// Returns an error if a server fails to start or the cluster does not form.
 pub fn start(
-    folder: &Path,
+    directory: &Path,
     programs: [&Program; 2 * SHARDS],
     is_encrypted: bool,
 ) -> Outcome<Vec<Node>> {
     if is_encrypted {
-        papers::certify(folder)?;
+        certificates::certify(directory)?;
     }
     let first = ports::free(3 * NODES)?;
     let (bus, tls) = (first + NODES, first + 2 * NODES);
@@ -45,55 +45,56 @@ pub fn start(
         let mut settings = settings(bus + at).to_vec();
         settings.push("enable-debug-command yes".to_owned());
         if is_encrypted {
-            settings.extend(papers::settings(folder, tls + at));
+            settings.extend(certificates::settings(directory, tls + at));
             settings.extend(["tls-cluster yes".to_owned(), "tls-replication yes".to_owned()]);
         }
-        let folder = folder.join(first.to_string()).join(at.to_string());
-        nodes.push(Node::server(program, &folder, first + at, &settings)?);
+        let directory = directory.join(first.to_string()).join(at.to_string());
+        nodes.push(Node::server(program, &directory, first + at, &settings)?);
     }
     for (node, (place, (from, to, _))) in nodes.iter().zip((1..).zip(SLOTS)) {
-        node.ask(&["CLUSTER", "ADDSLOTSRANGE", from, to])?;
-        node.ask(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{place}")])?;
+        node.query(&["CLUSTER", "ADDSLOTSRANGE", from, to])?;
+        node.query(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{place}")])?;
     }
     let (port, bus) = (if is_encrypted { tls } else { first }.to_string(), bus.to_string());
     // A node abandons a handshake after the node timeout, which a busy host can exceed. MEET has no effect during one.
-    let id = nodes[0].ask(&["CLUSTER", "MYID"])?;
+    let id = nodes[0].query(&["CLUSTER", "MYID"])?;
     let mut waiting: Vec<&Node> = nodes[1..].iter().collect();
     wait::until("completed handshakes", LIMIT_MS, || {
-        waiting.retain(|node| !node.ask(&["CLUSTER", "NODES"]).is_ok_and(|all| all.contains(&id)));
+        waiting
+            .retain(|node| !node.query(&["CLUSTER", "NODES"]).is_ok_and(|all| all.contains(&id)));
         for node in &waiting {
-            node.ask(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).ok()?;
+            node.query(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).ok()?;
         }
         waiting.is_empty().then_some(())
     })?;
     serve_everything(&nodes)?;
     for (at, replica) in nodes[SHARDS..].iter().enumerate() {
-        let primary = nodes[at].ask(&["CLUSTER", "MYID"])?;
-        replica.ask(&["CLUSTER", "REPLICATE", &primary])?;
+        let primary = nodes[at].query(&["CLUSTER", "MYID"])?;
+        replica.query(&["CLUSTER", "REPLICATE", &primary])?;
         replica.linked()?;
     }
     serve_everything(&nodes)?;
     Ok(nodes)
 }
 
-/// Gives a node all slots, and waits until it serves them.
+/// Assigns all slots to a node and waits until it serves them.
 ///
 /// # Errors
-/// When it does not.
+/// Returns an error if the cluster is not up in time.
 pub fn own_everything(node: &Node) -> Outcome {
-    node.ask(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])?;
+    node.query(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])?;
     serve_everything(std::slice::from_ref(node))
 }
 
-/// Waits until every node knows all others and finds the cluster up.
+/// Waits until every node lists all others and reports the cluster as up.
 ///
 /// # Errors
-/// When that does not come about.
+/// Returns an error on timeout.
 pub fn serve_everything(nodes: &[Node]) -> Outcome {
     let known = format!("cluster_known_nodes:{}\r\n", nodes.len());
     let is_up = |node: &Node| {
-        let info = node.ask(&["CLUSTER", "INFO"]).unwrap_or_default();
+        let info = node.query(&["CLUSTER", "INFO"]).unwrap_or_default();
         info.contains("cluster_state:ok\r\n") && info.contains(&known)
     };
-    wait::until("a whole cluster", LIMIT_MS, || nodes.iter().all(is_up).then_some(()))
+    wait::until("a healthy cluster", LIMIT_MS, || nodes.iter().all(is_up).then_some(()))
 }

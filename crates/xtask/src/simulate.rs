@@ -14,7 +14,7 @@ const CLUSTERS_PER_PROCESS: u64 = 250;
 /// Runs the task.
 ///
 /// # Errors
-/// When an invariant is violated or a broken rule goes undetected.
+/// Returns an error if an invariant is violated or a broken rule goes undetected.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let failovers = arguments.number("--failovers", FAILOVERS_PER_PROCESS)?;
     let clusters = arguments.number("--clusters", 2 * CLUSTERS_PER_PROCESS)?;

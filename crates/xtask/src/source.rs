@@ -1,20 +1,20 @@
-//! Rust source as the checks see it: comments and literals blanked out, functions found by braces.
+//! Scans Rust source for the tidy checks: masks comments and literals, and finds functions by their braces.
 //!
-//! A scanner, not a parser: it knows strings (plain, raw, byte), characters against lifetimes, and
-//! nested comments. Newlines stay, so that a line of the mask is a line of the file.
+//! This is a scanner, not a parser. It handles plain, raw and byte strings, character literals as opposed to lifetimes,
+//! and nested comments. Newlines are preserved, so the mask has the same line numbers as the file.
 
-/// A function's place in a file.
+/// The location of a function in a file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Function {
-    /// Its name.
+    /// The function's name.
     pub name: String,
-    /// The line of `fn`, from 1.
+    /// The 1-based line number of `fn`.
     pub line: usize,
-    /// Lines from `fn` to its closing brace.
+    /// The number of lines from `fn` to the closing brace.
     pub length: usize,
 }
 
-/// `text` with every comment and every literal's content replaced by blanks.
+/// Returns `text` with every comment and literal replaced by spaces.
 pub fn mask(text: &str) -> String {
     let input: Vec<char> = text.chars().collect();
     let mut output = String::with_capacity(text.len());
@@ -32,7 +32,7 @@ pub fn mask(text: &str) -> String {
     output
 }
 
-/// The end of the comment or literal that begins at `at`, or `at` if none does.
+/// Returns the end of the comment or literal that starts at `at`, or `at` if there is none.
 fn skip(input: &[char], at: usize) -> usize {
     let next = input.get(at + 1).copied();
     match input[at] {
@@ -80,7 +80,7 @@ fn continues_word(input: &[char], at: usize) -> bool {
     at > 0 && (input[at - 1].is_alphanumeric() || input[at - 1] == '_')
 }
 
-/// True for the `r` of `br` and `cr`.
+/// Returns whether `at` is the `r` of a `br` or `cr` prefix.
 fn raw_prefix(input: &[char], at: usize) -> bool {
     at > 0 && matches!(input[at - 1], 'b' | 'c') && !continues_word(input, at - 1)
 }
@@ -115,7 +115,7 @@ fn character(input: &[char], at: usize) -> usize {
     }
 }
 
-/// The functions with a body in `masked`, nested ones too.
+/// Returns the functions with a body in `masked`, including nested ones.
 pub fn functions(masked: &str) -> Vec<Function> {
     let bytes = masked.as_bytes();
     let mut found = Vec::new();
@@ -138,7 +138,7 @@ pub fn functions(masked: &str) -> Vec<Function> {
     found
 }
 
-/// The byte after the closing brace of the first body from `start` on; none for a declaration.
+/// Returns the offset after the closing brace of the first body from `start`, or `None` for a declaration.
 fn body_end(bytes: &[u8], start: usize) -> Option<usize> {
     let mut nesting = 0_usize;
     for (offset, byte) in bytes[start..].iter().enumerate() {
@@ -174,7 +174,7 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
-/// The parts of `masked` that only tests compile, as byte ranges: what follows `#[cfg(test)]`.
+/// Returns the byte ranges of the `#[cfg(test)]` items in `masked`.
 pub fn test_parts(masked: &str) -> Vec<std::ops::Range<usize>> {
     let mut parts = Vec::new();
     let mut from = 0;
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_tests_compile_is_found() {
+    fn test_only_code_is_found() {
         let text = "fn a() {}\n#[cfg(test)]\nmod tests { fn b() {} }\nfn c() {}";
         let parts = test_parts(text);
         assert_eq!(parts.len(), 1);

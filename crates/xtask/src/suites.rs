@@ -8,7 +8,7 @@ use crate::jobs::Job;
 use crate::workspace;
 use std::env;
 
-/// Stands for the path of the release build in the arguments of a suite.
+/// The placeholder for the path of the release build in the arguments of a suite.
 const SERVER: &str = "SERVER";
 
 /// A named invocation of `cargo xtask`.
@@ -96,10 +96,10 @@ pub const LONG: &[Suite] = &[
 ];
 
 impl Suite {
-    /// The job that runs the suite.
+    /// Returns the job that runs the suite.
     ///
     /// # Errors
-    /// When the path of this executable is unknown.
+    /// Returns an error if the path of this executable is unknown.
     pub fn job(self) -> Outcome<Job> {
         let server = workspace::target().join("release/redoubt").display().to_string();
         let arguments = self.arguments.split(' ');

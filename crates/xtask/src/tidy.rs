@@ -1,10 +1,10 @@
-//! `cargo xtask tidy`: the rules of the tree that no compiler checks.
+//! `cargo xtask tidy`: checks the repository rules that the compiler does not.
 //!
-//! Arrows between crates (`layers.toml`), circles within them, lengths of files and functions, the paragraph at the head of
-//! every file, words that may not stay, settings that nobody reads, and rustfmt's opinion. Each check is one verdict with all of
-//! its findings, so that one run shows everything there is to do.
+//! It checks dependencies between crates (`layers.toml`), dependency cycles within crates, file and function lengths,
+//! file headers, banned words, unused settings and formatting. Each check reports all its findings, so one run shows
+//! everything that needs fixing.
 
-mod circles;
+mod cycles;
 mod dependencies;
 mod layers;
 mod length;
@@ -18,11 +18,11 @@ use crate::{build, run, source};
 use std::fs;
 use std::path::PathBuf;
 
-/// A file of ours, read once for all checks.
+/// A file of the repository, read once for all checks.
 pub struct File {
-    /// As a reader of the repository names it.
+    /// The path relative to the repository root.
     pub name: String,
-    /// Its bytes as text; files that are no text have none and are not checked.
+    /// The file's contents. Files that are not UTF-8 are not checked.
     pub text: String,
     /// For Rust files, the text without comments and literals.
     pub masked: Option<String>,
@@ -31,14 +31,14 @@ pub struct File {
 /// Runs every check.
 ///
 /// # Errors
-/// When the tree cannot be read. What the checks find is in the verdicts.
+/// Returns an error if the tree cannot be read. Findings are recorded in `verdicts`.
 pub fn check(verdicts: &mut Verdicts) -> Outcome {
     let files = read(&workspace::files()?)?;
     verdicts.findings("tidy: layers", &layers::check()?);
-    verdicts.findings("tidy: circles", &circles::check(&files));
+    verdicts.findings("tidy: dependency cycles", &cycles::check(&files));
     verdicts.findings("tidy: file length", &length::files(&files));
     verdicts.findings("tidy: function length", &length::functions(&files));
-    verdicts.findings("tidy: file heads", &words::heads(&files));
+    verdicts.findings("tidy: file headers", &words::heads(&files));
     verdicts.findings("tidy: words", &words::check(&files));
     verdicts.findings("tidy: unsafe", &words::unsafe_code(&files));
     verdicts.findings("tidy: settings", &settings::check(&files));
@@ -52,16 +52,16 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     Ok(())
 }
 
-/// Some installations of Rust come without rustfmt or clippy.
+/// Checks that a cargo subcommand is installed. Some Rust installations have no rustfmt or clippy.
 ///
 /// # Errors
-/// When `cargo NAME` is not installed.
+/// Returns an error if `cargo NAME` is not installed.
 pub fn component(name: &str) -> Outcome {
     run::quietly("cargo", &[name, "--version"])
         .map_err(|_| Failure::new(format!("`cargo {name}` is not installed")).missing())
 }
 
-/// Runs clippy over everything, warnings being errors.
+/// Runs clippy on all targets, with warnings as errors.
 pub fn lint(verdicts: &mut Verdicts) {
     let linted = component("clippy").and_then(|()| run::loudly("cargo", &build::CLIPPY));
     verdicts.outcome("cargo clippy", linted);

@@ -1,30 +1,30 @@
-//! Three servers with their sentinels, which can be stopped and killed one by one.
+//! Three servers with their sentinels, which can be suspended and killed individually.
 //!
-//! Redoubt's servers are their own sentinels, as with `redoubt up`; stock's sentinels are programs beside them, which meet
-//! the same fate.
+//! Redoubt servers have embedded sentinels, as with `redoubt up`. Redis sentinels are separate processes that receive
+//! the same signals as their servers.
 
 use crate::failure::{During, Outcome};
 use crate::node::Node;
 use crate::program::{Kind, Program};
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 
-/// How many nodes there are.
+/// The number of nodes.
 const NODES: u16 = 3;
-/// How long the group may take to know itself.
+/// The timeout for the members of the group to discover each other.
 const READY_MS: u64 = 45_000;
-/// How long an election may take.
+/// The timeout for a failover.
 const MOVE_MS: u64 = 30_000;
 
-/// How the group is set.
+/// The configuration of the group.
 pub struct Options {
-    /// Milliseconds without an answer until a node counts as down.
+    /// The sentinels' `down-after-milliseconds`.
     pub down_after_ms: u64,
-    /// More settings of each server.
+    /// Additional settings for each server.
     pub settings: [&'static [&'static str]; NODES as usize],
-    /// What is done at the first server before the others come.
+    /// Runs on the first server before the others start.
     pub prepare: fn(&mut Wire) -> Outcome,
 }
 
@@ -34,22 +34,22 @@ impl Default for Options {
     }
 }
 
-/// The group. The first server is the primary at its start.
+/// A running group. The first server is the initial primary.
 pub struct Trio {
-    /// The first server's port; the others follow.
+    /// The first of the servers' consecutive ports.
     pub port: u16,
-    /// The first sentinel's port; the others follow.
+    /// The first of the sentinels' consecutive ports.
     pub sentinel_port: u16,
     servers: Vec<Node>,
     sentinels: Vec<Node>,
 }
 
 impl Trio {
-    /// Starts a group in `folder`, and waits until its sentinels know all of it.
+    /// Starts a group in `directory` and waits until its sentinels have discovered all members.
     ///
     /// # Errors
-    /// When it does not come about.
-    pub fn start(program: &Program, folder: &Path, options: &Options) -> Outcome<Trio> {
+    /// Returns an error if the group does not become ready in time.
+    pub fn start(program: &Program, directory: &Path, options: &Options) -> Outcome<Trio> {
         let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
         let watch = [
             format!("sentinel monitor mymaster 127.0.0.1 {port} 2"),
@@ -57,7 +57,7 @@ impl Trio {
         ];
         let mut trio = Trio { port, sentinel_port, servers: Vec::new(), sentinels: Vec::new() };
         for (at, more) in (0..NODES).zip(options.settings) {
-            let folder = folder.join(format!("node-{at}"));
+            let directory = directory.join(format!("node-{at}"));
             let mut settings: Vec<String> = more.iter().map(ToString::to_string).collect();
             if at > 0 {
                 settings.push(format!("replicaof 127.0.0.1 {port}"));
@@ -66,55 +66,60 @@ impl Trio {
                 settings.push(format!("sentinel-port {}", sentinel_port + at));
                 settings.extend_from_slice(&watch);
             }
-            trio.servers.push(Node::server(program, &folder, port + at, &settings)?);
+            trio.servers.push(Node::server(program, &directory, port + at, &settings)?);
             if at == 0 {
                 (options.prepare)(&mut trio.wire(0)?)?;
             }
         }
-        if program.kind == Kind::Stock {
-            // Their first look at a primary is to find its replicas: the next one comes after ten seconds.
+        if program.kind == Kind::Redis {
+            // Both replicas must be in a sentinel's first INFO from the primary, because the next one comes 10 s later.
             wait::until("both replicas", READY_MS, || {
                 let known = trio.servers[0].info("replication", "connected_slaves");
                 (known == "2").then_some(())
             })?;
             for at in 0..NODES {
-                let folder = folder.join(format!("sentinel-{at}"));
-                trio.sentinels.push(Node::sentinel(program, &folder, sentinel_port + at, &watch)?);
+                let directory = directory.join(format!("sentinel-{at}"));
+                trio.sentinels.push(Node::sentinel(
+                    program,
+                    &directory,
+                    sentinel_port + at,
+                    &watch,
+                )?);
             }
         }
         for at in 0..NODES {
             let in_order = || trio.knows_all(at).then_some(());
-            wait::until("a sentinel that knows the group", READY_MS, in_order)
-                .during(|| format!("see {}", folder.display()))?;
+            wait::until("a sentinel to discover the group", READY_MS, in_order)
+                .during(|| format!("see {}", directory.display()))?;
         }
         Ok(trio)
     }
 
-    /// A connection to server `at`.
+    /// Connects to server `at`.
     ///
     /// # Errors
-    /// When it does not listen.
+    /// Returns an error if the connection fails.
     pub fn wire(&self, at: u16) -> Outcome<Wire> {
         Wire::open(self.port + at, 5_000, None)
     }
 
-    /// The logs of the sentinels.
+    /// Returns the log files of the sentinels.
     pub fn logs(&self) -> Vec<PathBuf> {
         let sentinels = if self.sentinels.is_empty() { &self.servers } else { &self.sentinels };
         sentinels.iter().map(Node::log).collect()
     }
 
     fn knows_all(&self, at: u16) -> bool {
-        let asked = || -> Outcome<bool> {
+        let queried = || -> Outcome<bool> {
             let mut wire = Wire::open(self.sentinel_port + at, 1_000, None)?;
             let group = wire.ok(&["SENTINEL", "MASTER", "mymaster"])?;
             let fields = ["num-slaves", "num-other-sentinels", "flags"];
             Ok(fields.map(|name| group.field(name)) == ["2", "2", "master"])
         };
-        asked().unwrap_or(false)
+        queried().unwrap_or(false)
     }
 
-    /// Stops a node (`STOP`), or lets it go on.
+    /// Sends a signal such as SIGSTOP or SIGCONT to the processes of a node.
     pub fn signal(&mut self, at: u16, signal: Signal) {
         let at = usize::from(at);
         for node in [self.servers.get_mut(at), self.sentinels.get_mut(at)].into_iter().flatten() {
@@ -122,7 +127,7 @@ impl Trio {
         }
     }
 
-    /// Kills a node with -9.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, at: u16) {
         let at = usize::from(at);
         for node in [self.servers.get_mut(at), self.sentinels.get_mut(at)].into_iter().flatten() {
@@ -130,10 +135,10 @@ impl Trio {
         }
     }
 
-    /// Starts a killed node again.
+    /// Restarts a killed node.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Returns an error if the process cannot be started.
     pub fn restart(&mut self, at: u16) -> Outcome {
         let at = usize::from(at);
         for node in [self.servers.get_mut(at), self.sentinels.get_mut(at)].into_iter().flatten() {
@@ -142,10 +147,10 @@ impl Trio {
         Ok(())
     }
 
-    /// The port of another primary than the first server, once the second node's sentinel names one that is.
+    /// Waits until the second node's sentinel reports a promoted server other than the first, and returns its port.
     ///
     /// # Errors
-    /// When nobody is elected.
+    /// Returns an error if no replica is promoted in time.
     pub fn successor(&self) -> Outcome<u16> {
         wait::until("another primary", MOVE_MS, || {
             let mut wire = Wire::open(self.sentinel_port + 1, 1_000, None).ok()?;
@@ -157,19 +162,20 @@ impl Trio {
         })
     }
 
-    /// How many keys each server holds, once there is one primary that the others follow and all hold as many.
+    /// Waits until there is one primary, all links are up and all servers have the same number of keys. Returns that
+    /// number.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// Returns an error on timeout.
     pub fn keys(&self) -> Outcome<usize> {
-        let look = |at: u16| -> Outcome<(usize, String)> {
+        let probe = |at: u16| -> Outcome<(usize, String)> {
             let mut wire = Wire::open(self.port + at, 1_000, None)?;
             let keys = wire.ok(&["DBSIZE"])?.text().parse()?;
             Ok((keys, wire.info("replication", "master_link_status")?))
         };
-        wait::until("three servers that hold the same", READY_MS, || {
-            let all = (0..NODES).map(look).collect::<Outcome<Vec<_>>>().ok()?;
-            // A primary has no link.
+        wait::until("three servers with the same key count", READY_MS, || {
+            let all = (0..NODES).map(probe).collect::<Outcome<Vec<_>>>().ok()?;
+            // A primary has no `master_link_status`.
             let primaries = all.iter().filter(|(_, link)| link.is_empty()).count();
             let keys = all[0].0;
             let is_settled =

@@ -1,4 +1,4 @@
-//! What passed, what failed and what was skipped, printed as it comes and counted at the end.
+//! Prints passed, failed and skipped checks as they complete, and a summary at the end.
 
 use crate::failure::{Failure, Outcome, ensure};
 use base::clock;
@@ -45,7 +45,7 @@ impl fmt::Display for Counts {
     }
 }
 
-/// The counts so far and the names of what did not pass.
+/// The counts so far, and the names of the failed and skipped checks.
 #[derive(Default)]
 pub struct Verdicts {
     counts: Counts,
@@ -56,7 +56,7 @@ pub struct Verdicts {
 }
 
 impl Verdicts {
-    /// Notes that `name` came to `outcome`: it passed, it failed, or this machine lacks what it needs.
+    /// Records the check `name` as passed, failed, or skipped because of a missing prerequisite.
     pub fn outcome(&mut self, name: &str, outcome: Outcome) {
         match outcome {
             Ok(()) => {
@@ -79,7 +79,7 @@ impl Verdicts {
         }
     }
 
-    /// Notes a check that passes when it found nothing.
+    /// Records a check that passes if it has no findings.
     pub fn findings(&mut self, name: &str, findings: &[String]) {
         for finding in findings {
             println!("  {finding}");
@@ -101,7 +101,7 @@ impl Verdicts {
         }
     }
 
-    /// Runs `step` and says how long it took.
+    /// Runs `step` and prints its duration.
     pub fn step(&mut self, name: &str, step: impl FnOnce(&mut Verdicts) -> Outcome) {
         println!("--- {name}");
         let start = clock::monotonic();
@@ -113,10 +113,10 @@ impl Verdicts {
         self.steps.push((name.to_owned(), seconds));
     }
 
-    /// Prints the time of each step, what was skipped and what failed, then the counts alone on the last line.
+    /// Prints the duration of each step, the skipped and failed checks, and the counts on the last line.
     ///
     /// # Errors
-    /// When something failed.
+    /// Returns an error if any check failed.
     pub fn finish(self) -> Outcome {
         if !self.steps.is_empty() {
             let total = ("total".to_owned(), self.steps.iter().map(|(_, seconds)| seconds).sum());
@@ -134,7 +134,7 @@ impl Verdicts {
         if self.failed.is_empty() { Ok(()) } else { Err(Failure::new("")) }
     }
 
-    /// The counts so far.
+    /// Returns the counts so far.
     pub fn counts(&self) -> Counts {
         self.counts
     }
@@ -146,11 +146,11 @@ mod tests {
     use crate::failure::During;
 
     #[test]
-    fn what_the_machine_lacks_is_skipped_and_fails_nothing() {
+    fn a_missing_prerequisite_counts_as_skipped() {
         let mut verdicts = Verdicts::default();
         verdicts.outcome("one", Ok(()));
-        let lacking: Outcome = Err(Failure::new("no network").missing());
-        verdicts.outcome("two", lacking.during(|| "fetch".to_owned()));
+        let missing: Outcome = Err(Failure::new("no network").missing());
+        verdicts.outcome("two", missing.during(|| "fetch".to_owned()));
         assert_eq!(verdicts.counts().to_string(), "1 passed, 0 failed, 1 skipped");
         verdicts.counted("three", Counts { passed: 4, failed: 2, skipped: 0 });
         assert_eq!(verdicts.counts().to_string(), "5 passed, 2 failed, 1 skipped");

@@ -1,53 +1,53 @@
-//! Waiting for something another process does: look, pause, look again, give up at a limit.
+//! Polls for a condition in another process, with a timeout.
 //!
-//! This is the only place of the tasks that sleeps. A pause is never taken for proof: what is waited
-//! for is looked at.
+//! This is the only module of xtask that sleeps. Tasks never assume that a condition holds after a pause; they check
+//! it.
 
 use crate::failure::{Failure, Outcome};
 use base::clock;
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Between two looks when the time is measured.
-const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(2);
+/// The default polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The polling interval when the elapsed time is measured.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Looks until `look` finds something, for at most `limit_ms`.
+/// Polls `probe` until it returns a value, for at most `limit_ms`.
 ///
 /// # Errors
-/// That `what` did not come about in time.
-pub fn until<T>(what: &str, limit_ms: u64, look: impl FnMut() -> Option<T>) -> Outcome<T> {
-    look_every(LOOK_EVERY, what, limit_ms, look)
+/// Returns an error that names `what` on timeout.
+pub fn until<T>(what: &str, limit_ms: u64, probe: impl FnMut() -> Option<T>) -> Outcome<T> {
+    poll_every(POLL_INTERVAL, what, limit_ms, probe)
 }
 
-/// As [`until`], looking so often that the time it took can be told.
+/// Like [`until`], with a short polling interval for measuring the elapsed time.
 ///
 /// # Errors
-/// That `what` did not come about in time.
-pub fn closely<T>(what: &str, limit_ms: u64, look: impl FnMut() -> Option<T>) -> Outcome<T> {
-    look_every(LOOK_CLOSELY_EVERY, what, limit_ms, look)
+/// Returns an error that names `what` on timeout.
+pub fn closely<T>(what: &str, limit_ms: u64, probe: impl FnMut() -> Option<T>) -> Outcome<T> {
+    poll_every(FAST_POLL_INTERVAL, what, limit_ms, probe)
 }
 
-fn look_every<T>(
+fn poll_every<T>(
     step: Duration,
     what: &str,
     limit_ms: u64,
-    mut look: impl FnMut() -> Option<T>,
+    mut probe: impl FnMut() -> Option<T>,
 ) -> Outcome<T> {
     let start = clock::monotonic();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = probe() {
             return Ok(found);
         }
         if clock::monotonic().since(start).0 > limit_ms {
-            return Err(Failure::new(format!("waited {limit_ms} ms in vain: {what}")));
+            return Err(Failure::new(format!("timed out after {limit_ms} ms waiting for {what}")));
         }
         pause(step);
     }
 }
 
-/// Lets `span` pass: pacing of a load or of a fault, not a way to wait for somebody.
+/// Sleeps for `span`. Use this to pace a load or a fault, not to wait for a condition.
 pub fn pause(span: Duration) {
     thread::sleep(span);
 }

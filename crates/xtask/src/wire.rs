@@ -1,4 +1,4 @@
-//! Asking servers and sentinels on loopback, in the words that the tasks need.
+//! A blocking client for servers and sentinels on loopback, with helpers for the tasks.
 
 use crate::failure::{Failure, Outcome};
 use resp::Value;
@@ -11,17 +11,17 @@ pub struct Wire {
     client: Client,
 }
 
-/// Replies read as text.
-pub trait Reading {
-    /// The text of a status, a bulk string or an integer; empty for anything else.
+/// Convenience accessors for replies.
+pub trait ValueExt {
+    /// Returns the text of a status, bulk string or integer, and an empty string for other types.
     fn text(&self) -> String;
-    /// The items of an array; none for anything else.
+    /// Returns the elements of an array, and an empty slice for other types.
     fn items(&self) -> &[Value];
-    /// The value after the item `name` in an array of names and values.
+    /// Returns the value after `name` in an array of names and values.
     fn field(&self, name: &str) -> String;
 }
 
-impl Reading for Value {
+impl ValueExt for Value {
     fn text(&self) -> String {
         match self {
             Value::Integer(number) => number.to_string(),
@@ -39,7 +39,7 @@ impl Reading for Value {
     }
 }
 
-/// A reply as a person reads it.
+/// Formats a reply for display.
 pub fn shown(value: &Value) -> String {
     let list = |items: &[Value]| items.iter().map(shown).collect::<Vec<_>>().join(", ");
     match value.plain() {
@@ -56,18 +56,18 @@ pub fn shown(value: &Value) -> String {
 }
 
 impl Wire {
-    /// Connects to `port` and authenticates, if there is a password; every wait ends after `limit_ms`.
+    /// Connects to `port` and authenticates if a password is given. `limit_ms` is the timeout of each operation.
     ///
     /// # Errors
-    /// When nobody listens there or the password is refused.
+    /// Returns an error if the connection fails or the password is rejected.
     pub fn open(port: u16, limit_ms: u64, password: Option<&str>) -> Outcome<Wire> {
         Wire::open_over(port, limit_ms, password, None)
     }
 
-    /// As [`Wire::open`], encrypted if there is a connector.
+    /// Like [`Wire::open`], over TLS if `tls` is set.
     ///
     /// # Errors
-    /// As [`Wire::open`].
+    /// See [`Wire::open`].
     pub fn open_over(
         port: u16,
         limit_ms: u64,
@@ -83,50 +83,50 @@ impl Wire {
         Ok(wire)
     }
 
-    /// Sends a command and reads its reply, errors of the server being replies too.
+    /// Sends a command and returns its reply, which may be an error reply.
     ///
     /// # Errors
-    /// When the connection broke or the reply is malformed.
-    pub fn call(&mut self, words: &[&str]) -> Outcome<Value> {
-        Ok(self.client.call(words)?)
+    /// Returns an error if the connection fails or the reply is malformed.
+    pub fn call(&mut self, arguments: &[&str]) -> Outcome<Value> {
+        Ok(self.client.call(arguments)?)
     }
 
     /// Sends a command whose reply is read later.
     ///
     /// # Errors
-    /// When the connection broke.
-    pub fn send(&mut self, words: &[&str]) -> Outcome {
-        self.client.send(words)?;
+    /// Returns an error if the connection fails.
+    pub fn send(&mut self, arguments: &[&str]) -> Outcome {
+        self.client.send(arguments)?;
         Ok(self.client.flush()?)
     }
 
-    /// The next reply.
+    /// Reads the next reply.
     ///
     /// # Errors
-    /// As [`Wire::call`].
+    /// See [`Wire::call`].
     pub fn receive(&mut self) -> Outcome<Value> {
         Ok(self.client.receive()?)
     }
 
-    /// As [`Wire::call`], but an error of the server is a failure.
+    /// Like [`Wire::call`], but treats an error reply as a failure.
     ///
     /// # Errors
-    /// As [`Wire::call`], and when the server answers with an error.
-    pub fn ok(&mut self, words: &[&str]) -> Outcome<Value> {
-        let value = self.call(words)?;
+    /// Returns an error if [`Wire::call`] fails or the reply is an error.
+    pub fn ok(&mut self, arguments: &[&str]) -> Outcome<Value> {
+        let value = self.call(arguments)?;
         match value.as_error() {
-            Some(text) => Err(Failure::new(format!("{}: {text}", words.join(" ")))),
+            Some(text) => Err(Failure::new(format!("{}: {text}", arguments.join(" ")))),
             None => Ok(value),
         }
     }
 
-    /// Sends many commands at once and reads all replies.
+    /// Pipelines commands and returns all replies.
     ///
     /// # Errors
-    /// As [`Wire::ok`], for the first command that failed.
+    /// Returns an error if the connection fails or any reply is an error.
     pub fn pipeline(&mut self, commands: &[Vec<String>]) -> Outcome<Vec<Value>> {
-        for words in commands {
-            self.client.send(words)?;
+        for arguments in commands {
+            self.client.send(arguments)?;
         }
         let replies: Vec<Value> =
             commands.iter().map(|_| self.client.receive()).collect::<Result<_, _>>()?;
@@ -136,34 +136,34 @@ impl Wire {
         }
     }
 
-    /// Sends many commands at once and reads all replies, errors of the server among them.
+    /// Pipelines commands and returns all replies, including error replies.
     ///
     /// # Errors
-    /// As [`Wire::call`].
+    /// See [`Wire::call`].
     pub fn replies<'a>(
         &mut self,
         commands: impl Iterator<Item = &'a Vec<Vec<u8>>>,
     ) -> Outcome<Vec<Value>> {
         let mut count = 0;
-        for words in commands {
-            self.client.send(words)?;
+        for arguments in commands {
+            self.client.send(arguments)?;
             count += 1;
         }
         Ok((0..count).map(|_| self.client.receive()).collect::<Result<_, _>>()?)
     }
 
-    /// As [`Wire::call`], with words of any bytes.
+    /// Like [`Wire::call`], with binary arguments.
     ///
     /// # Errors
-    /// As [`Wire::call`].
-    pub fn bytes(&mut self, words: &[Vec<u8>]) -> Outcome<Value> {
-        Ok(self.client.call(words)?)
+    /// See [`Wire::call`].
+    pub fn bytes(&mut self, arguments: &[Vec<u8>]) -> Outcome<Value> {
+        Ok(self.client.call(arguments)?)
     }
 
-    /// The field `name` of INFO's `section`; empty if it is not there.
+    /// Returns the field `name` of an INFO section, or an empty string if it is absent.
     ///
     /// # Errors
-    /// As [`Wire::ok`].
+    /// See [`Wire::ok`].
     pub fn info(&mut self, section: &str, name: &str) -> Outcome<String> {
         let text = self.ok(&["INFO", section])?.text();
         let mut fields = text.lines().filter_map(|line| line.split_once(':'));

@@ -26,7 +26,7 @@ const DOWN_AFTER_MS: u64 = 10_000;
 /// Runs the task from the command line.
 ///
 /// # Errors
-/// When an argument is invalid or a check fails.
+/// Returns an error if an argument is invalid or a check fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let switchovers = arguments.number("--switchovers", 20)?;
     let path = arguments.text("--program")?;
@@ -39,7 +39,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
 /// Runs the workers through `switchovers` switchovers and one `redoubt up --roll`, with one verdict per framework.
 ///
 /// # Errors
-/// When the group does not start or does not complete a role change.
+/// Returns an error if the group does not start or does not complete a role change.
 pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outcome {
     let scratch = workspace::scratch("workers")?;
     let directory = scratch.join("group");

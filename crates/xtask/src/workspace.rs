@@ -1,61 +1,61 @@
-//! Where the workspace's files are, and which of them are ours.
+//! Locates the workspace's directories and source files.
 
 use crate::failure::{During, Outcome};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-/// What holds what others wrote or what a build made.
+/// Directories with third-party or generated files.
 const FOREIGN: [&str; 6] = ["target", "node_modules", ".git", "__pycache__", "venv", "corpus"];
 
-/// What cargo puts into a folder of its own, so that backups leave it out.
+/// The marker file that cargo writes to a build directory to exclude it from backups.
 const BUILT: &str = "CACHEDIR.TAG";
 
-/// The root of the workspace: two above this crate.
+/// Returns the workspace root, two levels above this crate.
 pub fn root() -> PathBuf {
-    // Two clones may share a target folder, and so this program: cargo says whose it is at the moment.
+    // Two clones can share a target directory, and so this binary. The runtime variable identifies the current clone.
     let here = env::var_os("CARGO_MANIFEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
     let here = Path::new(&here);
     here.ancestors().nth(2).unwrap_or(here).to_path_buf()
 }
 
-/// The folder that cargo builds into, `target/` unless `CARGO_TARGET_DIR` or `build.target-dir` say
-/// otherwise: this program stands in it, in the folder of a profile.
+/// Returns cargo's target directory: `target/`, unless `CARGO_TARGET_DIR` or `build.target-dir` overrides it. It is
+/// derived from the path of this executable.
 pub fn target() -> PathBuf {
     let program = env::current_exe().unwrap_or_default();
-    let profile = program.ancestors().skip(1).find(|folder| !folder.ends_with("deps"));
+    let profile = program.ancestors().skip(1).find(|directory| !directory.ends_with("deps"));
     let target = profile.and_then(Path::parent).map(Path::to_path_buf);
     target.unwrap_or_else(|| root().join("target"))
 }
 
-/// A folder for what tests leave behind, made if need be.
+/// Creates an empty scratch directory for a test.
 ///
 /// # Errors
-/// When it cannot be made.
+/// Returns an error if the directory cannot be created.
 pub fn scratch(name: &str) -> Outcome<PathBuf> {
-    let folder = target().join("tmp").join(name);
-    if folder.exists() {
-        fs::remove_dir_all(&folder).during(|| format!("empty {}", folder.display()))?;
+    let directory = target().join("tmp").join(name);
+    if directory.exists() {
+        fs::remove_dir_all(&directory).during(|| format!("empty {}", directory.display()))?;
     }
-    fs::create_dir_all(&folder).during(|| format!("make {}", folder.display()))?;
-    Ok(folder)
+    fs::create_dir_all(&directory).during(|| format!("create {}", directory.display()))?;
+    Ok(directory)
 }
 
-/// Every file under the root that is ours, in a fixed order.
+/// Returns the sorted paths of all files in the workspace, except third-party and generated ones.
 ///
 /// # Errors
-/// When a folder cannot be read.
+/// Returns an error if a directory cannot be read.
 pub fn files() -> Outcome<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut folders = vec![root()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).during(|| format!("read {}", folder.display()))? {
+    let mut directories = vec![root()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).during(|| format!("read {}", directory.display()))? {
             let entry = entry?;
             let (kind, path) = (entry.file_type()?, entry.path());
             if is_foreign(&path) {
                 continue;
             }
             if kind.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else if kind.is_file() {
                 found.push(path);
             }
@@ -69,7 +69,7 @@ fn is_foreign(path: &Path) -> bool {
     FOREIGN.iter().any(|name| path.ends_with(name)) || path.join(BUILT).exists()
 }
 
-/// `path` as a reader of the repository names it.
+/// Returns `path` relative to the workspace root.
 pub fn name_of(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()
 }

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: redoubt-operator
-description: Keeps groups of Redoubt, which speaks the protocols of Redis, as their manifests want them.
+description: The Kubernetes operator for Redoubt, a highly available, Redis-compatible data store.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

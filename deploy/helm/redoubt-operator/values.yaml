@@ -1,7 +1,7 @@
-# The image of the operator and of the pods that it makes.
+# The image of the operator and of the pods that it creates.
 image:
   repository: redoubt
-  # The version of this chart unless you name another.
+  # Defaults to the appVersion of this chart.
   tag: ""
   pullPolicy: IfNotPresent
 # Also added to the pods of groups, so the secrets must exist in their namespaces too.
@@ -9,10 +9,10 @@ imagePullSecrets: []
 # The cluster's DNS domain. By default it is detected.
 clusterDomain: ""
 
-# One works; another takes over within seconds if it dies. Groups stay available without any.
+# One replica is the leader, and another takes over within seconds if it fails. Groups stay available without the operator.
 replicas: 2
 
-# Manifests of other operators that are served. Switch one off while its own operator runs.
+# Support for the CRDs of other operators. Disable an entry while the original operator is installed.
 compat:
   spotahome:
     enabled: true

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: redoubt
-description: A highly available group of Redoubt, which speaks the protocols of Redis. Needs the chart redoubt-operator.
+description: A highly available group of Redis-compatible Redoubt servers. Requires the redoubt-operator chart.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

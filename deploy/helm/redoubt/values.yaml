@@ -1,9 +1,9 @@
-# A group of one primary and its replicas. `redis` and `sentinel` take whatever a RedisFailover takes there: settings of
-# redis.conf in `redis.customConfig`, affinity, tolerations, an exporter.
+# A group of one primary and its replicas. `redis` and `sentinel` accept the same fields as in a RedisFailover, such as
+# redis.conf settings in `redis.customConfig`, affinity, tolerations and an exporter.
 redis:
   replicas: 3
   resources: {}
-  # Without a volume the data live as long as the pods.
+  # Without a persistent volume, data is lost when the pods are deleted.
   storage:
     persistentVolumeClaim:
       metadata:
@@ -17,13 +17,13 @@ redis:
   customConfig:
     appendonly: "yes"
 
-# Each server is a sentinel, too. These settings are theirs.
+# Settings for the sentinel that is embedded in each server.
 sentinel:
   replicas: 3
   customConfig:
     down-after-milliseconds: "5000"
 
-# Where pods may run, unless `redis` or `sentinel` have an affinity of their own.
+# The affinity of the pods, unless `redis` or `sentinel` specifies its own.
 affinity: {}
 
 auth:
@@ -31,9 +31,9 @@ auth:
   secretPath: ""
 
 networkPolicy:
-  # Lets clients reach servers, sentinels and exporters, and nobody but the operator anything more.
+  # Allows clients to reach servers, sentinels and exporters. Other ports are open only to the group and the operator.
   enabled: false
-  # Who reaches servers and sentinels, as in a NetworkPolicy; otherwise everybody.
+  # The NetworkPolicy peers that may reach servers and sentinels. If empty, all clients may connect.
   from: []
   # Also covers outgoing connections, which a default-deny namespace requires.
   egress: false

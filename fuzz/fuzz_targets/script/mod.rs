@@ -1,7 +1,7 @@
 //! Runs a script in one Lua state that all inputs share.
 
 use resp::{Protocol, Writer};
-use scripting::{Host, Level, Options, Scripts, Targets, Words};
+use scripting::{Host, Level, Options, Scripts, Targets, CommandArgs};
 use std::cell::RefCell;
 
 thread_local! {
@@ -9,15 +9,15 @@ thread_local! {
         RefCell::new(Scripts::new(Options { memory_bytes: 256 << 20, seed: 1, version: "7.0.15" }).expect("memory"));
 }
 
-struct Nobody;
+struct NullHost;
 
-impl Host for Nobody {
-    fn call(&mut self, _: Words<'_>, reply: &mut Writer<'_>) -> bool {
+impl Host for NullHost {
+    fn call(&mut self, _: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
         reply.ok();
         true
     }
 
-    fn may_call(&mut self, _: Words<'_>) -> Option<bool> {
+    fn may_call(&mut self, _: CommandArgs<'_>) -> Option<bool> {
         None
     }
 
@@ -30,12 +30,12 @@ impl Host for Nobody {
     }
 }
 
-/// The reply of `script` to `args`.
-pub fn answer(script: &str, args: &[&[u8]]) -> Vec<u8> {
+/// Runs `script` with `args` and returns its reply.
+pub fn eval(script: &str, args: &[&[u8]]) -> Vec<u8> {
     SCRIPTS.with_borrow_mut(|scripts| {
         let sha = scripts.load(script.as_bytes()).expect("a script");
         let mut out = Vec::new();
-        scripts.run(&sha, &[], args, &mut Nobody, &mut Writer::new(&mut out, Protocol::Resp2));
+        scripts.run(&sha, &[], args, &mut NullHost, &mut Writer::new(&mut out, Protocol::Resp2));
         out
     })
 }

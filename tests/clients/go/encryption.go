@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 )
 
-// encryptionWith returns what encrypts connections with the certificates of a folder, or nothing without one.
-// The client's own is read for each connection, so that a new one is shown as soon as it is there.
-func encryptionWith(folder string) (*tls.Config, error) {
-	if folder == "" {
+// encryptionWith returns a TLS configuration with the certificates in a directory, or nil if none is given.
+// The client certificate is read for each connection, so a rotated one is used immediately.
+func encryptionWith(directory string) (*tls.Config, error) {
+	if directory == "" {
 		return nil, nil
 	}
-	authority, err := os.ReadFile(filepath.Join(folder, "ca.crt"))
+	authority, err := os.ReadFile(filepath.Join(directory, "ca.crt"))
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func encryptionWith(folder string) (*tls.Config, error) {
 	}
 	own := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(
-			filepath.Join(folder, "client.crt"), filepath.Join(folder, "client.key"))
+			filepath.Join(directory, "client.crt"), filepath.Join(directory, "client.key"))
 		return &pair, err
 	}
 	return &tls.Config{RootCAs: authorities, GetClientCertificate: own}, nil

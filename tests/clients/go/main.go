@@ -1,8 +1,8 @@
-// The guide's go-redis samples for Sentinel and for a cluster, completed into a loop that writes through a failover.
+// The guide's go-redis samples for Sentinel and for a cluster, extended into a loop that writes through a failover.
 //
 // Writes numbered values, records which were acknowledged, and at the end reads every one of them
-// back from the primary of that moment. The options given to NewFailoverClient are the sample's; only
-// addresses and passwords come from the command line. In a cluster the label must hold a hash tag, so that several keys
+// back from the current primary. The options given to NewFailoverClient are the sample's; only
+// addresses and passwords come from the command line. In a cluster the label must contain a hash tag, so that several keys
 // can be read at once. See ../README.md for the lines it prints.
 package main
 
@@ -24,21 +24,21 @@ const retryAfter = 50 * time.Millisecond
 
 func main() {
 	sentinels := flag.String("sentinels", "127.0.0.1:26379", "host:port,host:port,...")
-	cluster := flag.String("cluster", "", "nodes of a cluster, in the place of sentinels")
+	cluster := flag.String("cluster", "", "nodes of a cluster, instead of sentinels")
 	server := flag.String("server", "", "host:port that follows the primary; uses default settings")
 	name := flag.String("name", "mymaster", "name of the group")
-	user := flag.String("user", "", "whom the servers know; else default")
-	password := flag.String("password", "", "of the servers")
-	sentinelPassword := flag.String("sentinel-password", "", "of the sentinels")
-	folder := flag.String("tls", "", "the folder of ca.crt, client.crt and client.key")
+	user := flag.String("user", "", "ACL user (default: default)")
+	password := flag.String("password", "", "password of the servers")
+	sentinelPassword := flag.String("sentinel-password", "", "password of the sentinels")
+	directory := flag.String("tls", "", "directory with ca.crt, client.crt and client.key")
 	label := flag.String("label", "go-redis", "part of every key")
-	seconds := flag.Float64("seconds", 0, "stop by itself; else at the end of stdin")
-	pause := flag.Float64("pause-ms", 1, "between two writes")
-	gap := flag.Int64("gap-ms", 300, "the least gap to report")
-	defaults := flag.Bool("defaults", false, "set nothing that go-redis sets")
+	seconds := flag.Float64("seconds", 0, "run time (default: until stdin is closed)")
+	pause := flag.Float64("pause-ms", 1, "pause between two writes")
+	gap := flag.Int64("gap-ms", 300, "minimum gap to report")
+	defaults := flag.Bool("defaults", false, "use the default settings of go-redis")
 	flag.Parse()
 
-	encryption, err := encryptionWith(*folder)
+	encryption, err := encryptionWith(*directory)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -57,7 +57,7 @@ func main() {
 			DialTimeout:  10 * time.Second,
 			ReadTimeout:  5 * time.Second,
 			WriteTimeout: 5 * time.Second,
-			// By itself it looks once a minute where slots are if their node does not answer.
+			// By default, go-redis refreshes the slot map only once a minute when a node is unreachable.
 			ClusterStateReloadInterval: time.Second,
 		})
 	} else {

@@ -14,7 +14,7 @@ const (
 	readBackFor  = 30 * time.Second
 )
 
-// record is one client's writes and what became of them; its exported fields are the report.
+// record tracks one client's writes and their results; its exported fields are the report.
 type record struct {
 	Client       string         `json:"client"`
 	Tried        int            `json:"tried"`
@@ -58,7 +58,7 @@ func (r *record) noteGap(now int64) {
 	}
 }
 
-// countLost counts the acknowledged numbers that the primary of this moment does not hold.
+// countLost counts the acknowledged numbers that are missing on the current primary.
 func (r *record) countLost(ctx context.Context, rdb redis.UniversalClient) error {
 	deadline := time.Now().Add(readBackFor)
 	for first := 1; first <= r.Acknowledged; {

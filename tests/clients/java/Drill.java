@@ -1,7 +1,7 @@
 // Jedis and Lettuce on a cluster: a loop that writes through a failover, and while slots move.
 //
-// Writes numbered values, records which were acknowledged, and at the end reads every one of them back from the primary
-// of that moment. The label must hold a hash tag, so that several keys can be read at once. See ../README.md for the
+// Writes numbered values, records which were acknowledged, and at the end reads every one of them back from the current
+// primary. The label must contain a hash tag, so that several keys can be read at once. See ../README.md for the
 // lines it prints.
 
 import com.google.gson.Gson;
@@ -28,7 +28,7 @@ public final class Drill {
       "Drill --library jedis|lettuce --cluster host:port,... [--label L] [--seconds N]\n"
           + "  [--pause-ms 1] [--gap-ms 300]";
 
-  /** What the loop needs of a library. */
+  /** The operations that the write loop needs from a client library. */
   private interface Library {
     void set(String key, String value);
 
@@ -80,7 +80,7 @@ public final class Drill {
     report.put("longest_gap_ms", drill.longestGapMs);
     report.put("errors", drill.errors);
     System.out.println(new Gson().toJson(report));
-    // Threads of the libraries may go on.
+    // The libraries' threads may still be running.
     System.exit(0);
   }
 
@@ -92,7 +92,7 @@ public final class Drill {
                 DefaultJedisClientConfig.builder()
                     .timeoutMillis((int) TIMEOUT.toMillis())
                     .build())
-            // By itself it may pause for five timeouts between two tries.
+            // By default, Jedis may pause for five timeouts between two attempts.
             .maxTotalRetriesDuration(Duration.ofSeconds(1))
             .build();
     return new Library() {
@@ -115,7 +115,7 @@ public final class Drill {
                 .map(node -> RedisURI.create("redis://" + node))
                 .peek(uri -> uri.setTimeout(TIMEOUT))
                 .toList());
-    // By itself it does not look where slots are when it cannot connect to a node that has died.
+    // By default, Lettuce does not refresh the slot map when it cannot connect to a failed node.
     var refresh =
         ClusterTopologyRefreshOptions.builder()
             .enablePeriodicRefresh(Duration.ofSeconds(1))
@@ -152,7 +152,7 @@ public final class Drill {
     return "drill:" + label + ":" + number;
   }
 
-  /** Writes 1, 2, 3, ...; a number that was refused is tried again until it is accepted. */
+  /** Writes 1, 2, 3, ...; a rejected number is retried until it is accepted. */
   private void write(long pauseMs) throws InterruptedException {
     while (!isStopped) {
       int number = acknowledged + 1;
@@ -183,7 +183,7 @@ public final class Drill {
     }
   }
 
-  /** Counts the acknowledged numbers that the primary of this moment does not hold. */
+  /** Counts the acknowledged numbers that are missing on the current primary. */
   private int countLost() throws InterruptedException {
     long deadline = System.currentTimeMillis() + READ_BACK_MS;
     int lost = 0;

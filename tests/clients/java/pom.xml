@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What Drill.java needs; `cargo xtask setup` copies it into the target folder. -->
+<!-- The dependencies of Drill.java; `cargo xtask setup` copies them into the target directory. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>redoubt</groupId>

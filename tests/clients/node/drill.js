@@ -1,8 +1,8 @@
-// The guide's ioredis samples for Sentinel and for a cluster, completed into a loop that writes through a failover.
+// The guide's ioredis samples for Sentinel and for a cluster, extended into a loop that writes through a failover.
 //
 // Writes numbered values, records which were acknowledged, and at the end reads every one of them
-// back from the primary of that moment. The options given to `new Redis` are the sample's; only
-// addresses and passwords come from the command line. In a cluster the label must hold a hash tag, so that several keys
+// back from the current primary. The options given to `new Redis` are the sample's; only
+// addresses and passwords come from the command line. In a cluster the label must contain a hash tag, so that several keys
 // can be read at once. See ../README.md for the lines it prints.
 
 'use strict';
@@ -40,7 +40,7 @@ const Redis = require('ioredis');
 if (given.help) {
   console.log('drill.js --sentinels host:port,... [--name mymaster] [--user U] [--password X]');
   console.log('  or --cluster host:port,... in the place of --sentinels and --name');
-  console.log('  [--sentinel-password Y] [--tls FOLDER] [--label L] [--seconds N] [--pause-ms 1]');
+  console.log('  [--sentinel-password Y] [--tls DIRECTORY] [--label L] [--seconds N] [--pause-ms 1]');
   console.log('  [--gap-ms 300] [--defaults]');
   process.exit(0);
 }
@@ -52,7 +52,7 @@ function address(item) {
   return { host: item.slice(0, colon), port: Number(item.slice(colon + 1)) };
 }
 
-// What encrypts connections to servers and sentinels, with the certificates of a folder.
+// Returns the TLS options for servers and sentinels, with the certificates in a directory.
 function encryption() {
   if (given.tls === undefined) return {};
   const read = (name) => readFileSync(join(given.tls, name));
@@ -128,7 +128,7 @@ function noteGap(last, now) {
   }
 }
 
-// Writes 1, 2, 3, ...; a number that was refused is tried again until it is accepted.
+// Writes 1, 2, 3, ...; a rejected number is retried until it is accepted.
 async function write(redis) {
   let last = null;
   while (!state.stopped) {
@@ -153,7 +153,7 @@ async function write(redis) {
   }
 }
 
-// Counts the acknowledged numbers that the primary of this moment does not hold.
+// Counts the acknowledged numbers that are missing on the current primary.
 async function countLost(redis) {
   const deadline = Date.now() + READ_BACK_MS;
   let lost = 0;

@@ -1,8 +1,8 @@
-"""The guide's redis-py samples for Sentinel and for a cluster, completed into a loop that writes through a failover.
+"""The guide's redis-py samples for Sentinel and for a cluster, extended into a loop that writes through a failover.
 
 Writes numbered values, records which were acknowledged, and at the end reads every one of them back
-from the primary of that moment. The options given to `Sentinel` and `master_for` are the sample's; only
-addresses and passwords come from the command line. In a cluster the label must hold a hash tag, so that
+from the current primary. The options given to `Sentinel` and `master_for` are the sample's; only
+addresses and passwords come from the command line. In a cluster the label must contain a hash tag, so that
 several keys can be read at once. See ../README.md for the lines it prints.
 """
 
@@ -31,15 +31,15 @@ def options():
     where.add_argument("--cluster", help="nodes of a cluster, in the same form")
     where.add_argument("--server", help="host:port that follows the primary; uses default settings")
     parser.add_argument("--name", default="mymaster")
-    parser.add_argument("--user", help="whom the servers know; else default")
-    parser.add_argument("--password", help="of the servers")
-    parser.add_argument("--sentinel-password", help="of the sentinels")
-    parser.add_argument("--tls", help="the folder of ca.crt, client.crt and client.key")
-    parser.add_argument("--defaults", action="store_true", help="set nothing that redis-py sets")
+    parser.add_argument("--user", help="ACL user (default: default)")
+    parser.add_argument("--password", help="password of the servers")
+    parser.add_argument("--sentinel-password", help="password of the sentinels")
+    parser.add_argument("--tls", help="directory with ca.crt, client.crt and client.key")
+    parser.add_argument("--defaults", action="store_true", help="use the default settings of redis-py")
     parser.add_argument("--label", default="redis-py", help="part of every key")
-    parser.add_argument("--seconds", type=float, help="stop by itself; else at the end of stdin")
-    parser.add_argument("--pause-ms", type=float, default=1, help="between two writes")
-    parser.add_argument("--gap-ms", type=int, default=300, help="the least gap to report")
+    parser.add_argument("--seconds", type=float, help="run time (default: until stdin is closed)")
+    parser.add_argument("--pause-ms", type=float, default=1, help="pause between two writes")
+    parser.add_argument("--gap-ms", type=int, default=300, help="minimum gap to report")
     return parser.parse_args()
 
 
@@ -56,7 +56,7 @@ def say(line):
 
 
 class Drill:
-    """One client's writes and what became of them."""
+    """Tracks one client's writes and their results."""
 
     def __init__(self, given):
         self.given = given
@@ -88,7 +88,7 @@ class Drill:
     def master_for(self, login, tls):
         nodes = addresses(self.given.sentinels)
         if self.given.defaults:
-            # A client that a Sentinel makes does not try again; any other does, this often.
+            # A client created by Sentinel does not retry by default; other clients retry this many times.
             retry = redis.Redis().get_retry()
             return Sentinel(nodes).master_for(self.given.name, retry=retry)
         sentinel = Sentinel(
@@ -104,7 +104,7 @@ class Drill:
         return f"drill:{self.given.label}:{number}"
 
     def write(self):
-        """Writes 1, 2, 3, ...; a number that was refused is tried again until it is accepted."""
+        """Writes 1, 2, 3, ...; a rejected number is retried until it is accepted."""
         last = None
         while not self.stop.is_set():
             number = self.acknowledged + 1
@@ -130,7 +130,7 @@ class Drill:
             say(f"gap {last} {now}")
 
     def lost(self):
-        """Counts the acknowledged numbers that the primary of this moment does not hold."""
+        """Counts the acknowledged numbers that are missing on the current primary."""
         lost, first = 0, 1
         deadline = time.monotonic() + READ_BACK_SECONDS
         while first <= self.acknowledged:

@@ -1,62 +1,64 @@
-//! One who looks at a cluster: its primaries, where they are, whose slots are whose.
+//! Polls a cluster for its primaries, their addresses and their slots.
 
 use base::{HostPort, Offset};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wireclient::member::{self, Member};
 use wireclient::slots::Slots;
-use wireclient::{Client, Way, info};
+use wireclient::{Client, ConnectionConfig, info};
 
-/// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a node may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A primary, as it is seen.
+/// The observed state of a primary.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Primary {
     pub(crate) slots: Slots,
-    /// Slots whose keys are moving one by one, to it or away.
+    /// The slots that are being imported or migrated key by key.
     pub(crate) open: Slots,
-    /// Its replicas, and it.
+    /// The replicas, followed by the primary.
     pub(crate) servers: Vec<HostPort>,
-    /// What its history is called, and was called before. Empty if it does not answer.
+    /// The current and the previous replication ID. Empty if the primary is unreachable.
     pub(crate) histories: Vec<String>,
-    /// How far that goes.
+    /// The replication offset.
     pub(crate) end: Offset,
 }
 
-/// One who looks at the cluster.
+/// Polls the topology of a cluster.
 pub(crate) struct Watcher<'w> {
-    way: &'w Way,
-    /// Whom to ask, as far as they are known.
+    way: &'w ConnectionConfig,
+    /// The known nodes, in the order in which they are queried.
     nodes: Vec<HostPort>,
     clients: BTreeMap<String, Client>,
 }
 
 impl<'w> Watcher<'w> {
-    /// Begins with the node at `from`.
-    pub(crate) fn new(way: &'w Way, from: HostPort) -> Watcher<'w> {
+    /// Creates a watcher whose seed node is `from`.
+    pub(crate) fn new(way: &'w ConnectionConfig, from: HostPort) -> Watcher<'w> {
         Watcher { way, nodes: vec![from], clients: BTreeMap::new() }
     }
 
-    fn ask(&mut self, node: &HostPort, words: &[&str]) -> Result<String, String> {
+    fn query(&mut self, node: &HostPort, arguments: &[&str]) -> Result<String, String> {
         let name = node.to_string();
         let mut client = match self.clients.remove(&name) {
             Some(client) => client,
-            None => self.way.connect(node, PATIENCE).map_err(|error| format!("{name}: {error}"))?,
+            None => {
+                self.way.connect(node, REPLY_TIMEOUT).map_err(|error| format!("{name}: {error}"))?
+            }
         };
-        let answer = client.call(words).map_err(|error| format!("{name}: {error}"))?;
-        if let Some(error) = answer.as_error() {
+        let reply = client.call(arguments).map_err(|error| format!("{name}: {error}"))?;
+        if let Some(error) = reply.as_error() {
             return Err(format!("{name}: {error}"));
         }
         self.clients.insert(name, client);
-        Ok(answer.as_text().unwrap_or_default().into_owned())
+        Ok(reply.as_text().unwrap_or_default().into_owned())
     }
 
     fn members(&mut self, node: &HostPort) -> Result<Vec<Member>, String> {
-        let told = self.ask(node, &["CLUSTER", "NODES"])?;
-        let mut members =
-            member::read(&told).ok_or_else(|| format!("{node} does not describe its cluster"))?;
-        // A node that nobody has met does not know its own.
+        let text = self.query(node, &["CLUSTER", "NODES"])?;
+        let mut members = member::read(&text)
+            .ok_or_else(|| format!("{node} sent an invalid reply to CLUSTER NODES"))?;
+        // A node that has not met another node does not report its own address.
         for member in
             members.iter_mut().filter(|member| member.host.is_empty() && member.is_myself())
         {
@@ -65,19 +67,21 @@ impl<'w> Watcher<'w> {
         Ok(members)
     }
 
-    /// All primaries, as a node sees them that is not cut off.
-    pub(crate) fn look(&mut self) -> Result<Vec<Primary>, String> {
+    /// Returns all primaries, as reported by a node on the majority side of any partition.
+    pub(crate) fn poll(&mut self) -> Result<Vec<Primary>, String> {
         let mut reason = String::new();
         for node in self.nodes.clone() {
             match self.members(&node) {
-                Ok(members) if is_sound(&members) => {
+                Ok(members) if has_majority(&members) => {
                     let named = self.nodes.pop();
-                    let known = members.iter().filter(|member| member.is_within_reach());
+                    let known = members.iter().filter(|member| member.is_reachable());
                     self.nodes = known.map(address).collect();
                     self.nodes.extend(named);
                     return Ok(self.primaries(&members));
                 }
-                Ok(_) => reason = format!("{node} sees no majority of primaries with slots"),
+                Ok(_) => {
+                    reason = format!("{node} cannot reach a majority of the primaries with slots");
+                }
                 Err(error) => reason = error,
             }
         }
@@ -90,22 +94,22 @@ impl<'w> Watcher<'w> {
         for member in members.iter().filter(|member| member.has_flag("master")) {
             let mut primary = Primary::default();
             let mut own = None;
-            if member.is_within_reach() {
+            if member.is_reachable() {
                 primary.servers = servers(members, member);
                 let at = address(member);
                 own = self.members(&at).ok();
-                // Whatever has come with its slots is in its history by then.
-                let told = self.ask(&at, &["INFO", "replication"]).unwrap_or_default();
-                let end = info::number(&told, "master_repl_offset").unwrap_or_default();
+                // This offset is read after the slots, so it includes the keys of all slots gained so far.
+                let text = self.query(&at, &["INFO", "replication"]).unwrap_or_default();
+                let end = info::number(&text, "master_repl_offset").unwrap_or_default();
                 primary.end = Offset(end.unsigned_abs());
                 let names = ["master_replid", "master_replid2"];
-                let histories = names.iter().filter_map(|name| info::field(&told, name));
+                let histories = names.iter().filter_map(|name| info::field(&text, name));
                 primary.histories = histories.map(str::to_owned).collect();
             }
             if primary.histories.is_empty() && member.slots.is_empty() {
                 continue;
             }
-            // It knows best what it has got, and what is open.
+            // The primary's own view of its slots and migrations is the most recent.
             let own = own.into_iter().flatten().find(Member::is_myself).unwrap_or_default();
             let open = own.migrating.iter().chain(&own.importing);
             primary.open = open.map(|(slot, _)| *slot).collect();
@@ -122,15 +126,15 @@ impl<'w> Watcher<'w> {
     }
 }
 
-/// Who has a slot, and since which epoch.
+/// The configuration epoch and the owner of each slot.
 #[derive(Default)]
 struct Claims(BTreeMap<u16, (u64, usize)>);
 
 impl Claims {
-    fn add(&mut self, who: usize, member: &Member) {
+    fn add(&mut self, index: usize, member: &Member) {
         for slot in member.slots.iter() {
-            let claim = self.0.entry(slot).or_insert((member.epoch, who));
-            *claim = (*claim).max((member.epoch, who));
+            let claim = self.0.entry(slot).or_insert((member.epoch, index));
+            *claim = (*claim).max((member.epoch, index));
         }
     }
 }
@@ -139,19 +143,19 @@ fn address(member: &Member) -> HostPort {
     HostPort::new(member.host.as_str(), member.port)
 }
 
-/// The replicas of a primary, which have time, and itself.
+/// Returns the reachable replicas of a primary, which are preferred because they have less load, and then the primary.
 fn servers(members: &[Member], primary: &Member) -> Vec<HostPort> {
     let is_replica = |member: &&Member| member.primary.as_ref() == Some(&primary.id);
-    let replicas = members.iter().filter(is_replica).filter(|member| member.is_within_reach());
+    let replicas = members.iter().filter(is_replica).filter(|member| member.is_reachable());
     replicas.chain([primary]).map(address).collect()
 }
 
-/// Whether this is what somebody sees who is in touch with most of those who have slots.
-fn is_sound(members: &[Member]) -> bool {
+/// Returns whether the node that reported `members` can reach a majority of the primaries with slots.
+fn has_majority(members: &[Member]) -> bool {
     let owners = members.iter().filter(|member| !member.slots.is_empty());
-    let (lost, there): (Vec<_>, Vec<_>) =
+    let (lost, reachable): (Vec<_>, Vec<_>) =
         owners.partition(|member| member.has_flag("fail") || member.has_flag("fail?"));
-    there.len() > lost.len()
+    reachable.len() > lost.len()
 }
 
 #[cfg(test)]
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_cut_off_is_not_believed() {
+    fn view_of_a_minority_partition_is_ignored() {
         for (lines, expected) in [
             (&["a myself,master - 0 0 1 connected"][..], false),
             (&["a myself,master - 0 0 1 connected 5", "b master - 0 0 2 connected"], true),
@@ -180,7 +184,7 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(is_sound(&members(lines)), expected, "{lines:?}");
+            assert_eq!(has_majority(&members(lines)), expected, "{lines:?}");
         }
     }
 
@@ -189,10 +193,11 @@ mod tests {
         let seen = members(&["a master - 0 0 3 connected 5-6", "b master - 0 0 4 connected 6-7"]);
         for order in [[0, 1], [1, 0]] {
             let mut claims = Claims::default();
-            for who in order {
-                claims.add(who, &seen[who]);
+            for index in order {
+                claims.add(index, &seen[index]);
             }
-            let owners: Vec<_> = claims.0.iter().map(|(slot, (_, who))| (*slot, *who)).collect();
+            let owners: Vec<_> =
+                claims.0.iter().map(|(slot, (_, index))| (*slot, *index)).collect();
             assert_eq!(owners, [(5, 0), (6, 1), (7, 1)]);
         }
     }

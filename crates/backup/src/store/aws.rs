@@ -38,7 +38,7 @@ fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Returns a builder that lacks only the URL.
+/// Returns a builder with everything configured except the URL.
 pub(super) async fn builder(allow_http: String) -> io::Result<AmazonS3Builder> {
     let mut builder = AmazonS3Builder::from_env();
     let has = |builder: &AmazonS3Builder, key| builder.get_config_value(&key).is_some();

@@ -77,7 +77,7 @@ impl Backend for Directory {
 
     fn lock(&self) -> io::Result<Box<dyn Lease>> {
         create_directory(&self.0)?;
-        // The file stays empty, so that a process can take the lock on a full disk and make room.
+        // The file stays empty, so that a process can take the lock on a full disk and free space.
         let mut options = File::options();
         let file = options.create(true).append(true).mode(0o600).open(self.0.join(LEASE))?;
         match file.try_lock() {

@@ -12,7 +12,7 @@ use reqwest::{NoProxy, Proxy};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use wireclient::tls::{self, Authorities, ClientRules};
+use wireclient::tls::{self, Authorities, ClientTlsOptions};
 
 /// How long a connection may take to be established.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,12 +54,14 @@ impl Connector {
         };
         let trusted = Authorities { file: self.ca_bundle.clone(), ..Authorities::default() };
         let authorities = (!is_set(ClientConfigKey::AllowInvalidCertificates)).then_some(trusted);
-        let (tls, tls_error) = match tls::Connector::new(&ClientRules {
+        let (tls, tls_error) = match tls::Connector::new(&ClientTlsOptions {
             authorities,
-            ..ClientRules::default()
+            ..ClientTlsOptions::default()
         }) {
             Ok(tls) => (tls, None),
-            Err(error) => (tls::Connector::new(&ClientRules::default())?, Some(error.to_string())),
+            Err(error) => {
+                (tls::Connector::new(&ClientTlsOptions::default())?, Some(error.to_string()))
+            }
         };
         let builder = || -> reqwest::Result<reqwest::ClientBuilder> {
             let mut builder = reqwest::Client::builder()

@@ -1,13 +1,13 @@
-//! A disk in memory, for tests and the simulator: it forgets what was not synced, and fails on demand.
+//! An in-memory disk for tests and the simulator, which loses unsynced data and fails on demand.
 //!
-//! Until a file is synced, a power cut may keep any of the pieces written since, whole, torn or not at
-//! all; a gap before a later piece reads as zeros, as on a real file system. Until a directory is
-//! synced, any of the changes of its names may be lost. Nothing else can happen: what was synced stays.
+//! After a power failure, each write since the file's last sync may be complete, torn or lost. A gap before a later
+//! write reads as zeros, as on a real file system. Any directory change since the directory's last sync may be lost.
+//! Synced data is never lost.
 //!
-//! Calls are counted from one, and one of them, or all from one on, can be made to fail. Syncs can be held
-//! up, so that a test has things happen in the middle of one.
+//! Calls are numbered from 1. A test can fail a single call, or all calls from a given one on. It can also block syncs,
+//! to trigger events while a sync is in progress.
 
-use super::{Disk, DiskFile, Facts, Scratch};
+use super::{Disk, DiskFile, FileMetadata, Scratch};
 use crate::lock::{Mutex, Rank};
 use crate::random::Random;
 use crate::{Millis, clock};
@@ -17,40 +17,40 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-/// How a call fails.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The n-th call from now on fails with this kind; a write has taken half of its bytes before.
+    /// The n-th call from now fails with this error kind. A failing write stores half of its bytes.
     Once(u64, io::ErrorKind),
-    /// As before, and all calls behind it fail as well.
+    /// Like `Once`, but all later calls fail as well.
     From(u64, io::ErrorKind),
-    /// The disk is full: no write succeeds, and all else does.
+    /// The disk is full: writes fail, and all other calls succeed.
     Full,
 }
 
-/// A change of a file since it was last synced.
+/// An unsynced change to a file.
 #[derive(Clone, Debug)]
 enum Change {
     Write(u64, Vec<u8>),
     Truncate(u64),
 }
 
-/// A change of names since the directory was last synced.
+/// An unsynced change to a directory.
 #[derive(Clone, Debug)]
-enum Naming {
+enum DirectoryChange {
     Link(PathBuf, usize),
     Unlink(PathBuf),
     Rename(PathBuf, PathBuf),
     Directory(PathBuf),
 }
 
-impl Naming {
+impl DirectoryChange {
     fn directory(&self) -> Option<&Path> {
         match self {
-            Naming::Link(path, _)
-            | Naming::Unlink(path)
-            | Naming::Rename(_, path)
-            | Naming::Directory(path) => path.parent(),
+            DirectoryChange::Link(path, _)
+            | DirectoryChange::Unlink(path)
+            | DirectoryChange::Rename(_, path)
+            | DirectoryChange::Directory(path) => path.parent(),
         }
     }
 }
@@ -71,20 +71,20 @@ struct Names {
 }
 
 impl Names {
-    fn apply(&mut self, naming: &Naming) {
-        match naming {
-            Naming::Link(path, file) => {
+    fn apply(&mut self, change: &DirectoryChange) {
+        match change {
+            DirectoryChange::Link(path, file) => {
                 self.files.insert(path.clone(), *file);
             }
-            Naming::Unlink(path) => {
+            DirectoryChange::Unlink(path) => {
                 self.files.remove(path);
             }
-            Naming::Rename(from, to) => {
+            DirectoryChange::Rename(from, to) => {
                 if let Some(file) = self.files.remove(from) {
                     self.files.insert(to.clone(), file);
                     return;
                 }
-                // A directory, with all that is in it.
+                // Rename a directory with all of its contents.
                 let moved = |path: &PathBuf| path.strip_prefix(from).ok().map(|rest| to.join(rest));
                 self.files = std::mem::take(&mut self.files)
                     .into_iter()
@@ -94,7 +94,7 @@ impl Names {
                     path.clone_from(to);
                 });
             }
-            Naming::Directory(path) => {
+            DirectoryChange::Directory(path) => {
                 if !self.directories.contains(path) {
                     self.directories.push(path.clone());
                 }
@@ -108,19 +108,19 @@ struct State {
     contents: Vec<Content>,
     names: Names,
     durable_names: Names,
-    namings: Vec<Naming>,
+    directory_changes: Vec<DirectoryChange>,
     calls: u64,
     syncs: u64,
     fault: Option<Fault>,
-    /// What the names of files have in them whose syncs are held up.
+    /// Syncs block for files whose names contain this text.
     held: Option<String>,
-    /// One is.
+    /// Whether a sync is currently blocked.
     is_held: bool,
     is_off: bool,
 }
 
 impl State {
-    /// Counts a call; the error it is to fail with.
+    /// Counts a call, and returns the injected error if the call must fail.
     fn call(&mut self) -> io::Result<()> {
         if self.is_off {
             return Err(io::Error::other("the power is off"));
@@ -151,9 +151,9 @@ impl State {
         self.names.files.get(path).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn name(&mut self, naming: Naming) {
-        self.names.apply(&naming);
-        self.namings.push(naming);
+    fn name(&mut self, change: DirectoryChange) {
+        self.names.apply(&change);
+        self.directory_changes.push(change);
     }
 
     fn write(&mut self, file: usize, bytes: &[u8]) {
@@ -166,7 +166,7 @@ impl State {
     }
 }
 
-/// The disk. Clones share it.
+/// An in-memory disk. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
@@ -179,42 +179,42 @@ impl Default for MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// Makes a call fail; `None` mends the disk.
+    /// Injects a fault. `None` clears it.
     pub fn set_fault(&self, fault: Option<Fault>) {
         self.state.lock().fault = fault;
     }
 
-    /// Holds up syncs of files that were opened by a name with `text` in it, instead of those that were
-    /// held up so far, which go on; `None` for none.
+    /// Blocks syncs of files that were opened with a name containing `text`, and releases syncs blocked by the previous
+    /// text. `None` blocks no syncs.
     pub fn hold_syncs(&self, text: Option<&str>) {
         let mut state = self.state.lock();
         (state.held, state.is_held) = (text.map(str::to_owned), false);
     }
 
-    /// Whether a sync is held up.
+    /// Returns whether a sync is currently blocked.
     pub fn is_held(&self) -> bool {
         self.state.lock().is_held
     }
 
-    /// How many calls there were.
+    /// Returns the number of calls so far.
     pub fn calls(&self) -> u64 {
         self.state.lock().calls
     }
 
-    /// How often a file was synced.
+    /// Returns the number of file syncs so far.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
 
-    /// Turns the power off: every further call on this disk fails. Gives the disk that is found when it
-    /// is on again, with what `random` lets survive.
+    /// Simulates a power failure: every further call on this disk fails. Returns the disk as found after a reboot;
+    /// `random` selects the unsynced changes that survive.
     pub fn cut_power(&self, random: &mut Random) -> MemoryDisk {
         let mut state = self.state.lock();
         state.is_off = true;
         let mut names = state.durable_names.clone();
-        for naming in &state.namings {
+        for change in &state.directory_changes {
             if random.one_in(2) {
-                names.apply(naming);
+                names.apply(change);
             }
         }
         let contents = state.contents.iter().map(|content| survivor(content, random)).collect();
@@ -223,8 +223,8 @@ impl MemoryDisk {
         MemoryDisk { state: Arc::new(Mutex::new(Rank::Leaf, state)) }
     }
 
-    /// Ends the process that used it: every further call on this disk fails, and nothing is lost. Gives
-    /// the disk that the next process finds.
+    /// Simulates a process crash: every further call on this disk fails, but no data is lost. Returns the disk as found
+    /// by the next process.
     pub fn kill(&self) -> MemoryDisk {
         let mut state = self.state.lock();
         state.is_off = true;
@@ -232,34 +232,34 @@ impl MemoryDisk {
             contents: state.contents.clone(),
             names: state.names.clone(),
             durable_names: state.durable_names.clone(),
-            namings: state.namings.clone(),
+            directory_changes: state.directory_changes.clone(),
             ..State::default()
         };
         drop(state);
         MemoryDisk { state: Arc::new(Mutex::new(Rank::Leaf, after)) }
     }
 
-    /// The bytes of a file, synced or not.
+    /// Returns the contents of a file, including unsynced data.
     pub fn bytes(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state.lock();
         let file = state.find(path).ok()?;
         state.contents.get(file).map(|content| content.bytes.clone())
     }
 
-    /// Puts a durable file in place.
+    /// Creates a file that is already durable.
     pub fn put(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.state.lock();
         let file = state.contents.len();
         let (durable, bytes) = (bytes.to_vec(), bytes.to_vec());
         let written = clock::unix();
         state.contents.push(Content { durable, changes: Vec::new(), bytes, written });
-        let naming = Naming::Link(path.to_owned(), file);
-        state.names.apply(&naming);
-        state.durable_names.apply(&naming);
+        let change = DirectoryChange::Link(path.to_owned(), file);
+        state.names.apply(&change);
+        state.durable_names.apply(&change);
     }
 }
 
-/// What a power cut leaves of a file.
+/// Returns the contents of a file after a power failure.
 fn survivor(content: &Content, random: &mut Random) -> Content {
     let mut bytes = content.durable.clone();
     for change in &content.changes {
@@ -268,8 +268,9 @@ fn survivor(content: &Content, random: &mut Random) -> Content {
             (Change::Truncate(length), _) => {
                 bytes.truncate(usize::try_from(*length).unwrap_or(usize::MAX));
             }
-            (Change::Write(at, piece), luck) => {
-                let kept = if luck == 1 { random.below(piece.len() as u64 + 1) } else { u64::MAX };
+            (Change::Write(at, piece), outcome) => {
+                let kept =
+                    if outcome == 1 { random.below(piece.len() as u64 + 1) } else { u64::MAX };
                 let kept = usize::try_from(kept).unwrap_or(usize::MAX).min(piece.len());
                 let at = usize::try_from(*at).unwrap_or(usize::MAX);
                 if bytes.len() < at + kept {
@@ -287,12 +288,12 @@ fn survivor(content: &Content, random: &mut Random) -> Content {
 struct MemoryFile {
     state: Arc<Mutex<State>>,
     file: usize,
-    /// By which it was opened.
+    /// The name with which the file was opened.
     name: String,
 }
 
 impl MemoryFile {
-    /// Whether its sync is held up; that is then known.
+    /// Returns whether syncs of this file are blocked, and records that in the disk's state.
     fn is_held(&self) -> bool {
         let mut state = self.state.lock();
         let is_held =
@@ -313,7 +314,7 @@ impl Write for MemoryFile {
                 Ok(bytes.len())
             }
             Err(error) => {
-                // As on a full disk: some of it went in.
+                // Simulate a partial write, as on a full disk.
                 if !state.is_off {
                     state.write(self.file, &bytes[..bytes.len() / 2]);
                 }
@@ -397,7 +398,7 @@ impl Disk for MemoryDisk {
         state.call()?;
         let file = state.contents.len();
         state.contents.push(Content { written: clock::unix(), ..Content::default() });
-        state.name(Naming::Link(path.to_owned(), file));
+        state.name(DirectoryChange::Link(path.to_owned(), file));
         drop(state);
         Ok(self.handle(file, path))
     }
@@ -429,11 +430,11 @@ impl Disk for MemoryDisk {
         Ok(if state.fault == Some(Fault::Full) { 0 } else { u64::MAX })
     }
 
-    fn look(&self, path: &Path) -> io::Result<Facts> {
+    fn metadata(&self, path: &Path) -> io::Result<FileMetadata> {
         let mut state = self.state.lock();
         state.call()?;
         let file = state.find(path)?;
-        Ok(state.contents.get(file).map_or_else(Facts::default, |content| Facts {
+        Ok(state.contents.get(file).map_or_else(FileMetadata::default, |content| FileMetadata {
             bytes: content.bytes.len() as u64,
             written: content.written,
             id: file as u128,
@@ -446,7 +447,7 @@ impl Disk for MemoryDisk {
         if !state.names.directories.iter().any(|directory| directory == from) {
             state.find(from)?;
         }
-        state.name(Naming::Rename(from.to_owned(), to.to_owned()));
+        state.name(DirectoryChange::Rename(from.to_owned(), to.to_owned()));
         Ok(())
     }
 
@@ -454,7 +455,7 @@ impl Disk for MemoryDisk {
         let mut state = self.state.lock();
         state.call()?;
         state.find(path)?;
-        state.name(Naming::Unlink(path.to_owned()));
+        state.name(DirectoryChange::Unlink(path.to_owned()));
         Ok(())
     }
 
@@ -462,7 +463,7 @@ impl Disk for MemoryDisk {
         let mut state = self.state.lock();
         state.call()?;
         if !state.names.directories.iter().any(|known| known == path) {
-            state.name(Naming::Directory(path.to_owned()));
+            state.name(DirectoryChange::Directory(path.to_owned()));
         }
         Ok(())
     }
@@ -480,13 +481,14 @@ impl Disk for MemoryDisk {
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         state.call()?;
-        let (done, kept): (Vec<Naming>, Vec<Naming>) = std::mem::take(&mut state.namings)
-            .into_iter()
-            .partition(|naming| naming.directory() == Some(path));
-        for naming in &done {
-            state.durable_names.apply(naming);
+        let (done, kept): (Vec<DirectoryChange>, Vec<DirectoryChange>) =
+            std::mem::take(&mut state.directory_changes)
+                .into_iter()
+                .partition(|change| change.directory() == Some(path));
+        for change in &done {
+            state.durable_names.apply(change);
         }
-        state.namings = kept;
+        state.directory_changes = kept;
         Ok(())
     }
 }
@@ -504,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_and_the_rest_may_not() {
+    fn only_synced_data_is_guaranteed_to_survive() {
         let (mut lost, mut torn, mut unnamed) = (false, false, false);
         for seed in 0..200 {
             let mut random = Random::from_seed(seed);
@@ -537,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wanted_call_fails_and_a_write_is_short() {
+    fn injected_fault_causes_a_partial_write() {
         let disk = MemoryDisk::default();
         let mut file = written(&disk, "/d/a", &[]);
         disk.set_fault(Some(Fault::Once(2, io::ErrorKind::StorageFull)));
@@ -551,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn names_move_at_once_or_not_at_all() {
+    fn rename_is_atomic() {
         let renamed = || {
             let disk = MemoryDisk::default();
             written(&disk, "/d/new", &[b"new"]).sync().unwrap();

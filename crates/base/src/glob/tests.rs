@@ -1,4 +1,4 @@
-//! Rows observed with stock 7.0.15, a slow recursive model, and the bound on time.
+//! Tests of glob matching: cases observed with Redis 7.0.15, a slow recursive model, and the time bound.
 
 use super::*;
 use proptest::prelude::*;
@@ -85,7 +85,7 @@ fn case_is_folded_on_request() {
 
 #[test]
 fn hostile_patterns_take_bounded_steps() {
-    // Exponential in a naive matcher; at most 4 million byte comparisons here.
+    // A naive matcher takes exponential time; this one needs at most 4 million byte comparisons.
     let pattern = "*a".repeat(1000) + "b";
     let text = "a".repeat(2000);
     check(pattern.as_bytes(), text.as_bytes(), false);
@@ -96,7 +96,7 @@ fn hostile_patterns_take_bounded_steps() {
     check(classes.as_bytes(), &b"a".repeat(1000), false);
 }
 
-/// The definition: a star takes every possible number of bytes in turn.
+/// The reference model: a star tries every possible number of bytes.
 fn model(pattern: &[u8], text: &[u8]) -> bool {
     match pattern {
         [] => text.is_empty(),

@@ -1,12 +1,12 @@
-//! `backup ADDRESS FOLDER`: a snapshot of every primary, and `nodes.json`, which says whose they are.
+//! `backup ADDRESS DIRECTORY`: saves a snapshot of every primary, and the cluster layout in `nodes.json`.
 
-use super::check::{self, Rules};
-use super::manager::{Manager, Tone};
+use super::arguments;
+use super::check::{self, CheckOptions};
+use super::manager::{LogLevel, Manager};
 use super::node::Node;
 use super::nodes::Cluster;
-use super::words;
-use crate::session::Ended;
-use crate::transfer::snapshot::{self, Wanted};
+use crate::session::CliError;
+use crate::transfer::snapshot::{self, SnapshotKind};
 use std::ffi::OsStr;
 use std::fmt::Write;
 use std::fs;
@@ -14,39 +14,39 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use wireclient::member::Member;
 
-pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, &words[..1])?;
-    let folder = Path::new(OsStr::from_bytes(&words[1]));
+pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, &words[..1])?;
+    let directory = Path::new(OsStr::from_bytes(&words[1]));
     let mut cluster = Cluster::find(manager, &host, port)?;
-    let findings = check::run(manager, &mut cluster, Rules::default())?;
-    let problems = if findings.is_well { 0 } else { findings.problems };
+    let findings = check::run(manager, &mut cluster, CheckOptions::default())?;
+    let problems = if findings.is_healthy { 0 } else { findings.problems };
     for node in cluster.iter().filter(|node| !node.is_replica()) {
-        manager.say(Tone::Step, format!(">>> Node {node} -> Saving RDB..."))?;
+        manager.log(LogLevel::Step, format!(">>> Node {node} -> Saving RDB..."))?;
         let name = format!("redis-node-{}-{}-{}.rdb", node.host(), node.port(), node.member.id);
-        // A connection that has sent a snapshot is good for nothing else.
+        // The connection cannot be reused after a snapshot transfer.
         let mut connection = manager.connect(node.host(), node.port())?;
-        let path = folder.join(name);
-        snapshot::fetch(connection.client(), manager.console, &path, Wanted::Bare)
-            .map_err(|failure| failure.tell(manager.console))?;
+        let path = directory.join(name);
+        snapshot::fetch(connection.client(), manager.console, &path, SnapshotKind::Bare)
+            .map_err(|failure| failure.report(manager.console))?;
     }
     let nodes: Vec<String> = cluster.iter().map(|node| json(node, problems)).collect();
-    let path = folder.join("nodes.json");
-    let told = format!("Saving cluster configuration to: {}", path.display());
-    manager.say(Tone::Step, told)?;
+    let path = directory.join("nodes.json");
+    let message = format!("Saving cluster configuration to: {}", path.display());
+    manager.log(LogLevel::Step, message)?;
     if let Err(error) = fs::write(&path, format!("[\n{}\n]", nodes.join(",\n"))) {
         let reason = base::reason(&error);
         return Err(manager.fail(format!("Could not save nodes to: {}: {reason}", path.display())));
     }
-    if !findings.is_well {
-        manager.say(
-            Tone::Warning,
+    if !findings.is_healthy {
+        manager.log(
+            LogLevel::Warning,
             "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.",
         )?;
     }
-    Ok(manager.say(Tone::Good, format!("[OK] Backup created into: {}", folder.display()))?)
+    Ok(manager.log(LogLevel::Good, format!("[OK] Backup created into: {}", directory.display()))?)
 }
 
-/// A node as `nodes.json` has it. Nothing in it needs escaping: ids, addresses and flags are plain words.
+/// Formats a node for `nodes.json`. IDs, addresses and flags contain no characters that need escaping.
 fn json(node: &Node, problems: usize) -> String {
     let Member { id, primary, slots, flags, epoch, migrating, importing, .. } = &node.member;
     let primary = primary.as_ref().map_or("null".to_owned(), |primary| format!("\"{primary}\""));

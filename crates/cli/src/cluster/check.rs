@@ -1,86 +1,87 @@
-//! Whether a cluster is well: its nodes agree, no slot is open, every slot has an owner, and only one.
+//! The cluster health check: all nodes agree, no slot is open, and every slot has exactly one owner.
 //!
-//! With `fix` what is wrong is mended on the way, and counts as well afterwards.
+//! With `fix`, problems are repaired as they are found, and a repaired cluster counts as healthy.
 
 use super::fix;
-use super::manager::{Manager, Tone};
-use super::nodes::{Cluster, Place};
-use crate::session::Ended;
+use super::manager::{LogLevel, Manager};
+use super::nodes::{Cluster, NodeIndex};
+use crate::session::CliError;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use wireclient::slots::{SLOTS, Slots};
 
-/// How to check.
+/// The options of a check.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Rules {
-    /// Leaves out what each node is like.
+pub(super) struct CheckOptions {
+    /// Omits the description of each node.
     pub(super) is_brief: bool,
-    /// Mends what is wrong.
+    /// Repairs the problems found.
     pub(super) fixes: bool,
 }
 
-/// What came out.
+/// The result of a check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Findings {
-    /// Whether all is well, after mending if that was asked for.
-    pub(super) is_well: bool,
-    /// What was told to be wrong, mended or not.
+    /// Whether the cluster is healthy, after any repairs.
+    pub(super) is_healthy: bool,
+    /// The number of problems reported, including repaired ones.
     pub(super) problems: usize,
 }
 
 impl Findings {
-    /// Ends a subcommand that goes on with a sound cluster only.
-    pub(super) fn require_well(self) -> Result<(), Ended> {
-        if self.is_well { Ok(()) } else { Err(Ended::Failed) }
+    /// Fails unless the cluster is healthy.
+    pub(super) fn require_healthy(self) -> Result<(), CliError> {
+        if self.is_healthy { Ok(()) } else { Err(CliError::Failed) }
     }
 
-    fn add(&mut self, manager: &mut Manager, line: impl AsRef<str>) -> Result<(), Ended> {
+    fn add(&mut self, manager: &mut Manager, line: impl AsRef<str>) -> Result<(), CliError> {
         self.problems += 1;
-        self.is_well = false;
-        Ok(manager.say(Tone::Bad, line)?)
+        self.is_healthy = false;
+        Ok(manager.log(LogLevel::Bad, line)?)
     }
 }
 
-/// Checks, telling what is found.
+/// Checks the cluster and prints the results.
 pub(super) fn run(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    rules: Rules,
-) -> Result<Findings, Ended> {
-    let mut findings = Findings { is_well: true, problems: 0 };
-    manager.say(Tone::Step, format!(">>> Performing Cluster Check (using node {})", cluster[0]))?;
+    rules: CheckOptions,
+) -> Result<Findings, CliError> {
+    let mut findings = Findings { is_healthy: true, problems: 0 };
+    manager
+        .log(LogLevel::Step, format!(">>> Performing Cluster Check (using node {})", cluster[0]))?;
     if !rules.is_brief {
         show_nodes(manager, cluster)?;
     }
     if cluster.agrees_soon() {
-        manager.say(Tone::Good, "[OK] All nodes agree about slots configuration.")?;
+        manager.log(LogLevel::Good, "[OK] All nodes agree about slots configuration.")?;
     } else {
         findings.add(manager, "[ERR] Nodes don't agree about configuration!")?;
     }
     open_slots(manager, cluster, rules, &mut findings)?;
     coverage(manager, cluster, rules, &mut findings)?;
-    if manager.wishes.searches_owners {
+    if manager.flags.searches_owners {
         owners(manager, cluster, rules, &mut findings)?;
     }
     Ok(findings)
 }
 
-/// What each node is like.
-pub(super) fn show_nodes(manager: &mut Manager, cluster: &Cluster) -> Result<(), Ended> {
+/// Prints the description of each node.
+pub(super) fn show_nodes(manager: &mut Manager, cluster: &Cluster) -> Result<(), CliError> {
     for node in cluster.iter() {
         manager.print(format!("{}\n", node.description("")))?;
     }
     Ok(())
 }
 
-/// Slots that somebody calls on their way.
+/// Checks for slots in the migrating or importing state.
 fn open_slots(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    rules: Rules,
+    rules: CheckOptions,
     findings: &mut Findings,
-) -> Result<(), Ended> {
-    manager.say(Tone::Step, ">>> Check for open slots...")?;
+) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Check for open slots...")?;
     let mut open = BTreeSet::new();
     for node in cluster.iter() {
         let member = &node.member;
@@ -101,13 +102,13 @@ fn open_slots(
         return Ok(());
     }
     let list = list(open.iter());
-    manager.say(Tone::Bad, format!("[WARNING] The following slots are open: {list}."))?;
+    manager.log(LogLevel::Bad, format!("[WARNING] The following slots are open: {list}."))?;
     if rules.fixes {
         fix::require_all_primaries(manager, cluster)?;
-        findings.is_well = true;
+        findings.is_healthy = true;
         for slot in open {
-            if !fix::goes_on(fix::open::close(manager, cluster, slot))? {
-                findings.is_well = false;
+            if !fix::succeeded(fix::open::close(manager, cluster, slot))? {
+                findings.is_healthy = false;
                 break;
             }
         }
@@ -119,69 +120,72 @@ fn list<'a>(slots: impl Iterator<Item = &'a u16>) -> String {
     slots.map(u16::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Slots without an owner.
+/// Checks for slots without an owner.
 fn coverage(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    rules: Rules,
+    rules: CheckOptions,
     findings: &mut Findings,
-) -> Result<(), Ended> {
-    manager.say(Tone::Step, ">>> Check slots coverage...")?;
+) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Check slots coverage...")?;
     let is_covered = |slot: &u16| cluster.iter().any(|node| node.member.slots.contains(*slot));
     let uncovered: Slots = (0..SLOTS).filter(|slot| !is_covered(slot)).collect();
     if uncovered.is_empty() {
-        manager.say(Tone::Good, format!("[OK] All {SLOTS} slots covered."))?;
+        manager.log(LogLevel::Good, format!("[OK] All {SLOTS} slots covered."))?;
         return Ok(());
     }
-    // Scripts know the empty line behind it.
+    // Scripts expect the empty line after this message.
     findings.add(manager, format!("[ERR] Not all {SLOTS} slots are covered by nodes.\n"))?;
     if rules.fixes {
         fix::require_all_primaries(manager, cluster)?;
         let covered = fix::coverage::cover(manager, cluster, &uncovered);
-        findings.is_well = fix::goes_on(covered)?;
+        findings.is_healthy = fix::succeeded(covered)?;
     }
     Ok(())
 }
 
-/// Slots that several primaries have, or have keys of.
+/// Checks for slots that several primaries own or store keys of.
 fn owners(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    rules: Rules,
+    rules: CheckOptions,
     findings: &mut Findings,
-) -> Result<(), Ended> {
-    manager.say(Tone::Step, ">>> Check for multiple slot owners...")?;
+) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Check for multiple slot owners...")?;
     let all: Vec<u16> = (0..SLOTS).collect();
-    let mut owners: Vec<Vec<Place>> = vec![Vec::new(); all.len()];
-    for place in cluster.primaries() {
-        let node = &mut cluster[place];
-        let counts = node.count_keys(&all).map_err(|refusal| manager.refused(node, &refusal))?;
+    let mut owners: Vec<Vec<NodeIndex>> = vec![Vec::new(); all.len()];
+    for node_index in cluster.primaries() {
+        let node = &mut cluster[node_index];
+        let counts =
+            node.count_keys(&all).map_err(|node_error| manager.node_failed(node, &node_error))?;
         for ((slot, count), owners) in all.iter().zip(counts).zip(&mut owners) {
-            if count > 0 || cluster[place].member.slots.contains(*slot) {
-                owners.push(place);
+            if count > 0 || cluster[node_index].member.slots.contains(*slot) {
+                owners.push(node_index);
             }
         }
     }
     let mut left = 0;
     for (slot, owners) in all.into_iter().zip(owners).filter(|(_, owners)| owners.len() > 1) {
-        findings.is_well = false;
+        findings.is_healthy = false;
         let mut text = format!("[WARNING] Slot {slot} has {} owners:", owners.len());
-        for place in &owners {
-            let _ = write!(text, "\n    {}", cluster[*place]);
+        for node_index in &owners {
+            let _ = write!(text, "\n    {}", cluster[*node_index]);
         }
-        manager.say(Tone::Bad, text)?;
+        manager.log(LogLevel::Bad, text)?;
         left += 1;
         if rules.fixes {
-            findings.is_well = fix::goes_on(fix::owners::choose(manager, cluster, slot, &owners))?;
-            if !findings.is_well {
-                manager.say(Tone::Bad, format!("Failed to fix multiple owners for slot {slot}"))?;
+            findings.is_healthy =
+                fix::succeeded(fix::owners::choose(manager, cluster, slot, &owners))?;
+            if !findings.is_healthy {
+                manager
+                    .log(LogLevel::Bad, format!("Failed to fix multiple owners for slot {slot}"))?;
                 break;
             }
             left -= 1;
         }
     }
     if left == 0 {
-        manager.say(Tone::Good, "[OK] No multiple owners found.")?;
+        manager.log(LogLevel::Good, "[OK] No multiple owners found.")?;
     }
     Ok(())
 }

@@ -1,74 +1,78 @@
-//! `fix`: mends what `check` finds.
+//! `fix`: repairs the problems that `check` finds.
 //!
-//! Keys that a slot's wrong owners hold are moved, never deleted; which node a slot belongs to is decided by who has it,
-//! then by who has most of its keys.
+//! Keys stored on a node that does not own their slot are moved, never deleted. The owner of a slot is chosen by
+//! current ownership first, then by key count.
 
 pub(super) mod coverage;
 pub(super) mod open;
 pub(super) mod owners;
 
 use super::manager::Manager;
-use super::moving::{self, Step};
-use super::nodes::{Cluster, Place};
-use crate::session::Ended;
+use super::nodes::{Cluster, NodeIndex};
+use super::slot_move::{self, Step};
+use crate::session::CliError;
 use resp::Value;
 
-/// Refuses to mend while a primary cannot be asked: its slots would be given away, and its data with them.
-pub(super) fn require_all_primaries(manager: &mut Manager, cluster: &Cluster) -> Result<(), Ended> {
+/// Fails if a primary is unreachable, because its slots would be reassigned and their data lost.
+pub(super) fn require_all_primaries(
+    manager: &mut Manager,
+    cluster: &Cluster,
+) -> Result<(), CliError> {
     let lost = cluster.unreachable_primaries;
-    if lost == 0 || manager.wishes.fixes_without_primaries {
+    if lost == 0 || manager.flags.fixes_without_primaries {
         return Ok(());
     }
     Err(manager.fail(format!(
-        "*** {lost} primaries are unreachable. Their slots would be given to other nodes, and the data in them lost. \
-         If that is what you want, add --cluster-fix-with-unreachable-masters."
+        "*** {lost} primaries are unreachable. Their slots would be reassigned and their data lost. \
+         To proceed anyway, add --cluster-fix-with-unreachable-masters."
     )))
 }
 
-/// Whether a step of mending went well. What it could not do has been told, and the check goes on.
-pub(super) fn goes_on(step: Result<(), Ended>) -> Result<bool, Ended> {
+/// Returns whether a repair step succeeded. A failure has already been reported and does not abort the check.
+pub(super) fn succeeded(step: Result<(), CliError>) -> Result<bool, CliError> {
     match step {
         Ok(()) => Ok(true),
-        Err(Ended::Output(error)) => Err(Ended::Output(error)),
+        Err(CliError::Output(error)) => Err(CliError::Output(error)),
         Err(_) => Ok(false),
     }
 }
 
-/// Among `places` the one with most keys in `slot`; the first of equals.
+/// Returns the node in `indexes` with the most keys in `slot`. The first one wins a tie.
 fn with_most_keys(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    places: &[Place],
+    indexes: &[NodeIndex],
     slot: u16,
-) -> Result<Option<Place>, Ended> {
+) -> Result<Option<NodeIndex>, CliError> {
     let mut best = None;
-    for &place in places {
-        let count = count_keys(manager, cluster, place, slot)?;
+    for &node_index in indexes {
+        let count = count_keys(manager, cluster, node_index, slot)?;
         if best.is_none_or(|(most, _)| count > most) {
-            best = Some((count, place));
+            best = Some((count, node_index));
         }
     }
-    Ok(best.map(|(_, place)| place))
+    Ok(best.map(|(_, node_index)| node_index))
 }
 
 fn count_keys(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    place: Place,
+    node_index: NodeIndex,
     slot: u16,
-) -> Result<i64, Ended> {
-    let node = &mut cluster[place];
-    let counts = node.count_keys(&[slot]).map_err(|refusal| manager.refused(node, &refusal))?;
+) -> Result<i64, CliError> {
+    let node = &mut cluster[node_index];
+    let counts =
+        node.count_keys(&[slot]).map_err(|node_error| manager.node_failed(node, &node_error))?;
     Ok(counts.first().copied().unwrap_or(0))
 }
 
-/// Makes a node the owner of slots, whatever it thought of them before, with an epoch that wins over others.
-fn take(
+/// Assigns slots to a node regardless of their previous state, and bumps its epoch so that the assignment wins.
+fn assign_slots(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    place: Place,
+    node_index: NodeIndex,
     slots: &[u16],
-) -> Result<(), Ended> {
+) -> Result<(), CliError> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let mut add = words(&["CLUSTER", "ADDSLOTS"]);
     let mut requests = vec![words(&["MULTI"])];
@@ -79,9 +83,10 @@ fn take(
     }
     let added = requests.len() - 1;
     requests.extend([add, words(&["CLUSTER", "BUMPEPOCH"]), words(&["EXEC"])]);
-    let node = &mut cluster[place];
-    let replies = node.ask_all(&requests).map_err(|refusal| manager.refused(node, &refusal))?;
-    // It may not have had the slots, or the highest epoch already; only that it gets them counts.
+    let node = &mut cluster[node_index];
+    let replies =
+        node.query_all(&requests).map_err(|node_error| manager.node_failed(node, &node_error))?;
+    // Only ADDSLOTS must succeed: the node may not have owned the slots, or may already have the highest epoch.
     let done = replies.last().and_then(Value::as_array).and_then(|replies| replies.get(added));
     if let Some(text) = done.or(replies.last()).and_then(Value::as_error) {
         return Err(manager.fail(format!("Node {node} replied with error:\n{text}")));
@@ -92,28 +97,28 @@ fn take(
     Ok(())
 }
 
-/// Makes a node forget that it has a slot, before another one takes it: a node that learns of that by gossip deletes the
+/// Removes a slot from a node before it is reassigned. A node that learns of the reassignment by gossip deletes the
 /// slot's keys.
-fn release(cluster: &mut Cluster, place: Place, slot: u16) {
-    // Not to have had it is as good.
-    let _ = cluster[place].ask(&["CLUSTER", "DELSLOTS", &slot.to_string()]);
-    cluster[place].member.slots.remove(slot);
+fn release(cluster: &mut Cluster, node_index: NodeIndex, slot: u16) {
+    // An error means that the node did not own the slot, which is fine.
+    let _ = cluster[node_index].query(&["CLUSTER", "DELSLOTS", &slot.to_string()]);
+    cluster[node_index].member.slots.remove(slot);
 }
 
-/// Brings the keys that a node has of somebody else's slot to the owner.
-fn hand_over(
+/// Moves the keys that a node stores in another node's slot to the owner.
+fn move_to_owner(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    place: Place,
-    owner: Place,
+    node_index: NodeIndex,
+    owner: NodeIndex,
     slot: u16,
-) -> Result<(), Ended> {
-    moving::set_slot(manager, cluster, place, slot, Step::Node(owner))?;
-    if count_keys(manager, cluster, place, slot)? == 0 {
+) -> Result<(), CliError> {
+    slot_move::set_slot(manager, cluster, node_index, slot, Step::Node(owner))?;
+    if count_keys(manager, cluster, node_index, slot)? == 0 {
         return Ok(());
     }
-    // Else it would send MIGRATE to the owner, like any request for the slot.
-    moving::set_slot(manager, cluster, place, slot, Step::Importing(owner))?;
-    moving::keys_in_words(manager, cluster, place, owner, slot)?;
-    moving::set_slot(manager, cluster, place, slot, Step::Stable)
+    // Otherwise the node would redirect MIGRATE to the owner, like any other request for the slot.
+    slot_move::set_slot(manager, cluster, node_index, slot, Step::Importing(owner))?;
+    slot_move::keys_verbose(manager, cluster, node_index, owner, slot)?;
+    slot_move::set_slot(manager, cluster, node_index, slot, Step::Stable)
 }

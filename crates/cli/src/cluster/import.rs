@@ -1,50 +1,49 @@
-//! `import`: moves the keys of a server that is in no cluster into one.
+//! `import`: moves the keys of a standalone server into a cluster.
 //!
-//! The source sends each key by itself (MIGRATE) to the node that has the key's slot; a node of the cluster says which
-//! slot that is.
+//! The source sends each key with a separate MIGRATE to the owner of its slot, which is computed with CLUSTER KEYSLOT.
 
-use super::check::{self, Rules};
-use super::manager::{Manager, Tone};
+use super::check::{self, CheckOptions};
+use super::manager::{LogLevel, Manager};
 use super::migrate::credentials;
 use super::node::Node;
-use super::nodes::{Cluster, Place};
-use super::{nodes, words};
-use crate::session::Ended;
+use super::nodes::{Cluster, NodeIndex};
+use super::{arguments, nodes};
+use crate::session::CliError;
 use resp::Value;
 
-/// Keys that the source looks at for each request.
+/// The COUNT argument of SCAN.
 const KEYS_AT_ONCE: &str = "1000";
 
-pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, words)?;
-    let Some(from) = &manager.wishes.from else {
-        let told = "[ERR] Option '--cluster-from' is required for subcommand 'import'.";
-        manager.console.complain(told);
-        return Err(Ended::Failed);
+pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, words)?;
+    let Some(from) = &manager.flags.from else {
+        let message = "[ERR] Option '--cluster-from' is required for subcommand 'import'.";
+        manager.console.print_error(message);
+        return Err(CliError::Failed);
     };
-    let Some((source_host, source_port)) = words::address(from.as_bytes()) else {
-        let told = "[ERR] Invalid --cluster-from host. You need to pass a valid address (ie. 120.0.0.1:7000).";
-        manager.console.complain(told);
-        return Err(Ended::Failed);
+    let Some((source_host, source_port)) = arguments::address(from.as_bytes()) else {
+        let message = "[ERR] Invalid --cluster-from host. You need to pass a valid address (ie. 120.0.0.1:7000).";
+        manager.console.print_error(message);
+        return Err(CliError::Failed);
     };
-    let told =
+    let message =
         format!(">>> Importing data from {source_host}:{source_port} to cluster {host}:{port}");
-    manager.say(Tone::Step, told)?;
+    manager.log(LogLevel::Step, message)?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    check::run(manager, &mut cluster, Rules::default())?.require_well()?;
+    check::run(manager, &mut cluster, CheckOptions::default())?.require_healthy()?;
     let mut source = source(manager, &source_host, source_port)?;
-    let count = ask(manager, &mut source, &["DBSIZE"])?.as_integer().unwrap_or(0);
-    manager.say(Tone::Warning, format!("*** Importing {count} keys from DB 0"))?;
+    let count = query(manager, &mut source, &["DBSIZE"])?.as_integer().unwrap_or(0);
+    manager.log(LogLevel::Warning, format!("*** Importing {count} keys from DB 0"))?;
     let mut cursor = "0".to_owned();
     loop {
-        let reply = ask(manager, &mut source, &["SCAN", &cursor, "COUNT", KEYS_AT_ONCE])?;
+        let reply = query(manager, &mut source, &["SCAN", &cursor, "COUNT", KEYS_AT_ONCE])?;
         let Some([next, keys]) = reply.as_array() else {
-            return Err(manager.fail(format!("Source {source} answered no keys")));
+            return Err(manager.fail(format!("Source {source} sent an invalid SCAN reply")));
         };
         let keys: Vec<&[u8]> =
             keys.as_array().unwrap_or_default().iter().filter_map(Value::as_bytes).collect();
-        for (key, place) in keys.iter().zip(places(manager, &mut cluster, &keys)?) {
-            send(manager, &mut source, &cluster[place], key)?;
+        for (key, node_index) in keys.iter().zip(indexes(manager, &mut cluster, &keys)?) {
+            send(manager, &mut source, &cluster[node_index], key)?;
         }
         cursor = next.as_text().unwrap_or_default().into_owned();
         if cursor == "0" || cursor.is_empty() {
@@ -53,67 +52,71 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended>
     }
 }
 
-/// Connects as the user that `--cluster-from-user` and its kin name.
-fn source(manager: &mut Manager, host: &str, port: u16) -> Result<Node, Ended> {
+/// Connects to the source with the credentials from `--cluster-from-user` and related options.
+fn source(manager: &mut Manager, host: &str, port: u16) -> Result<Node, CliError> {
     let client = manager.open(host, port)?;
     let mut source = Node::new(host, port, client);
-    if let Some(password) = &manager.wishes.from_password {
+    if let Some(password) = &manager.flags.from_password {
         let mut request = vec!["AUTH"];
-        request.extend(manager.wishes.from_user.as_deref());
+        request.extend(manager.flags.from_user.as_deref());
         request.push(password);
-        if let Err(refusal) = source.ask(&request) {
-            manager.console.complain(format!("AUTH failed: {refusal}"));
-            return Err(Ended::Failed);
+        if let Err(node_error) = source.query(&request) {
+            manager.console.print_error(format!("AUTH failed: {node_error}"));
+            return Err(CliError::Failed);
         }
     }
-    let info = ask(manager, &mut source, &["INFO", "cluster"])?;
+    let info = query(manager, &mut source, &["INFO", "cluster"])?;
     if nodes::field(&info, "cluster_enabled") == 1 {
         return Err(manager.fail("[ERR] The source node should not be a cluster node."));
     }
     Ok(source)
 }
 
-fn ask<A: AsRef<[u8]>>(
+fn query<A: AsRef<[u8]>>(
     manager: &mut Manager,
     source: &mut Node,
     request: &[A],
-) -> Result<Value, Ended> {
-    let reply = source.ask(request);
+) -> Result<Value, CliError> {
+    let reply = source.query(request);
     reply.map_err(|why| manager.fail(format!("Source {source} replied with error:\n{why}")))
 }
 
-/// Where each key belongs.
-fn places(
+/// Returns the node that owns each key.
+fn indexes(
     manager: &mut Manager,
     cluster: &mut Cluster,
     keys: &[&[u8]],
-) -> Result<Vec<Place>, Ended> {
+) -> Result<Vec<NodeIndex>, CliError> {
     let requests: Vec<Vec<&[u8]>> =
         keys.iter().map(|key| vec![b"CLUSTER".as_slice(), b"KEYSLOT", key]).collect();
     let node = &mut cluster[0];
-    let slots = node.ask_all(&requests).map_err(|refusal| manager.refused(node, &refusal))?;
+    let slots =
+        node.query_all(&requests).map_err(|node_error| manager.node_failed(node, &node_error))?;
     let primaries = cluster.primaries();
     let owner = |slot: &Value| {
         let slot = u16::try_from(slot.as_integer()?).ok()?;
-        primaries.iter().copied().find(|place| cluster[*place].member.slots.contains(slot))
+        primaries
+            .iter()
+            .copied()
+            .find(|node_index| cluster[*node_index].member.slots.contains(slot))
     };
-    let owners: Option<Vec<Place>> = slots.iter().map(owner).collect();
+    let owners: Option<Vec<NodeIndex>> = slots.iter().map(owner).collect();
     owners.ok_or_else(|| manager.fail("[ERR] A slot has no owner"))
 }
 
-fn send(manager: &mut Manager, source: &mut Node, to: &Node, key: &[u8]) -> Result<(), Ended> {
+fn send(manager: &mut Manager, source: &mut Node, to: &Node, key: &[u8]) -> Result<(), CliError> {
     manager.print([b"Migrating ", key, format!(" to {to}: ").as_bytes()].concat())?;
     let (host, port) = (to.host_for_others(), to.port().to_string());
-    let timeout_ms = manager.wishes.timeout_ms.to_string();
+    let timeout_ms = manager.flags.timeout_ms.to_string();
     let mut request: Vec<&[u8]> = vec![b"MIGRATE", host.as_bytes(), port.as_bytes(), key, b"0"];
     request.push(timeout_ms.as_bytes());
     request.extend(credentials(manager).into_iter().map(str::as_bytes));
-    if manager.wishes.copies {
+    if manager.flags.copies {
         request.push(b"COPY");
     }
-    if manager.wishes.replaces {
+    if manager.flags.replaces {
         request.push(b"REPLACE");
     }
-    ask(manager, source, &request)?;
-    Ok(manager.say(Tone::Good, "OK")?)
+    query(manager, source, &request)?;
+    Ok(manager.log(LogLevel::Good, "OK")?)
 }

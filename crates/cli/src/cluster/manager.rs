@@ -1,21 +1,21 @@
-//! What every subcommand works with: the options, the streams, and how nodes are reached.
+//! The context shared by all subcommands: options, console and connection setup.
 //!
-//! Lines are coloured on a terminal that says it is an xterm. redis-cli colours them in pipes as well, where scripts
-//! then look for `[OK]` in vain.
+//! Output is colored only on a terminal whose `TERM` is an xterm. redis-cli also colors piped output, which breaks
+//! scripts that search for `[OK]`.
 
-use super::node::{Node, Refusal};
+use super::node::{Node, NodeError};
 use crate::console::Console;
 use crate::family;
-use crate::options::{Options, Wishes};
-use crate::session::Ended;
+use crate::options::{ClusterOptions, Options};
+use crate::session::CliError;
 use resp::Value;
 use std::io::{self, BufRead};
 use wireclient::tls::Connector;
 use wireclient::{Address, Client, ClientError};
 
-/// What a line tells.
+/// The kind of a message, which determines its color.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Tone {
+pub(super) enum LogLevel {
     Step,
     Good,
     Warning,
@@ -25,7 +25,7 @@ pub(super) enum Tone {
 pub(super) struct Manager<'a> {
     pub(super) console: &'a mut Console,
     pub(super) options: &'a Options,
-    pub(super) wishes: &'a Wishes,
+    pub(super) flags: &'a ClusterOptions,
     connector: Option<Connector>,
     is_coloured: bool,
 }
@@ -34,76 +34,76 @@ impl<'a> Manager<'a> {
     pub(super) fn new(
         console: &'a mut Console,
         options: &'a Options,
-    ) -> Result<Manager<'a>, Ended> {
+    ) -> Result<Manager<'a>, CliError> {
         let connector = options.secure.connector().map_err(|text| {
-            console.complain(text);
-            Ended::Failed
+            console.print_error(text);
+            CliError::Failed
         })?;
         let is_xterm = console.environment.get("TERM").is_some_and(|term| term.contains("xterm"));
         let is_coloured = is_xterm && console.output_is_terminal;
-        Ok(Manager { console, options, wishes: &options.cluster, connector, is_coloured })
+        Ok(Manager { console, options, flags: &options.cluster, connector, is_coloured })
     }
 
-    /// Prints text as it is.
+    /// Prints text verbatim.
     pub(super) fn print(&mut self, text: impl AsRef<[u8]>) -> io::Result<()> {
         self.console.print(text)
     }
 
     /// Prints a line.
-    pub(super) fn say(&mut self, tone: Tone, line: impl AsRef<str>) -> io::Result<()> {
+    pub(super) fn log(&mut self, tone: LogLevel, line: impl AsRef<str>) -> io::Result<()> {
         let line = line.as_ref();
         if !self.is_coloured {
             return self.print(format!("{line}\n"));
         }
         let colour = match tone {
-            Tone::Step => "29;1",
-            Tone::Good => "32;1",
-            Tone::Warning => "33;1",
-            Tone::Bad => "31;1",
+            LogLevel::Step => "29;1",
+            LogLevel::Good => "32;1",
+            LogLevel::Warning => "33;1",
+            LogLevel::Bad => "31;1",
         };
         self.print(format!("\x1b[{colour}m{line}\n\x1b[0m"))
     }
 
-    /// Prints what went wrong, and gives what ends the subcommand.
-    pub(super) fn fail(&mut self, line: impl AsRef<str>) -> Ended {
-        match self.say(Tone::Bad, line) {
-            Ok(()) => Ended::Failed,
-            Err(error) => Ended::Output(error),
+    /// Prints an error message and returns the error that aborts the subcommand.
+    pub(super) fn fail(&mut self, line: impl AsRef<str>) -> CliError {
+        match self.log(LogLevel::Bad, line) {
+            Ok(()) => CliError::Failed,
+            Err(error) => CliError::Output(error),
         }
     }
 
-    /// The same for what a node refused.
-    pub(super) fn refused(&mut self, node: &Node, refusal: &Refusal) -> Ended {
-        match refusal {
-            Refusal::Reply(text) => self.fail(format!("Node {node} replied with error:\n{text}")),
-            Refusal::Connection(error) => self.fail(format!("Node {node}: {error}")),
+    /// Prints a node's error and returns the error that aborts the subcommand.
+    pub(super) fn node_failed(&mut self, node: &Node, node_error: &NodeError) -> CliError {
+        match node_error {
+            NodeError::Reply(text) => self.fail(format!("Node {node} replied with error:\n{text}")),
+            NodeError::Connection(error) => self.fail(format!("Node {node}: {error}")),
         }
     }
 
-    /// Asks a node, and tells why if it refuses.
-    pub(super) fn ask<A: AsRef<[u8]>>(
+    /// Sends a request to a node and returns the reply. Prints any error.
+    pub(super) fn query<A: AsRef<[u8]>>(
         &mut self,
         node: &mut Node,
         request: &[A],
-    ) -> Result<Value, Ended> {
-        node.ask(request).map_err(|refusal| self.refused(node, &refusal))
+    ) -> Result<Value, CliError> {
+        node.query(request).map_err(|node_error| self.node_failed(node, &node_error))
     }
 
-    /// Connects to a node as the user whom the options name.
-    pub(super) fn connect(&mut self, host: &str, port: u16) -> Result<Node, Ended> {
+    /// Connects to a node and authenticates with the credentials from the options.
+    pub(super) fn connect(&mut self, host: &str, port: u16) -> Result<Node, CliError> {
         let client = self.open(host, port)?;
         let mut node = Node::new(host, port, client);
         let Options { user, password, .. } = self.options;
         match (user, password) {
             (_, None) => {}
-            (None, Some(password)) => drop(self.ask(&mut node, &["AUTH", password])?),
-            (Some(user), Some(password)) => drop(self.ask(&mut node, &["AUTH", user, password])?),
+            (None, Some(password)) => drop(self.query(&mut node, &["AUTH", password])?),
+            (Some(user), Some(password)) => drop(self.query(&mut node, &["AUTH", user, password])?),
         }
         Ok(node)
     }
 
-    /// Connects as nobody in particular.
-    pub(super) fn open(&mut self, host: &str, port: u16) -> Result<Client, Ended> {
+    /// Connects without authenticating.
+    pub(super) fn open(&mut self, host: &str, port: u16) -> Result<Client, CliError> {
         let name = self.options.secure.name.as_deref();
         let tls = self.connector.as_ref().map(|connector| (connector, name));
         let address = family::preferred(&Address::tcp(host, port), self.options.family);
@@ -114,13 +114,14 @@ impl<'a> Manager<'a> {
                 ClientError::Connect { source, .. } => base::reason(source),
                 other => other.to_string(),
             };
-            self.console.complain(format!("Could not connect to Redis at {host}:{port}: {reason}"));
-            Ended::Failed
+            self.console
+                .print_error(format!("Could not connect to Redis at {host}:{port}: {reason}"));
+            CliError::Failed
         })
     }
 
-    /// Asks the user for a line; that there is none ends the subcommand.
-    pub(super) fn read(&mut self, question: &str) -> Result<String, Ended> {
+    /// Prompts the user for a line. End of input aborts the subcommand.
+    pub(super) fn read(&mut self, question: &str) -> Result<String, CliError> {
         self.print(question)?;
         let mut line = String::new();
         if self.console.input.read_line(&mut line)? == 0 {
@@ -130,8 +131,8 @@ impl<'a> Manager<'a> {
         Ok(line.trim().to_owned())
     }
 
-    /// Whether the user answers yes. Without an answer it is no.
-    pub(super) fn confirm(&mut self, question: &str) -> Result<bool, Ended> {
+    /// Prompts the user and returns whether the response is `yes`. End of input counts as no.
+    pub(super) fn confirm(&mut self, question: &str) -> Result<bool, CliError> {
         self.print(question)?;
         let mut line = String::new();
         self.console.input.read_line(&mut line)?;

@@ -1,26 +1,25 @@
-//! `add-node` and `del-node`: who is in the cluster.
+//! `add-node` and `del-node`: changes to cluster membership.
 
-use super::check::{self, Rules};
-use super::manager::{Manager, Tone};
-use super::node::{Node, Refusal};
-use super::nodes::{self, Cluster, Place};
-use super::{join, words};
-use crate::session::Ended;
+use super::check::{self, CheckOptions};
+use super::manager::{LogLevel, Manager};
+use super::node::{Node, NodeError};
+use super::nodes::{self, Cluster, NodeIndex};
+use super::{arguments, join};
+use crate::session::CliError;
 use wireclient::member::Member;
 
-/// `add-node NEW EXISTING`: a primary without slots, or with `--cluster-slave` a replica.
-pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (new_host, new_port) = words::require_address(manager, &words[..1])?;
-    let (host, port) = words::require_address(manager, &words[1..])?;
-    let told = format!(">>> Adding node {new_host}:{new_port} to cluster {host}:{port}");
-    manager.say(Tone::Step, told)?;
+/// Implements `add-node NEW EXISTING`. Adds a primary without slots, or a replica with `--cluster-slave`.
+pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (new_host, new_port) = arguments::require_address(manager, &words[..1])?;
+    let (host, port) = arguments::require_address(manager, &words[1..])?;
+    let message = format!(">>> Adding node {new_host}:{new_port} to cluster {host}:{port}");
+    manager.log(LogLevel::Step, message)?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    check::run(manager, &mut cluster, Rules::default())?.require_well()?;
-    let primary =
-        if manager.wishes.adds_replica { Some(primary(manager, &cluster)?) } else { None };
+    check::run(manager, &mut cluster, CheckOptions::default())?.require_healthy()?;
+    let primary = if manager.flags.adds_replica { Some(primary(manager, &cluster)?) } else { None };
 
     let mut node = manager.connect(&new_host, new_port).inspect_err(|_| {
-        // What happened is on standard error; that nothing was done belongs here.
+        // The cause is already on standard error; report the outcome on standard output.
         let _ = manager.fail(format!("[ERR] Sorry, can't connect to node {new_host}:{new_port}"));
     })?;
     nodes::require_cluster_mode(manager, &mut node)?;
@@ -28,69 +27,69 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended>
     node.member = members.into_iter().find(Member::is_myself).unwrap_or_default();
     nodes::require_empty(manager, &mut node)?;
     if primary.is_none() {
-        // A replica gets them from its primary.
+        // A replica receives the functions from its primary.
         copy_functions(manager, &mut cluster[0], &mut node)?;
     }
-    let told = format!(">>> Send CLUSTER MEET to node {node} to make it join the cluster.");
-    manager.say(Tone::Step, told)?;
+    let message = format!(">>> Send CLUSTER MEET to node {node} to make it join the cluster.");
+    manager.log(LogLevel::Step, message)?;
     join::meet(manager, &mut node, &cluster[0])?;
-    let place = cluster.add(node);
+    let node_index = cluster.add(node);
     if let Some(primary) = primary {
         join::wait(manager, &mut cluster)?;
-        let told = format!(">>> Configure node as replica of {}.", cluster[primary]);
-        manager.say(Tone::Step, told)?;
+        let message = format!(">>> Configure node as replica of {}.", cluster[primary]);
+        manager.log(LogLevel::Step, message)?;
         let id = cluster[primary].member.id.clone();
-        join::follow(manager, &mut cluster[place], &id)?;
+        join::replicate(manager, &mut cluster[node_index], &id)?;
     }
     join::wait_until_served(&mut cluster);
-    Ok(manager.say(Tone::Good, "[OK] New node added correctly.")?)
+    Ok(manager.log(LogLevel::Good, "[OK] New node added correctly.")?)
 }
 
-/// Whom a new replica follows.
-fn primary(manager: &mut Manager, cluster: &Cluster) -> Result<Place, Ended> {
-    if let Some(id) = &manager.wishes.primary_id {
-        let found = cluster.place_of(id);
+/// Selects the primary of a new replica.
+fn primary(manager: &mut Manager, cluster: &Cluster) -> Result<NodeIndex, CliError> {
+    if let Some(id) = &manager.flags.primary_id {
+        let found = cluster.index_of(id);
         return found.ok_or_else(|| manager.fail(format!("[ERR] No such master ID {id}")));
     }
-    let Some(place) = cluster.primary_with_fewest_replicas(None) else {
+    let Some(node_index) = cluster.primary_with_fewest_replicas(None) else {
         return Err(manager.fail("[ERR] The cluster has no master"));
     };
-    manager.print(format!("Automatically selected master {}\n", cluster[place]))?;
-    Ok(place)
+    manager.print(format!("Automatically selected master {}\n", cluster[node_index]))?;
+    Ok(node_index)
 }
 
-fn copy_functions(manager: &mut Manager, from: &mut Node, to: &mut Node) -> Result<(), Ended> {
-    manager.say(Tone::Step, ">>> Getting functions from cluster")?;
-    let functions = match from.ask(&["FUNCTION", "DUMP"]) {
+fn copy_functions(manager: &mut Manager, from: &mut Node, to: &mut Node) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Getting functions from cluster")?;
+    let functions = match from.query(&["FUNCTION", "DUMP"]) {
         Ok(functions) => functions,
-        Err(Refusal::Reply(text)) => {
-            let told = format!(">>> The cluster has no functions to give: {text}");
-            return Ok(manager.say(Tone::Step, told)?);
+        Err(NodeError::Reply(text)) => {
+            let message = format!(">>> Cannot get functions from the cluster: {text}");
+            return Ok(manager.log(LogLevel::Step, message)?);
         }
-        Err(refusal) => return Err(manager.refused(from, &refusal)),
+        Err(node_error) => return Err(manager.node_failed(from, &node_error)),
     };
-    let told = format!(">>> Send FUNCTION LIST to {to} to verify there is no functions in it");
-    manager.say(Tone::Step, told)?;
-    let known = manager.ask(to, &["FUNCTION", "LIST"])?;
+    let message = format!(">>> Send FUNCTION LIST to {to} to verify there is no functions in it");
+    manager.log(LogLevel::Step, message)?;
+    let known = manager.query(to, &["FUNCTION", "LIST"])?;
     if known.as_array().is_some_and(|libraries| !libraries.is_empty()) {
         return Err(manager.fail(
             ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try \
              again.",
         ));
     }
-    manager.say(Tone::Step, format!(">>> Send FUNCTION RESTORE to {to}"))?;
+    manager.log(LogLevel::Step, format!(">>> Send FUNCTION RESTORE to {to}"))?;
     let functions = functions.as_bytes().unwrap_or_default();
     let request: [&[u8]; 3] = [b"FUNCTION", b"RESTORE", functions];
-    manager.ask(to, &request).map(drop)
+    manager.query(to, &request).map(drop)
 }
 
-/// `del-node EXISTING ID`: only one without slots; its replicas follow others.
-pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, &words[..1])?;
-    let id = words::text(&words[1]);
-    manager.say(Tone::Step, format!(">>> Removing node {id} from cluster {host}:{port}"))?;
+/// Implements `del-node EXISTING ID`. The node must not own slots. Its replicas are assigned to other primaries.
+pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, &words[..1])?;
+    let id = arguments::text(&words[1]);
+    manager.log(LogLevel::Step, format!(">>> Removing node {id} from cluster {host}:{port}"))?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    let Some(removed) = cluster.place_of(&id) else {
+    let Some(removed) = cluster.index_of(&id) else {
         return Err(manager.fail(format!("[ERR] No such node ID {id}")));
     };
     if !cluster[removed].member.slots.is_empty() {
@@ -98,30 +97,30 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), End
         return Err(manager
             .fail(format!("[ERR] Node {node} is not empty! Reshard data away and try again.")));
     }
-    manager.say(Tone::Step, ">>> Sending CLUSTER FORGET messages to the cluster...")?;
+    manager.log(LogLevel::Step, ">>> Sending CLUSTER FORGET messages to the cluster...")?;
     let id = cluster[removed].member.id.clone();
-    for place in cluster.places().filter(|place| *place != removed) {
-        if cluster[place].member.primary.as_ref() == Some(&id) {
-            move_replica(manager, &mut cluster, place, removed)?;
+    for node_index in cluster.indexes().filter(|node_index| *node_index != removed) {
+        if cluster[node_index].member.primary.as_ref() == Some(&id) {
+            move_replica(manager, &mut cluster, node_index, removed)?;
         }
-        manager.ask(&mut cluster[place], &["CLUSTER", "FORGET", &id])?;
+        manager.query(&mut cluster[node_index], &["CLUSTER", "FORGET", &id])?;
     }
-    manager.say(Tone::Step, ">>> Sending CLUSTER RESET SOFT to the deleted node.")?;
-    manager.ask(&mut cluster[removed], &["CLUSTER", "RESET", "SOFT"]).map(drop)
+    manager.log(LogLevel::Step, ">>> Sending CLUSTER RESET SOFT to the deleted node.")?;
+    manager.query(&mut cluster[removed], &["CLUSTER", "RESET", "SOFT"]).map(drop)
 }
 
 fn move_replica(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    replica: Place,
-    removed: Place,
-) -> Result<(), Ended> {
+    replica: NodeIndex,
+    removed: NodeIndex,
+) -> Result<(), CliError> {
     let Some(primary) = cluster.primary_with_fewest_replicas(Some(removed)) else {
         return Err(manager.fail("[ERR] No other master is left for its replicas"));
     };
-    let told = format!(">>> {} as replica of {}", cluster[replica], cluster[primary]);
-    manager.say(Tone::Step, told)?;
+    let message = format!(">>> {} as replica of {}", cluster[replica], cluster[primary]);
+    manager.log(LogLevel::Step, message)?;
     let id = cluster[primary].member.id.clone();
     cluster[primary].replicas += 1;
-    join::follow(manager, &mut cluster[replica], &id)
+    join::replicate(manager, &mut cluster[replica], &id)
 }

@@ -1,15 +1,15 @@
-//! Moves the keys of a slot: the source is asked for some of their names, and to send them (MIGRATE).
+//! Moves the keys of a slot in batches, using CLUSTER GETKEYSINSLOT and MIGRATE on the source.
 //!
-//! A key that the target has as well is overwritten if both hold the same, as after a move that broke off between
-//! arrival and deletion, or if the user wants so. What both hold is compared by DEBUG DIGEST-VALUE, which most servers
-//! refuse, else by DUMP.
+//! A key that already exists on the target is overwritten if `--cluster-replace` is set or both values are equal, as
+//! they are when a migration was interrupted between restore and deletion. Values are compared with DEBUG DIGEST-VALUE
+//! or, since most servers reject that, with DUMP.
 
-use super::manager::{Manager, Tone};
-use super::moving::{self, Move, Step};
-use super::node::{Node, Refusal};
+use super::manager::{LogLevel, Manager};
+use super::node::{Node, NodeError};
 use super::nodes::Cluster;
 use super::progress::Progress;
-use crate::session::Ended;
+use super::slot_move::{self, Move, Step};
+use crate::session::CliError;
 use base::{Millis, clock};
 use resp::Value;
 use std::thread::sleep;
@@ -23,90 +23,103 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn keys(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    one: Move,
+    slot_move: Move,
     progress: &mut Progress,
-) -> Result<(), Ended> {
-    let source = &mut cluster[one.from];
-    for db in source.databases().map_err(|refusal| manager.refused(source, &refusal))? {
-        select(manager, cluster, one, db)?;
-        keys_of_database(manager, cluster, one, progress)?;
+) -> Result<(), CliError> {
+    let source = &mut cluster[slot_move.from];
+    for db in source.databases().map_err(|node_error| manager.node_failed(source, &node_error))? {
+        select(manager, cluster, slot_move, db)?;
+        keys_of_database(manager, cluster, slot_move, progress)?;
     }
-    select(manager, cluster, one, 0)
+    select(manager, cluster, slot_move, 0)
 }
 
-/// What both ends of a move are asked from here on concerns database `db`.
-fn select(manager: &mut Manager, cluster: &mut Cluster, one: Move, db: u32) -> Result<(), Ended> {
-    [one.from, one.to].into_iter().try_for_each(|place| {
-        let node = &mut cluster[place];
-        node.select(db).map_err(|refusal| manager.refused(node, &refusal))
+/// Selects database `db` on the source and the target.
+fn select(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    slot_move: Move,
+    db: u32,
+) -> Result<(), CliError> {
+    [slot_move.from, slot_move.to].into_iter().try_for_each(|node_index| {
+        let node = &mut cluster[node_index];
+        node.select(db).map_err(|node_error| manager.node_failed(node, &node_error))
     })
 }
 
 fn keys_of_database(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    one: Move,
+    slot_move: Move,
     progress: &mut Progress,
-) -> Result<(), Ended> {
-    // With none at a time the slot would leave its keys behind, which the source then deletes.
-    let count = manager.wishes.keys_at_once.max(1).to_string();
-    let slot = one.slot.to_string();
+) -> Result<(), CliError> {
+    // With a batch size of 0 the slot would move without its keys, and the source would delete them.
+    let count = manager.flags.keys_at_once.max(1).to_string();
+    let slot = slot_move.slot.to_string();
     loop {
         let request = ["CLUSTER", "GETKEYSINSLOT", &slot, &count];
-        let reply = manager.ask(&mut cluster[one.from], &request)?;
+        let reply = manager.query(&mut cluster[slot_move.from], &request)?;
         let keys: Vec<&[u8]> =
             reply.as_array().unwrap_or_default().iter().filter_map(Value::as_bytes).collect();
         if keys.is_empty() {
             return Ok(());
         }
-        some(manager, cluster, one, &keys)?;
+        migrate_batch(manager, cluster, slot_move, &keys)?;
         progress.add_keys(manager, keys.len())?;
     }
 }
 
-/// Moves these keys, whatever stands against it at first.
-fn some(
+/// Moves a batch of keys, retrying once after resolving a key conflict or an unserved slot.
+fn migrate_batch(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    one: Move,
+    slot_move: Move,
     keys: &[&[u8]],
-) -> Result<(), Ended> {
+) -> Result<(), CliError> {
     let mut replaces = false;
-    let request = request(manager, &cluster[one.to], keys, replaces);
-    match ask_when_up(&mut cluster[one.from], &request) {
+    let request = request(manager, &cluster[slot_move.to], keys, replaces);
+    match query_with_retry(&mut cluster[slot_move.from], &request) {
         Ok(_) => return Ok(()),
-        Err(Refusal::Reply(text)) if text.contains("BUSYKEY") => {
-            manager.say(Tone::Warning, "\n*** Target key exists")?;
-            if !manager.wishes.replaces {
-                manager.say(Tone::Warning, "*** Checking key values on both nodes...")?;
-                require_same(manager, cluster, one, keys)?;
+        Err(NodeError::Reply(text)) if text.contains("BUSYKEY") => {
+            manager.log(LogLevel::Warning, "\n*** Target key exists")?;
+            if !manager.flags.replaces {
+                manager.log(LogLevel::Warning, "*** Checking key values on both nodes...")?;
+                require_same(manager, cluster, slot_move, keys)?;
             }
-            manager.say(Tone::Warning, "*** Replacing target keys...")?;
+            manager.log(LogLevel::Warning, "*** Replacing target keys...")?;
             replaces = true;
         }
-        Err(Refusal::Reply(text)) if text.starts_with("CLUSTERDOWN Hash slot not served") => {
-            let to = &cluster[one.to];
-            let told = format!("*** Slot was not served, setting owner to node {to}.");
-            manager.say(Tone::Warning, told)?;
-            moving::set_slot(manager, cluster, one.from, one.slot, Step::Node(one.to))?;
+        Err(NodeError::Reply(text)) if text.starts_with("CLUSTERDOWN Hash slot not served") => {
+            let to = &cluster[slot_move.to];
+            let message = format!("*** Slot was not served, setting owner to node {to}.");
+            manager.log(LogLevel::Warning, message)?;
+            slot_move::set_slot(
+                manager,
+                cluster,
+                slot_move.from,
+                slot_move.slot,
+                Step::Node(slot_move.to),
+            )?;
         }
-        Err(refusal) => {
+        Err(node_error) => {
             manager.print("\n")?;
-            return Err(manager.refused(&cluster[one.from], &refusal));
+            return Err(manager.node_failed(&cluster[slot_move.from], &node_error));
         }
     }
-    let request = self::request(manager, &cluster[one.to], keys, replaces);
-    let source = &mut cluster[one.from];
-    ask_when_up(source, &request).map(drop).map_err(|refusal| manager.refused(source, &refusal))
+    let request = self::request(manager, &cluster[slot_move.to], keys, replaces);
+    let source = &mut cluster[slot_move.from];
+    query_with_retry(source, &request)
+        .map(drop)
+        .map_err(|node_error| manager.node_failed(source, &node_error))
 }
 
 /// Sends MIGRATE, and repeats it while the source or the target reports the cluster as down, as a node can for a moment after
 /// `fix` has reassigned a slot.
-fn ask_when_up(source: &mut Node, request: &[Vec<u8>]) -> Result<Value, Refusal> {
+fn query_with_retry(source: &mut Node, request: &[Vec<u8>]) -> Result<Value, NodeError> {
     let deadline = clock::monotonic() + DOWN_TIMEOUT;
     loop {
-        match source.ask(request) {
-            Err(Refusal::Reply(text))
+        match source.query(request) {
+            Err(NodeError::Reply(text))
                 if text.contains("CLUSTERDOWN The cluster is down")
                     && clock::monotonic() < deadline =>
             {
@@ -118,7 +131,7 @@ fn ask_when_up(source: &mut Node, request: &[Vec<u8>]) -> Result<Value, Refusal>
 }
 
 fn request(manager: &Manager, to: &Node, keys: &[&[u8]], replaces: bool) -> Vec<Vec<u8>> {
-    let timeout_ms = manager.wishes.timeout_ms.to_string();
+    let timeout_ms = manager.flags.timeout_ms.to_string();
     let (host, port, db) = (to.host_for_others(), to.port().to_string(), to.db().to_string());
     let mut words = vec!["MIGRATE", &host, &port, "", &db, &timeout_ms];
     if replaces {
@@ -129,7 +142,7 @@ fn request(manager: &Manager, to: &Node, keys: &[&[u8]], replaces: bool) -> Vec<
     words.into_iter().map(str::as_bytes).chain(keys.iter().copied()).map(<[u8]>::to_vec).collect()
 }
 
-/// The words by which MIGRATE learns who we are in the cluster.
+/// Returns the authentication arguments of MIGRATE.
 pub(super) fn credentials<'a>(manager: &Manager<'a>) -> Vec<&'a str> {
     match (&manager.options.user, &manager.options.password) {
         (_, None) => vec![],
@@ -138,22 +151,26 @@ pub(super) fn credentials<'a>(manager: &Manager<'a>) -> Vec<&'a str> {
     }
 }
 
-/// Fails unless both nodes hold the same under these keys, as far as both have them.
+/// Fails if any of `keys` exists on both nodes with different values.
 fn require_same(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    one: Move,
+    slot_move: Move,
     keys: &[&[u8]],
-) -> Result<(), Ended> {
-    let sides = [one.from, one.to];
-    let [mut here, mut there] = sides.map(|place| digests(&mut cluster[place], keys));
+) -> Result<(), CliError> {
+    let sides = [slot_move.from, slot_move.to];
+    let [mut here, mut there] = sides.map(|node_index| digests(&mut cluster[node_index], keys));
     if here.is_err() || there.is_err() {
-        [here, there] = sides.map(|place| dumps(&mut cluster[place], keys));
+        [here, there] = sides.map(|node_index| dumps(&mut cluster[node_index], keys));
     }
     let (here, there) = match (here, there) {
         (Ok(here), Ok(there)) => (here, there),
-        (Err(refusal), _) => return Err(manager.refused(&cluster[one.from], &refusal)),
-        (_, Err(refusal)) => return Err(manager.refused(&cluster[one.to], &refusal)),
+        (Err(node_error), _) => {
+            return Err(manager.node_failed(&cluster[slot_move.from], &node_error));
+        }
+        (_, Err(node_error)) => {
+            return Err(manager.node_failed(&cluster[slot_move.to], &node_error));
+        }
     };
     let values = here.into_iter().zip(there);
     let differs = |(here, there): (Option<Vec<u8>>, Option<Vec<u8>>)| {
@@ -170,21 +187,22 @@ fn require_same(
     }
     Err(manager.fail(format!(
         "*** Found {} key(s) in both source node and target node having different values.\n    Source node: {}\n    \
-         Target node: {}\n    Keys(s):\n{}Keep one of each, or add --cluster-replace to keep what the source has.",
+         Target node: {}\n    Keys(s):\n{}Delete one copy of each key, or add --cluster-replace to keep the \
+         source's values.",
         different.len(),
-        cluster[one.from],
-        cluster[one.to],
+        cluster[slot_move.from],
+        cluster[slot_move.to],
         different.concat()
     )))
 }
 
-/// What stands for the value of each key; `None` if there is none.
-type Stamps = Result<Vec<Option<Vec<u8>>>, Refusal>;
+/// A fingerprint of each key's value, or `None` if the key does not exist.
+type Fingerprints = Result<Vec<Option<Vec<u8>>>, NodeError>;
 
-fn digests(node: &mut Node, keys: &[&[u8]]) -> Stamps {
+fn digests(node: &mut Node, keys: &[&[u8]]) -> Fingerprints {
     let words: Vec<&[u8]> =
         [b"DEBUG".as_slice(), b"DIGEST-VALUE"].into_iter().chain(keys.iter().copied()).collect();
-    let reply = node.ask(&words)?;
+    let reply = node.query(&words)?;
     let digest = |digest: &Value| {
         let digest = digest.as_bytes().unwrap_or_default();
         digest.iter().any(|&byte| byte != b'0').then(|| digest.to_vec())
@@ -192,15 +210,15 @@ fn digests(node: &mut Node, keys: &[&[u8]]) -> Stamps {
     Ok(reply.as_array().unwrap_or_default().iter().map(digest).collect())
 }
 
-fn dumps(node: &mut Node, keys: &[&[u8]]) -> Stamps {
-    // ASKING lets a node that imports the slot answer.
+fn dumps(node: &mut Node, keys: &[&[u8]]) -> Fingerprints {
+    // ASKING allows the command on a node that is importing the slot.
     let requests: Vec<Vec<&[u8]>> =
         keys.iter().flat_map(|key| [vec![b"ASKING".as_slice()], vec![b"DUMP", key]]).collect();
-    let replies = node.ask_all(&requests)?;
+    let replies = node.query_all(&requests)?;
     let dumps = replies.into_iter().skip(1).step_by(2).map(|reply| match reply.as_error() {
-        // The source has sent it already.
+        // The source has already migrated this key.
         Some(text) if text.starts_with("ASK ") => Ok(None),
-        Some(text) => Err(Refusal::Reply(text.into_owned())),
+        Some(text) => Err(NodeError::Reply(text.into_owned())),
         None => Ok(reply.as_bytes().map(<[u8]>::to_vec)),
     });
     dumps.collect()

@@ -1,4 +1,4 @@
-//! A node that can be asked: what it says of itself, and the connection to it.
+//! A reachable cluster node: its own CLUSTER NODES entry and the connection to it.
 
 use resp::Value;
 use std::fmt::{self, Write};
@@ -7,32 +7,32 @@ use thiserror::Error;
 use wireclient::member::Member;
 use wireclient::{Client, ClientError};
 
-/// Why a node has not done what it was asked for.
+/// The failure of a request to a node.
 #[derive(Debug, Error)]
-pub(super) enum Refusal {
-    /// It answered this error.
+pub(super) enum NodeError {
+    /// The node returned an error reply.
     #[error("{0}")]
     Reply(String),
-    /// The connection to it failed.
+    /// The connection failed.
     #[error(transparent)]
     Connection(#[from] ClientError),
 }
 
 pub(super) struct Node {
-    /// How the user, or the first node, names its host.
+    /// The host as specified by the user or reported by the first node.
     host: String,
     port: u16,
     pub(super) member: Member,
-    /// How many replicas it has.
+    /// The number of replicas of this node.
     pub(super) replicas: usize,
     client: Client,
-    /// Whether it has several databases, once that was wanted.
+    /// Whether the node supports multiple databases. `None` until first needed.
     has_databases: Option<bool>,
-    /// The one that the connection is in.
+    /// The database selected on the connection.
     db: u32,
 }
 
-/// The address, as lines that scripts read have it.
+/// Formats the address as in redis-cli's output, which scripts parse.
 impl fmt::Display for Node {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}:{}", self.host, self.port)
@@ -53,26 +53,26 @@ impl Node {
     }
 
     /// Sends a request and waits for its reply.
-    pub(super) fn ask<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<Value, Refusal> {
+    pub(super) fn query<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<Value, NodeError> {
         self.send(request)?;
         self.receive()
     }
 
-    /// Sends a request whose reply [`Node::receive`] gives.
-    pub(super) fn send<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<(), Refusal> {
+    /// Sends a request. [`Node::receive`] returns its reply.
+    pub(super) fn send<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Result<(), NodeError> {
         self.client.send(request)?;
         Ok(self.client.flush()?)
     }
 
-    pub(super) fn receive(&mut self) -> Result<Value, Refusal> {
+    pub(super) fn receive(&mut self) -> Result<Value, NodeError> {
         checked(self.client.receive()?)
     }
 
-    /// Sends many requests in one go. Only a failed connection is an error; error replies are among the replies.
-    pub(super) fn ask_all<A: AsRef<[u8]>>(
+    /// Pipelines requests and returns their replies, including error replies. Fails only if the connection fails.
+    pub(super) fn query_all<A: AsRef<[u8]>>(
         &mut self,
         requests: &[Vec<A>],
-    ) -> Result<Vec<Value>, Refusal> {
+    ) -> Result<Vec<Value>, NodeError> {
         let mut replies = Vec::with_capacity(requests.len());
         for some in requests.chunks(REQUESTS_AT_ONCE) {
             for request in some {
@@ -85,7 +85,8 @@ impl Node {
         Ok(replies)
     }
 
-    /// Where other nodes reach it: as the cluster knows it, or as we did.
+    /// Returns the host at which other nodes reach this node: its address in the cluster or, failing that, the peer
+    /// address of the connection.
     pub(super) fn host_for_others(&self) -> String {
         if !self.member.host.is_empty() {
             return self.member.host.clone();
@@ -107,7 +108,7 @@ impl Node {
         proven.or(resolved.first().copied()).or(connected).map_or(host, |ip| ip.to_string())
     }
 
-    /// The connection, for what is no request.
+    /// Returns the connection, for raw transfers.
     pub(super) fn client(&mut self) -> &mut Client {
         &mut self.client
     }
@@ -128,59 +129,59 @@ impl Node {
         self.member.is_replica()
     }
 
-    /// The databases in which it may have keys.
-    pub(super) fn databases(&mut self) -> Result<Vec<u32>, Refusal> {
+    /// Returns the databases that may contain keys.
+    pub(super) fn databases(&mut self) -> Result<Vec<u32>, NodeError> {
         // CONFIG may be forbidden, and Redis has no such setting.
         if self.has_databases.is_none() {
             self.has_databases = Some(match self.select(1) {
-                Err(Refusal::Reply(_)) => false,
+                Err(NodeError::Reply(_)) => false,
                 chosen => chosen.and_then(|()| self.select(0)).map(|()| true)?,
             });
         }
         if self.has_databases == Some(false) {
             return Ok(vec![0]);
         }
-        let told = self.ask(&["INFO", "keyspace"])?;
+        let keyspace = self.query(&["INFO", "keyspace"])?;
         let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-        Ok(told.as_text().unwrap_or_default().lines().filter_map(number).collect())
+        Ok(keyspace.as_text().unwrap_or_default().lines().filter_map(number).collect())
     }
 
-    /// What is asked from here on concerns database `db`.
-    pub(super) fn select(&mut self, db: u32) -> Result<(), Refusal> {
+    /// Selects database `db` for subsequent requests.
+    pub(super) fn select(&mut self, db: u32) -> Result<(), NodeError> {
         if self.db != db {
-            self.ask(&["SELECT", &db.to_string()])?;
+            self.query(&["SELECT", &db.to_string()])?;
             self.db = db;
         }
         Ok(())
     }
 
-    /// The sums over its databases of the numbers that `requests` are answered with.
-    fn sums(&mut self, requests: &[Vec<String>]) -> Result<Vec<i64>, Refusal> {
-        let mut sums = vec![0; requests.len()];
+    /// Runs `requests` in each database and sums the integer replies of each request.
+    fn totals(&mut self, requests: &[Vec<String>]) -> Result<Vec<i64>, NodeError> {
+        let mut totals = vec![0; requests.len()];
         for db in self.databases()? {
             self.select(db)?;
-            for (sum, reply) in sums.iter_mut().zip(self.ask_all(requests)?) {
+            for (sum, reply) in totals.iter_mut().zip(self.query_all(requests)?) {
                 *sum += checked(reply)?.as_integer().unwrap_or(0);
             }
         }
         self.select(0)?;
-        Ok(sums)
+        Ok(totals)
     }
 
-    /// How many keys it has in each of `slots`.
-    pub(super) fn count_keys(&mut self, slots: &[u16]) -> Result<Vec<i64>, Refusal> {
+    /// Returns the number of keys in each of `slots`.
+    pub(super) fn count_keys(&mut self, slots: &[u16]) -> Result<Vec<i64>, NodeError> {
         let request = |slot: &u16| {
             ["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()].map(str::to_owned).to_vec()
         };
-        self.sums(&slots.iter().map(request).collect::<Vec<_>>())
+        self.totals(&slots.iter().map(request).collect::<Vec<_>>())
     }
 
-    /// How many keys it has.
-    pub(super) fn count_all_keys(&mut self) -> Result<i64, Refusal> {
-        Ok(self.sums(&[vec!["DBSIZE".to_owned()]])?.iter().sum())
+    /// Returns the total number of keys.
+    pub(super) fn count_all_keys(&mut self) -> Result<i64, NodeError> {
+        Ok(self.totals(&[vec!["DBSIZE".to_owned()]])?.iter().sum())
     }
 
-    /// What `check` shows of it, each line after `indent`.
+    /// Formats the node for `check`, with each line prefixed by `indent`.
     pub(super) fn description(&self, indent: &str) -> String {
         let Member { id, slots, flags, primary, .. } = &self.member;
         let role = if self.is_replica() { 'S' } else { 'M' };
@@ -200,13 +201,13 @@ impl Node {
     }
 }
 
-/// Requests that are under way at once; their replies are short.
+/// The maximum number of pipelined requests. Their replies are short.
 const REQUESTS_AT_ONCE: usize = 1000;
 
-/// An error reply as an error.
-fn checked(reply: Value) -> Result<Value, Refusal> {
+/// Converts an error reply to an error.
+fn checked(reply: Value) -> Result<Value, NodeError> {
     match reply.as_error() {
-        Some(text) => Err(Refusal::Reply(text.into_owned())),
+        Some(text) => Err(NodeError::Reply(text.into_owned())),
         None => Ok(reply),
     }
 }

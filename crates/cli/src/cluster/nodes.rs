@@ -1,11 +1,10 @@
-//! The nodes of a cluster, found through one of them. Each is asked what it says of itself.
+//! Discovers the nodes of a cluster from one address, and queries each node for its own state.
 //!
-//! A node's place in the list is its name here. No node is ever taken out of the list, so a place that was given out
-//! stays good.
+//! Nodes are identified by their index in the list. Nodes are never removed, so indexes remain valid.
 
-use super::manager::{Manager, Tone};
-use super::node::{Node, Refusal};
-use crate::session::Ended;
+use super::manager::{LogLevel, Manager};
+use super::node::{Node, NodeError};
+use crate::session::CliError;
 use base::clock;
 use resp::Value;
 use std::ops::{Index, IndexMut};
@@ -14,43 +13,43 @@ use std::time::Duration;
 use wireclient::info;
 use wireclient::member::{self, Member};
 
-/// How long a change may take until every node has heard of it.
+/// The time allowed for a change to reach every node by gossip.
 const GOSSIP_MS: u64 = 2_000;
-/// Between two looks at whether they have.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The interval between agreement checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Where a node stands in the list of its cluster.
-pub(super) type Place = usize;
+/// The index of a node in its cluster's list.
+pub(super) type NodeIndex = usize;
 
 pub(super) struct Cluster {
-    /// The one that the user named is the first.
+    /// The nodes, starting with the one that the user specified.
     nodes: Vec<Node>,
-    /// Primaries that the first node knows and we cannot ask.
+    /// The number of primaries that the first node lists but that are unreachable.
     pub(super) unreachable_primaries: usize,
 }
 
-impl Index<Place> for Cluster {
+impl Index<NodeIndex> for Cluster {
     type Output = Node;
 
-    fn index(&self, place: Place) -> &Node {
-        &self.nodes[place]
+    fn index(&self, node_index: NodeIndex) -> &Node {
+        &self.nodes[node_index]
     }
 }
 
-impl IndexMut<Place> for Cluster {
-    fn index_mut(&mut self, place: Place) -> &mut Node {
-        &mut self.nodes[place]
+impl IndexMut<NodeIndex> for Cluster {
+    fn index_mut(&mut self, node_index: NodeIndex) -> &mut Node {
+        &mut self.nodes[node_index]
     }
 }
 
 impl Cluster {
-    /// Nodes that are about to become a cluster.
+    /// Creates a list of nodes that are about to form a cluster.
     pub(super) fn of(nodes: Vec<Node>) -> Cluster {
         Cluster { nodes, unreachable_primaries: 0 }
     }
 
-    /// Finds the cluster that the node at `host` and `port` is in.
-    pub(super) fn find(manager: &mut Manager, host: &str, port: u16) -> Result<Cluster, Ended> {
+    /// Discovers the cluster of the node at `host` and `port`.
+    pub(super) fn find(manager: &mut Manager, host: &str, port: u16) -> Result<Cluster, CliError> {
         let mut first = manager.connect(host, port)?;
         require_cluster_mode(manager, &mut first)?;
         let members = members(manager, &mut first)?;
@@ -60,7 +59,7 @@ impl Cluster {
         for known in others {
             match cluster.join(manager, &known) {
                 Ok(node) => cluster.nodes.push(node),
-                Err(Ended::Output(error)) => return Err(error.into()),
+                Err(CliError::Output(error)) => return Err(error.into()),
                 Err(_) if known.is_replica() => {}
                 Err(_) => cluster.unreachable_primaries += 1,
             }
@@ -69,37 +68,38 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Asks the node that the first one `known`s.
-    fn join(&mut self, manager: &mut Manager, known: &Member) -> Result<Node, Ended> {
+    /// Connects to `known`, a node listed by the first node, and reads its state.
+    fn join(&mut self, manager: &mut Manager, known: &Member) -> Result<Node, CliError> {
         let Member { host, port, .. } = known;
-        if !known.is_within_reach() {
-            let told =
-                format!("Could not connect to Redis at {host}:{port}: the cluster gave it up");
-            manager.console.complain(told);
-            return Err(Ended::Failed);
+        if !known.is_reachable() {
+            let message = format!(
+                "Could not connect to Redis at {host}:{port}: the cluster reports it as unreachable"
+            );
+            manager.console.print_error(message);
+            return Err(CliError::Failed);
         }
         let mut node = manager.connect(host, *port)?;
         for seen in members(manager, &mut node)? {
             if seen.is_myself() {
                 node.member = Member { host: host.clone(), ..seen };
             } else if seen.id == self[0].member.id {
-                // A node does not always know its own host.
+                // A node does not always report its own host.
                 self[0].member.host = seen.host;
             }
         }
         Ok(node)
     }
 
-    fn count_replicas(&mut self, manager: &mut Manager) -> Result<(), Ended> {
-        for place in self.places() {
-            let Some(primary) = self[place].member.primary.clone() else { continue };
-            match self.place_of(&primary) {
+    fn count_replicas(&mut self, manager: &mut Manager) -> Result<(), CliError> {
+        for node_index in self.indexes() {
+            let Some(primary) = self[node_index].member.primary.clone() else { continue };
+            match self.index_of(&primary) {
                 Some(primary) => self[primary].replicas += 1,
-                None => manager.say(
-                    Tone::Warning,
+                None => manager.log(
+                    LogLevel::Warning,
                     format!(
                         "*** WARNING: {} claims to be slave of unknown node ID {primary}.",
-                        self[place]
+                        self[node_index]
                     ),
                 )?,
             }
@@ -108,18 +108,18 @@ impl Cluster {
     }
 
     /// Adds a node that is not in the cluster yet.
-    pub(super) fn add(&mut self, node: Node) -> Place {
+    pub(super) fn add(&mut self, node: Node) -> NodeIndex {
         self.nodes.push(node);
         self.nodes.len() - 1
     }
 
-    /// The first node, and another one to be changed.
-    pub(super) fn first_and(&mut self, other: Place) -> (&Node, &mut Node) {
+    /// Returns the first node and a mutable reference to another one.
+    pub(super) fn first_and(&mut self, other: NodeIndex) -> (&Node, &mut Node) {
         let (first, others) = self.nodes.split_at_mut(1);
         (&first[0], &mut others[other - 1])
     }
 
-    pub(super) fn places(&self) -> std::ops::Range<Place> {
+    pub(super) fn indexes(&self) -> std::ops::Range<NodeIndex> {
         0..self.nodes.len()
     }
 
@@ -127,73 +127,76 @@ impl Cluster {
         self.nodes.iter()
     }
 
-    /// The places of all primaries.
-    pub(super) fn primaries(&self) -> Vec<Place> {
-        self.places().filter(|place| !self[*place].is_replica()).collect()
+    /// Returns the indexes of all primaries.
+    pub(super) fn primaries(&self) -> Vec<NodeIndex> {
+        self.indexes().filter(|node_index| !self[*node_index].is_replica()).collect()
     }
 
-    /// The node with this id.
-    pub(super) fn place_of(&self, id: &str) -> Option<Place> {
+    /// Returns the index of the node with this ID.
+    pub(super) fn index_of(&self, id: &str) -> Option<NodeIndex> {
         self.nodes.iter().position(|node| node.member.id.eq_ignore_ascii_case(id))
     }
 
-    /// The primary with the fewest replicas that is not `without`.
-    pub(super) fn primary_with_fewest_replicas(&self, without: Option<Place>) -> Option<Place> {
-        let others = self.primaries().into_iter().filter(|place| Some(*place) != without);
-        others.min_by_key(|place| self[*place].replicas)
+    /// Returns the primary with the fewest replicas, excluding `without`.
+    pub(super) fn primary_with_fewest_replicas(
+        &self,
+        without: Option<NodeIndex>,
+    ) -> Option<NodeIndex> {
+        let others = self.primaries().into_iter().filter(|node_index| Some(*node_index) != without);
+        others.min_by_key(|node_index| self[*node_index].replicas)
     }
 
-    /// What every node says of all members; `None` as soon as one does not answer.
+    /// Returns each node's view of the cluster, or `None` if any node does not reply.
     pub(super) fn views(&mut self) -> Option<Vec<Vec<Member>>> {
-        self.nodes.iter_mut().map(|node| ask_members(node).ok()).collect()
+        self.nodes.iter_mut().map(|node| query_members(node).ok()).collect()
     }
 
-    /// Whether all nodes say the same of who has which slots, at once or after they had time to tell each other.
+    /// Returns whether all nodes agree on the slot owners, allowing time for gossip to converge.
     pub(super) fn agrees_soon(&mut self) -> bool {
         let began = clock::monotonic();
         while !self.agrees() {
             if clock::monotonic().since(began).0 > GOSSIP_MS {
                 return false;
             }
-            sleep(LOOK_EVERY);
+            sleep(POLL_INTERVAL);
         }
         true
     }
 
-    /// Whether all nodes say the same of who has which slots.
+    /// Returns whether all nodes agree on the slot owners.
     pub(super) fn agrees(&mut self) -> bool {
         let Some(views) = self.views() else { return false };
         views.windows(2).all(|pair| member::owners(&pair[0]) == member::owners(&pair[1]))
     }
 }
 
-/// What a node says of all members.
-pub(super) fn members(manager: &mut Manager, node: &mut Node) -> Result<Vec<Member>, Ended> {
-    ask_members(node).map_err(|refusal| manager.refused(node, &refusal))
+/// Returns a node's view of the cluster.
+pub(super) fn members(manager: &mut Manager, node: &mut Node) -> Result<Vec<Member>, CliError> {
+    query_members(node).map_err(|node_error| manager.node_failed(node, &node_error))
 }
 
-fn ask_members(node: &mut Node) -> Result<Vec<Member>, Refusal> {
-    let reply = node.ask(&["CLUSTER", "NODES"])?;
+fn query_members(node: &mut Node) -> Result<Vec<Member>, NodeError> {
+    let reply = node.query(&["CLUSTER", "NODES"])?;
     member::read(&reply.as_text().unwrap_or_default())
-        .ok_or_else(|| Refusal::Reply("invalid CLUSTER NODES reply".to_owned()))
+        .ok_or_else(|| NodeError::Reply("invalid CLUSTER NODES reply".to_owned()))
 }
 
-/// Refuses a server that is no node.
-pub(super) fn require_cluster_mode(manager: &mut Manager, node: &mut Node) -> Result<(), Ended> {
-    let reply = node.ask(&["INFO", "cluster"]);
+/// Fails unless the server runs in cluster mode.
+pub(super) fn require_cluster_mode(manager: &mut Manager, node: &mut Node) -> Result<(), CliError> {
+    let reply = node.query(&["INFO", "cluster"]);
     match reply {
         Ok(text) if field(&text, "cluster_enabled") == 1 => Ok(()),
         Ok(_) => {
             Err(manager.fail(format!("[ERR] Node {node} is not configured as a cluster node.")))
         }
-        Err(refusal) => Err(manager.fail(format!("[ERR] Node {node} {refusal}"))),
+        Err(node_error) => Err(manager.fail(format!("[ERR] Node {node} {node_error}"))),
     }
 }
 
-/// Refuses a node that has keys or knows others.
-pub(super) fn require_empty(manager: &mut Manager, node: &mut Node) -> Result<(), Ended> {
-    let keys = manager.ask(node, &["DBSIZE"])?.as_integer();
-    let state = manager.ask(node, &["CLUSTER", "INFO"])?;
+/// Fails if the node has keys or has met other nodes.
+pub(super) fn require_empty(manager: &mut Manager, node: &mut Node) -> Result<(), CliError> {
+    let keys = manager.query(node, &["DBSIZE"])?.as_integer();
+    let state = manager.query(node, &["CLUSTER", "INFO"])?;
     if keys == Some(0) && field(&state, "cluster_known_nodes") == 1 {
         return Ok(());
     }
@@ -203,7 +206,7 @@ pub(super) fn require_empty(manager: &mut Manager, node: &mut Node) -> Result<()
     )))
 }
 
-/// A number of a reply like INFO's; -1 if it is not there.
+/// Returns a numeric field of an INFO-style reply, or -1 if it is missing.
 pub(super) fn field(reply: &Value, name: &str) -> i64 {
     info::number(&reply.as_text().unwrap_or_default(), name).unwrap_or(-1)
 }

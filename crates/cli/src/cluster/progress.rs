@@ -1,24 +1,24 @@
-//! How far a move is: a bar on a terminal, lines in a pipe, where scripts know them.
+//! Shows migration progress: a progress bar on a terminal, and redis-cli's output in a pipe, where scripts parse it.
 
 use super::manager::Manager;
 use base::{Millis, clock};
 use std::io;
 
-/// Marks of a full bar.
+/// The width of the progress bar, in characters.
 const BAR_LEN: usize = 40;
-/// Between two looks of a bar, in milliseconds.
+/// The minimum interval between redraws, in milliseconds.
 const SHOWN_EVERY_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Progress {
     /// A line for each slot with a dot for each key.
     Lines,
-    /// A mark for each slot.
+    /// A `#` for each slot.
     Marks,
     Bar(Bar),
 }
 
-/// Of several slots.
+/// A progress bar for several slots.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bar {
     slots: usize,
@@ -28,7 +28,7 @@ pub(super) struct Bar {
 }
 
 impl Progress {
-    /// A bar for so many slots, or in a pipe `otherwise`.
+    /// Returns a progress bar for `slots` slots, or `otherwise` in a pipe or with `--verbose`.
     pub(super) fn bar_or(manager: &Manager, slots: usize, otherwise: Progress) -> Progress {
         if manager.console.output_is_terminal && !manager.options.is_verbose {
             Progress::Bar(Bar { slots, slots_done: 0, keys: 0, shown_at: None })
@@ -37,7 +37,7 @@ impl Progress {
         }
     }
 
-    /// A slot begins to move; `about` says from where to where.
+    /// Reports the start of a slot migration. `about` describes the slot, source and target.
     pub(super) fn begin(&self, manager: &mut Manager, about: &str) -> io::Result<()> {
         match self {
             Progress::Lines => manager.print(format!("Moving {about}: ")),
@@ -45,7 +45,7 @@ impl Progress {
         }
     }
 
-    /// Keys of it have arrived.
+    /// Reports that `count` keys were moved.
     pub(super) fn add_keys(&mut self, manager: &mut Manager, count: usize) -> io::Result<()> {
         match self {
             Progress::Lines => manager.print(".".repeat(count)),
@@ -57,7 +57,7 @@ impl Progress {
         }
     }
 
-    /// It belongs to the other node.
+    /// Reports that a slot has been migrated.
     pub(super) fn end_slot(&mut self, manager: &mut Manager) -> io::Result<()> {
         match self {
             Progress::Lines => manager.print("\n"),
@@ -69,7 +69,7 @@ impl Progress {
         }
     }
 
-    /// All have moved, or the move broke off.
+    /// Ends the output after the migration completed or failed.
     pub(super) fn end(&self, manager: &mut Manager) -> io::Result<()> {
         match self {
             Progress::Lines => Ok(()),

@@ -1,43 +1,43 @@
-//! `reshard` moves some slots to one node, `rebalance` as many as give each node its share.
+//! `reshard` moves a number of slots to one node; `rebalance` distributes slots by weight.
 
-use super::check::{self, Rules};
-use super::manager::{Manager, Tone};
-use super::moving::{self, Move};
-use super::nodes::{Cluster, Place};
+use super::arguments;
+use super::check::{self, CheckOptions};
+use super::manager::{LogLevel, Manager};
+use super::nodes::{Cluster, NodeIndex};
 use super::progress::Progress;
 use super::shares::{self, Share, Transfer};
-use super::words;
-use crate::session::Ended;
+use super::slot_move::{self, Move};
+use crate::session::CliError;
 use std::fmt::Write;
 use wireclient::slots::SLOTS;
 
-/// `reshard`: what the options do not say is asked for.
-pub(super) fn reshard(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, words)?;
+/// Implements `reshard`. Prompts for values that the options do not specify.
+pub(super) fn reshard(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, words)?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    if check::run(manager, &mut cluster, Rules::default())?.problems > 0 {
-        manager.console.complain("*** Please fix your cluster problems before resharding");
-        return Err(Ended::Failed);
+    if check::run(manager, &mut cluster, CheckOptions::default())?.problems > 0 {
+        manager.console.print_error("*** Please fix your cluster problems before resharding");
+        return Err(CliError::Failed);
     }
     let count = count(manager)?;
     let target = target(manager, &cluster)?;
     let sources = sources(manager, &cluster, target)?;
     if sources.is_empty() {
-        manager.console.complain("*** No source nodes given, operation aborted.");
-        return Err(Ended::Failed);
+        manager.console.print_error("*** No source nodes given, operation aborted.");
+        return Err(CliError::Failed);
     }
     let moves = plan(&cluster, &sources, target, count);
     show(manager, &cluster, &sources, target, count, &moves)?;
     let question = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
-    if !manager.wishes.says_yes && !manager.confirm(question)? {
-        return Err(Ended::Failed);
+    if !manager.flags.assumes_yes && !manager.confirm(question)? {
+        return Err(CliError::Failed);
     }
     let progress = Progress::bar_or(manager, moves.len(), Progress::Lines);
-    moving::slots(manager, &mut cluster, &moves, progress)
+    slot_move::slots(manager, &mut cluster, &moves, progress)
 }
 
-fn count(manager: &mut Manager) -> Result<usize, Ended> {
-    if let Some(count) = manager.wishes.slots.filter(|count| *count > 0) {
+fn count(manager: &mut Manager) -> Result<usize, CliError> {
+    if let Some(count) = manager.flags.slots.filter(|count| *count > 0) {
         return Ok(count);
     }
     loop {
@@ -48,17 +48,17 @@ fn count(manager: &mut Manager) -> Result<usize, Ended> {
     }
 }
 
-fn target(manager: &mut Manager, cluster: &Cluster) -> Result<Place, Ended> {
-    let mut id = manager.wishes.to.clone().unwrap_or_default();
+fn target(manager: &mut Manager, cluster: &Cluster) -> Result<NodeIndex, CliError> {
+    let mut id = manager.flags.to.clone().unwrap_or_default();
     while id.is_empty() {
         id = manager.read("What is the receiving node ID? ")?;
     }
     primary(manager, cluster, &id)
 }
 
-/// The primary with this id.
-fn primary(manager: &mut Manager, cluster: &Cluster, id: &str) -> Result<Place, Ended> {
-    let found = cluster.place_of(id).filter(|place| !cluster[*place].is_replica());
+/// Returns the primary with this ID.
+fn primary(manager: &mut Manager, cluster: &Cluster, id: &str) -> Result<NodeIndex, CliError> {
+    let found = cluster.index_of(id).filter(|node_index| !cluster[*node_index].is_replica());
     found.ok_or_else(|| {
         manager.fail(format!(
             "*** The specified node ({id}) is not known or not a master, please retry."
@@ -66,9 +66,13 @@ fn primary(manager: &mut Manager, cluster: &Cluster, id: &str) -> Result<Place, 
     })
 }
 
-/// Who gives slots: the nodes that are named until `done`, or all others.
-fn sources(manager: &mut Manager, cluster: &Cluster, target: Place) -> Result<Vec<Place>, Ended> {
-    let mut named = manager.wishes.from.as_deref().map(|ids| ids.split(','));
+/// Returns the source nodes: those listed before `done`, or all other primaries for `all`.
+fn sources(
+    manager: &mut Manager,
+    cluster: &Cluster,
+    target: NodeIndex,
+) -> Result<Vec<NodeIndex>, CliError> {
+    let mut named = manager.flags.from.as_deref().map(|ids| ids.split(','));
     if named.is_none() {
         manager.print(
             "Please enter all the source node IDs.\n  Type 'all' to use all the nodes as source nodes for the hash \
@@ -85,14 +89,15 @@ fn sources(manager: &mut Manager, cluster: &Cluster, target: Place) -> Result<Ve
             "" => {}
             "done" => return Ok(sources),
             "all" => {
-                let others = cluster.primaries().into_iter().filter(|place| *place != target);
+                let others =
+                    cluster.primaries().into_iter().filter(|node_index| *node_index != target);
                 return Ok(others.collect());
             }
             id => {
                 let source = primary(manager, cluster, id)?;
                 if source == target {
-                    let told = "*** It is not possible to use the target node as source node.";
-                    manager.say(Tone::Bad, told)?;
+                    let message = "*** It is not possible to use the target node as source node.";
+                    manager.log(LogLevel::Bad, message)?;
                 } else if !sources.contains(&source) {
                     sources.push(source);
                 }
@@ -101,9 +106,11 @@ fn sources(manager: &mut Manager, cluster: &Cluster, target: Place) -> Result<Ve
     }
 }
 
-fn plan(cluster: &Cluster, sources: &[Place], to: Place, count: usize) -> Vec<Move> {
-    let sources: Vec<_> =
-        sources.iter().map(|place| (*place, &cluster[*place].member.slots)).collect();
+fn plan(cluster: &Cluster, sources: &[NodeIndex], to: NodeIndex, count: usize) -> Vec<Move> {
+    let sources: Vec<_> = sources
+        .iter()
+        .map(|node_index| (*node_index, &cluster[*node_index].member.slots))
+        .collect();
     let picked = shares::pick(&sources, count);
     picked.into_iter().map(|(slot, from)| Move { slot, from, to }).collect()
 }
@@ -111,15 +118,15 @@ fn plan(cluster: &Cluster, sources: &[Place], to: Place, count: usize) -> Vec<Mo
 fn show(
     manager: &mut Manager,
     cluster: &Cluster,
-    sources: &[Place],
-    target: Place,
+    sources: &[NodeIndex],
+    target: NodeIndex,
     count: usize,
     moves: &[Move],
-) -> Result<(), Ended> {
+) -> Result<(), CliError> {
     let indent = "    ";
     let mut text = format!("\nReady to move {count} slots.\n  Source nodes:\n");
-    for place in sources {
-        let _ = writeln!(text, "{}", cluster[*place].description(indent));
+    for node_index in sources {
+        let _ = writeln!(text, "{}", cluster[*node_index].description(indent));
     }
     let target = cluster[target].description(indent);
     let _ = writeln!(text, "  Destination node:\n{target}\n  Resharding plan:");
@@ -129,63 +136,64 @@ fn show(
     Ok(manager.print(text)?)
 }
 
-/// `rebalance`
-pub(super) fn rebalance(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Ended> {
-    let (host, port) = words::require_address(manager, words)?;
+/// Implements `rebalance`.
+pub(super) fn rebalance(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, words)?;
     let mut cluster = Cluster::find(manager, &host, port)?;
-    let shares = weighed(manager, &cluster)?;
-    let rules = Rules { is_brief: true, ..Rules::default() };
+    let shares = weighted_shares(manager, &cluster)?;
+    let rules = CheckOptions { is_brief: true, ..CheckOptions::default() };
     if check::run(manager, &mut cluster, rules)?.problems > 0 {
         return Err(manager.fail("*** Please fix your cluster problems before rebalancing"));
     }
-    let threshold = manager.wishes.threshold;
+    let threshold = manager.flags.threshold;
     let Some(surplus) = shares::surplus(&shares, threshold) else {
-        let told = format!(
+        let message = format!(
             "*** No rebalancing needed! All nodes are within the {threshold:.2}% threshold."
         );
-        return Ok(manager.say(Tone::Warning, told)?);
+        return Ok(manager.log(LogLevel::Warning, message)?);
     };
     let total: f64 = shares.iter().map(|share| share.weight).sum();
-    let told = format!(">>> Rebalancing across {} nodes. Total weight = {total:.2}", shares.len());
-    manager.say(Tone::Step, told)?;
+    let message =
+        format!(">>> Rebalancing across {} nodes. Total weight = {total:.2}", shares.len());
+    manager.log(LogLevel::Step, message)?;
     if manager.options.is_verbose {
-        for (place, surplus) in &surplus {
-            manager.print(format!("{} balance is {surplus} slots\n", cluster[*place]))?;
+        for (node_index, surplus) in &surplus {
+            manager.print(format!("{} balance is {surplus} slots\n", cluster[*node_index]))?;
         }
     }
     for Transfer { from, to, count } in shares::transfers(surplus) {
-        let told = format!("Moving {count} slots from {} to {}\n", cluster[from], cluster[to]);
-        manager.print(told)?;
-        if manager.wishes.simulates {
+        let message = format!("Moving {count} slots from {} to {}\n", cluster[from], cluster[to]);
+        manager.print(message)?;
+        if manager.flags.simulates {
             manager.print(format!("{}\n", "#".repeat(count)))?;
             continue;
         }
         let moves = plan(&cluster, &[from], to, count);
         let progress = Progress::bar_or(manager, count, Progress::Marks);
-        moving::slots(manager, &mut cluster, &moves, progress)?;
+        slot_move::slots(manager, &mut cluster, &moves, progress)?;
     }
     Ok(())
 }
 
-/// The nodes that take part: primaries with slots, or all with `--cluster-use-empty-masters`.
-fn weighed(manager: &mut Manager, cluster: &Cluster) -> Result<Vec<Share>, Ended> {
-    let mut weights = vec![1.0; cluster.places().len()];
-    for word in &manager.wishes.weights {
+/// Returns the weights of the primaries that own slots, or of all primaries with `--cluster-use-empty-masters`.
+fn weighted_shares(manager: &mut Manager, cluster: &Cluster) -> Result<Vec<Share>, CliError> {
+    let mut weights = vec![1.0; cluster.indexes().len()];
+    for word in &manager.flags.weights {
         let (id, weight) = word.split_once('=').unwrap_or((word, ""));
         let Ok(weight) = weight.parse::<f64>() else {
             return Err(manager.fail(format!("*** invalid input {word}")));
         };
         let id = id.to_ascii_lowercase();
-        let Some(place) = cluster.places().find(|at| cluster[*at].member.id.starts_with(&id))
+        let Some(node_index) = cluster.indexes().find(|at| cluster[*at].member.id.starts_with(&id))
         else {
             return Err(manager.fail(format!("*** No such master node {id}")));
         };
-        weights[place] = weight.max(0.0);
+        weights[node_index] = weight.max(0.0);
     }
-    let uses_empty = manager.wishes.uses_empty_primaries;
-    let share = |place: Place| {
-        let slots = cluster[place].member.slots.len();
-        (uses_empty || slots > 0).then(|| Share { place, slots, weight: weights[place] })
+    let uses_empty = manager.flags.uses_empty_primaries;
+    let share = |node_index: NodeIndex| {
+        let slots = cluster[node_index].member.slots.len();
+        (uses_empty || slots > 0).then(|| Share { node_index, slots, weight: weights[node_index] })
     };
     Ok(cluster.primaries().into_iter().filter_map(share).collect())
 }

@@ -1,11 +1,11 @@
-//! How slots are shared out: which go when some are to leave several nodes, and who gives how many to whom so that each
-//! node has its part. Plans only; `reshard` and `rebalance` carry them out.
+//! Plans slot distribution: which slots to take from several sources, and which transfers balance a cluster. `reshard`
+//! and `rebalance` execute the plans.
 
-use super::nodes::Place;
+use super::nodes::NodeIndex;
 use wireclient::slots::{SLOTS, Slots};
 
-/// `count` slots of `sources`, from each in proportion to what it has; the larger ones give what is left over.
-pub(super) fn pick(sources: &[(Place, &Slots)], count: usize) -> Vec<(u16, Place)> {
+/// Picks `count` slots from `sources` in proportion to their sizes. The remainder comes from the largest sources.
+pub(super) fn pick(sources: &[(NodeIndex, &Slots)], count: usize) -> Vec<(u16, NodeIndex)> {
     let mut sources = sources.to_vec();
     sources.sort_by_key(|(_, slots)| std::cmp::Reverse(slots.len()));
     let total: usize = sources.iter().map(|(_, slots)| slots.len()).sum();
@@ -21,40 +21,42 @@ pub(super) fn pick(sources: &[(Place, &Slots)], count: usize) -> Vec<(u16, Place
     }
     let picked = sources.iter().zip(parts);
     picked
-        .flat_map(|((place, slots), part)| slots.iter().take(part).map(|slot| (slot, *place)))
+        .flat_map(|((node_index, slots), part)| {
+            slots.iter().take(part).map(|slot| (slot, *node_index))
+        })
         .collect()
 }
 
-/// What a node has, and should have in comparison to others.
+/// A node's current slot count and relative weight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share {
-    pub(super) place: Place,
+    pub(super) node_index: NodeIndex,
     pub(super) slots: usize,
     pub(super) weight: f64,
 }
 
-/// So many slots from one node to another.
+/// A number of slots to move from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Transfer {
-    pub(super) from: Place,
-    pub(super) to: Place,
+    pub(super) from: NodeIndex,
+    pub(super) to: NodeIndex,
     pub(super) count: usize,
 }
 
-/// By how many slots each node has too many, those with the fewest first; `None` if nobody is off by more than
-/// `threshold` percent of what it has.
-pub(super) fn surplus(shares: &[Share], threshold: f64) -> Option<Vec<(Place, i64)>> {
+/// Returns each node's slot surplus in ascending order, or `None` if no node deviates by more than `threshold` percent
+/// of its slots.
+pub(super) fn surplus(shares: &[Share], threshold: f64) -> Option<Vec<(NodeIndex, i64)>> {
     let total: f64 = shares.iter().map(|share| share.weight).sum();
     let mut is_off = false;
     let mut surplus = Vec::with_capacity(shares.len());
-    for Share { place, slots, weight } in shares {
+    for Share { node_index, slots, weight } in shares {
         #[allow(clippy::cast_possible_truncation, reason = "a part of 16384, rounded down")]
         let expected = (f64::from(SLOTS) * weight / total) as i64;
         let has = i64::try_from(*slots).unwrap_or(i64::MAX);
         is_off |= threshold > 0.0 && percent_off(has, expected) > threshold;
-        surplus.push((*place, has - expected));
+        surplus.push((*node_index, has - expected));
     }
-    // Rounding leaves some over, which those get who have not too many.
+    // Distribute the rounding remainder among the nodes without a surplus.
     let mut left: i64 = surplus.iter().map(|(_, surplus)| surplus).sum();
     while left > 0 && surplus.iter().any(|(_, surplus)| *surplus <= 0) {
         for (_, surplus) in surplus.iter_mut().filter(|(_, surplus)| *surplus <= 0) {
@@ -77,22 +79,22 @@ fn percent_off(has: i64, expected: i64) -> f64 {
     }
 }
 
-/// Who gives to whom until nobody has too many.
-pub(super) fn transfers(mut surplus: Vec<(Place, i64)>) -> Vec<Transfer> {
+/// Returns the transfers that eliminate every surplus.
+pub(super) fn transfers(mut surplus: Vec<(NodeIndex, i64)>) -> Vec<Transfer> {
     let mut transfers = Vec::new();
-    while let (Some(&(to, lack)), Some(&(from, excess))) = (surplus.first(), surplus.last()) {
-        let count = (-lack).min(excess);
+    while let (Some(&(to, deficit)), Some(&(from, excess))) = (surplus.first(), surplus.last()) {
+        let count = (-deficit).min(excess);
         if count <= 0 {
             break;
         }
         transfers.push(Transfer { from, to, count: usize::try_from(count).unwrap_or(0) });
-        if let Some((_, lack)) = surplus.first_mut() {
-            *lack += count;
+        if let Some((_, deficit)) = surplus.first_mut() {
+            *deficit += count;
         }
         if let Some((_, excess)) = surplus.last_mut() {
             *excess -= count;
         }
-        if surplus.first().is_some_and(|(_, lack)| *lack == 0) {
+        if surplus.first().is_some_and(|(_, deficit)| *deficit == 0) {
             surplus.remove(0);
         }
         if surplus.last().is_some_and(|(_, excess)| *excess == 0) {
@@ -112,25 +114,29 @@ mod tests {
 
     #[test]
     fn sources_give_in_proportion() {
-        // The plan of redis-cli 7.0.15 for 4096 slots of a fresh cluster of three: 1366, 1365, 1365.
+        // The plan of redis-cli 7.0.15 for 4096 slots of a new 3-node cluster: 1366, 1365, 1365.
         let cluster = [range(0, 5460), range(5461, 10922), range(10923, 16383)];
         let sources: Vec<_> = cluster.iter().enumerate().collect();
         let picked = pick(&sources, 4096);
-        let of = |place| picked.iter().filter(|(_, from)| *from == place).count();
+        let of = |node_index| picked.iter().filter(|(_, from)| *from == node_index).count();
         assert_eq!((of(0), of(1), of(2), picked.len()), (1365, 1366, 1365, 4096));
         assert_eq!(picked[0], (5461, 1));
-        // Never fewer than asked for, and never more than there are.
+        // Exactly the requested number of slots, unless fewer exist.
         let small = [range(0, 3), range(4, 7), range(8, 11), range(12, 15)];
         let sources: Vec<_> = small.iter().enumerate().collect();
         assert_eq!((pick(&sources, 10).len(), pick(&sources, 99).len()), (10, 16));
         assert!(pick(&[(0, &Slots::default())], 5).is_empty());
     }
 
-    fn plan(shares: &[(usize, f64)], threshold: f64) -> Option<Vec<(Place, Place, usize)>> {
+    fn plan(shares: &[(usize, f64)], threshold: f64) -> Option<Vec<(NodeIndex, NodeIndex, usize)>> {
         let shares: Vec<Share> = shares
             .iter()
             .enumerate()
-            .map(|(place, (slots, weight))| Share { place, slots: *slots, weight: *weight })
+            .map(|(node_index, (slots, weight))| Share {
+                node_index,
+                slots: *slots,
+                weight: *weight,
+            })
             .collect();
         let transfers = transfers(surplus(&shares, threshold)?);
         Some(

@@ -1,9 +1,9 @@
-//! Replies as one line of comma-separated values, nesting flattened.
+//! Formats a reply as one line of comma-separated values, flattening nested aggregates.
 
 use super::{flat, quote};
 use resp::Value;
 
-/// Appends `value` without a line end.
+/// Appends `value` without a trailing newline.
 pub(super) fn write(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Error(text) => {

@@ -1,19 +1,19 @@
-//! Replies as JSON, as redis-cli writes it: an error becomes `error:"..."`, which is no JSON, and strings
-//! that are no UTF-8 pass through.
+//! Formats replies as JSON, as redis-cli does: an error becomes `error:"..."`, which is not valid JSON, and invalid
+//! UTF-8 is passed through.
 
 use super::quote;
 use resp::Value;
 
-/// How strings are written.
+/// The escaping of strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strings {
-    /// `--json`: control characters escaped as JSON asks, everything else as it is.
+    /// `--json`: escapes only the characters that JSON requires.
     Utf8,
-    /// `--quoted-json`: printable ASCII only. The quoting of the terminal with each backslash doubled.
+    /// `--quoted-json`: printable ASCII only. Uses terminal quoting with each backslash doubled.
     Escaped,
 }
 
-/// Appends `value` without a line end.
+/// Appends `value` without a trailing newline.
 pub(super) fn write(out: &mut Vec<u8>, value: &Value, strings: Strings) {
     match value {
         Value::Error(text) => {
@@ -55,7 +55,7 @@ pub(super) fn write(out: &mut Vec<u8>, value: &Value, strings: Strings) {
     }
 }
 
-/// Keys must be strings: any other value is written as a string holding its JSON.
+/// Appends an object key. JSON keys must be strings, so any other value is written as a string that contains its JSON.
 fn key(out: &mut Vec<u8>, name: &Value, strings: Strings) {
     let mut text = Vec::new();
     write(&mut text, name, strings);

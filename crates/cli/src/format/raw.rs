@@ -1,4 +1,4 @@
-//! Replies for pipes: the bytes as they are, elements apart by a delimiter.
+//! Formats replies for pipes: unescaped bytes, with a delimiter between elements.
 
 use resp::Value;
 

@@ -1,4 +1,4 @@
-//! Replies as stock prints them: every expected text is the output of redis-cli 7.0.15 for these bytes.
+//! Tests of reply formatting. Every expected text is the output of redis-cli 7.0.15 for the same reply.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn printed(wire: &str, output: Output) -> String {
 }
 
 #[test]
-fn people_see_types_and_structure() {
+fn terminal_output_shows_types_and_structure() {
     let rows: &[(&str, &str)] = &[
         ("+OK\r\n", "OK\n"),
         ("-ERR no\r\n", "(error) ERR no\n"),
@@ -63,7 +63,7 @@ fn numbers_of_long_lists_are_aligned() {
 }
 
 #[test]
-fn pipes_see_bytes() {
+fn raw_output_is_unescaped() {
     let rows: &[(&str, &str)] = &[
         ("+OK\r\n", "OK\n"),
         ("-ERR no\r\n", "ERR no\n\n"),
@@ -104,7 +104,7 @@ fn csv_is_flat() {
 }
 
 #[test]
-fn json_follows_stock_and_its_keys_are_strings() {
+fn json_matches_redis_cli_and_keys_are_strings() {
     let rows: &[(&str, &str, &str)] = &[
         (
             "$7\r\na\x01\"\\\né\r\n",
@@ -124,12 +124,12 @@ fn json_follows_stock_and_its_keys_are_strings() {
         assert_eq!(printed(wire, Output::Json), *utf8, "{wire:?}");
         assert_eq!(printed(wire, Output::QuotedJson), *escaped, "{wire:?}");
     }
-    // Stock leaves the quotes inside such a key as they are, which is no JSON.
+    // redis-cli does not escape the quotes inside such a key, which produces invalid JSON.
     assert_eq!(printed("%1\r\n*1\r\n+a\r\n:1\r\n", Output::Json), "{\"[\\\"a\\\"]\":1}\n");
 }
 
 #[test]
-fn what_stock_gives_up_on_is_printed() {
+fn big_numbers_and_attributes_are_supported() {
     assert_eq!(printed("(123\r\n", Output::Standard), "(big number) 123\n");
     assert_eq!(printed("(123\r\n", Output::Raw), "123\n");
     for output in [Output::Standard, Output::Raw] {
@@ -138,7 +138,7 @@ fn what_stock_gives_up_on_is_printed() {
 }
 
 #[test]
-fn delimiters_are_the_users() {
+fn custom_delimiters_are_used() {
     let value = resp::decode(b"*2\r\n+a\r\n*2\r\n+b\r\n+c\r\n").unwrap().unwrap().0;
     let delimiters = Delimiters { element: b",".to_vec(), reply: b";".to_vec() };
     assert_eq!(reply(&value, Output::Raw, false, &delimiters), b"a,b,c;");
@@ -146,7 +146,7 @@ fn delimiters_are_the_users() {
 }
 
 #[test]
-fn invalidations_are_short_where_people_read() {
+fn invalidations_are_short_on_a_terminal() {
     let wire = b">2\r\n$10\r\ninvalidate\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n";
     let value = resp::decode(wire).unwrap().unwrap().0;
     let delimiters = Delimiters::default();

@@ -1,9 +1,9 @@
-//! Replies for people: types named, strings quoted, elements numbered and indented.
+//! Formats replies for a terminal, with type names, quoted strings, and numbered and indented elements.
 
 use super::quote;
 use resp::Value;
 
-/// Appends `value`, which is an element under `prefix`, ending in a line end.
+/// Appends `value` and a newline. `prefix` is the indentation of nested elements.
 pub(super) fn write(out: &mut Vec<u8>, value: &Value, prefix: &str) {
     match value {
         Value::Simple(text) | Value::Verbatim { text, .. } => out.extend_from_slice(text),
@@ -62,8 +62,8 @@ fn map(out: &mut Vec<u8>, pairs: &[(Value, Value)], prefix: &str) {
     }
 }
 
-/// Whether a value of a map begins on a line of its own: it, or what is alone in it, has several
-/// elements.
+/// Returns whether a map value starts on its own line, which it does if it has several elements, directly or inside
+/// single-element aggregates.
 fn is_long(value: &Value) -> bool {
     let only = match value.plain() {
         Value::Map(pairs) => match pairs.as_slice() {
@@ -80,7 +80,7 @@ fn is_long(value: &Value) -> bool {
     is_long(only)
 }
 
-/// Numbers of one aggregate, right-aligned to the widest.
+/// The element numbers of one aggregate, right-aligned to the widest.
 struct Numbering {
     width: usize,
     mark: char,
@@ -93,7 +93,7 @@ impl Numbering {
         Numbering { width, mark, inner_prefix: format!("{prefix}{:1$}", "", width + 2) }
     }
 
-    /// The first element stands behind the number of the aggregate itself and needs no prefix.
+    /// Writes an element's number. The first element follows its parent's number on the same line and needs no prefix.
     fn write(&self, out: &mut Vec<u8>, index: usize, prefix: &str) {
         let prefix = if index == 0 { "" } else { prefix };
         let (number, width, mark) = (index + 1, self.width, self.mark);

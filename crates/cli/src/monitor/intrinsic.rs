@@ -1,18 +1,18 @@
-//! `--intrinsic-latency`: the longest time for which the machine keeps a running program from running. No server is
-//! needed; what this finds, a server on this machine cannot be better than.
+//! `--intrinsic-latency`: measures the longest scheduling delay of the local host. It needs no server, and its result
+//! is a lower bound for the worst-case latency of a server on this host.
 
 use crate::console::Console;
 use crate::interrupt::Interrupt;
-use crate::session::Ended;
+use crate::session::CliError;
 use base::clock;
 use std::hint::black_box;
 use std::time::Duration;
 
-/// Steps of one piece of work, which takes some microseconds.
+/// The iterations in one unit of work, which takes a few microseconds.
 const STEPS: u32 = 1000;
 
 /// Measures for `span`, or until Ctrl-C.
-pub(crate) fn run(console: &mut Console, span: Duration) -> Result<(), Ended> {
+pub(crate) fn run(console: &mut Console, span: Duration) -> Result<(), CliError> {
     let interrupt = Interrupt::watch().ok();
     if let Some(interrupt) = &interrupt {
         interrupt.hold(true);
@@ -29,7 +29,7 @@ pub(crate) fn run(console: &mut Console, span: Duration) -> Result<(), Ended> {
             longest = end - start;
             console.print(format!("Max latency so far: {longest} microseconds.\n"))?;
         }
-        let is_ended = interrupt.as_ref().is_some_and(Interrupt::came);
+        let is_ended = interrupt.as_ref().is_some_and(Interrupt::received);
         if is_ended || end - began > span_us {
             return Ok(console.print(summary(end - began, runs, longest))?);
         }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_summary_is_that_of_redis_cli() {
+    fn summary_matches_redis_cli() {
         assert_eq!(
             summary(1_000_000, 80_000, 250),
             "\n80000 total runs (avg latency: 12.5000 microseconds / 12500.00 nanoseconds per run).\n\

@@ -1,22 +1,22 @@
-//! `--latency` and `--latency-history`: how long PING takes, in milliseconds.
+//! `--latency` and `--latency-history`: measure the round-trip time of PING, in milliseconds.
 //!
-//! On a terminal one line is rewritten for ever. In a pipe `--latency` measures for a second, or as long as `-i` says,
-//! and ends with one line; `--latency-history` gives a line for each sample.
+//! On a terminal, one line is updated continuously. In a pipe, `--latency` measures for 1 s or the `-i` interval,
+//! prints one line and exits; `--latency-history` prints a line for each sample.
 
-use super::{SAMPLE_EVERY, ask};
+use super::{SAMPLE_EVERY, query};
 use crate::console::Console;
 use crate::format::Output;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use base::{Millis, clock};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// How long one measurement for a pipe lasts.
+/// The default duration of a measurement in a pipe.
 const MEASURED_FOR: Duration = Duration::from_secs(1);
-/// How long one line of the history lasts.
+/// The default period covered by one history line.
 const HISTORY_LINE: Duration = Duration::from_secs(15);
 
-/// What was measured so far.
+/// The statistics of the samples so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Samples {
     min: u64,
@@ -50,12 +50,12 @@ impl Samples {
     }
 }
 
-/// Measures, with a new line now and then if `has_history`.
+/// Measures latency. With `has_history`, starts a new line periodically.
 pub(crate) fn run(
     session: &mut Session,
     console: &mut Console,
     has_history: bool,
-) -> Result<(), Ended> {
+) -> Result<(), CliError> {
     session.connect(console)?;
     let (output, interval) = (session.options.output, session.options.interval);
     let or = |usual: Duration| if interval.is_zero() { usual } else { interval };
@@ -64,7 +64,7 @@ pub(crate) fn run(
     let (mut samples, mut began) = (Samples::default(), clock::monotonic());
     loop {
         let sent = clock::monotonic();
-        ask(session, console, "PING")?;
+        query(session, console, "PING")?;
         samples.add(clock::monotonic().since(sent).0);
         let text = samples.text(output);
         let passed = clock::monotonic().since(began);

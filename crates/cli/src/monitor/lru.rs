@@ -1,23 +1,24 @@
-//! `--lru-test`: what part of a cache's reads are hits, when a fifth of the keys gets four fifths of the use.
+//! `--lru-test`: measures the cache hit rate under an 80/20 access distribution.
 //!
-//! Half of the requests write, half read; a line a second. Give the server a `maxmemory` and a policy first.
+//! Half of the requests are writes and half are reads, and one line is printed per second. Configure `maxmemory` and an
+//! eviction policy on the server first.
 
 use crate::console::Console;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use base::clock;
 use base::random::Random;
 
-/// Requests sent in one go.
+/// The number of pipelined requests.
 const REQUESTS_AT_ONCE: usize = 250;
-/// How long a line counts, in milliseconds.
+/// The period covered by one line, in milliseconds.
 const LINE_MS: u64 = 1000;
-/// The power of the distribution by which a fifth of the keys gets four fifths of the use.
+/// The exponent of the power law that directs 80% of the accesses to 20% of the keys.
 const POWER: f64 = 6.2;
-/// Letters of a value.
+/// The length of a value, in bytes.
 const VALUE_LEN: usize = 5;
 
-/// Shows lines until the user ends it.
-pub(crate) fn run(session: &mut Session, console: &mut Console, keys: u64) -> Result<(), Ended> {
+/// Prints the hit rate until interrupted.
+pub(crate) fn run(session: &mut Session, console: &mut Console, keys: u64) -> Result<(), CliError> {
     session.connect(console)?;
     let mut random = Random::from_system();
     loop {
@@ -34,7 +35,7 @@ pub(crate) fn run(session: &mut Session, console: &mut Console, keys: u64) -> Re
             let requests: Vec<_> = (0..REQUESTS_AT_ONCE).map(get).collect();
             for reply in session.request_all(console, &requests)? {
                 if let Some(text) = reply.as_error() {
-                    console.complain(text.as_bytes());
+                    console.print_error(text.as_bytes());
                 } else if reply.is_null() {
                     misses += 1;
                 } else {
@@ -56,7 +57,7 @@ fn key(random: &mut Random, keys: u64) -> Vec<u8> {
     format!("lru:{}", popular(part, keys)).into_bytes()
 }
 
-/// One of `1..=keys`, low ones most often; `part` is drawn evenly from 0 to 1.
+/// Maps `part`, which is uniform in 0 to 1, to a number in `1..=keys`, favoring low numbers.
 #[allow(
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,
@@ -65,8 +66,8 @@ fn key(random: &mut Random, keys: u64) -> Vec<u8> {
 )]
 fn popular(part: f64, keys: u64) -> u64 {
     let highest = keys.max(1) as f64 + 1.0;
-    let drawn = ((highest.powf(POWER + 1.0) - 1.0) * part + 1.0).powf(1.0 / (POWER + 1.0));
-    (highest as u64).saturating_sub(drawn as u64).clamp(1, keys.max(1))
+    let sampled = ((highest.powf(POWER + 1.0) - 1.0) * part + 1.0).powf(1.0 / (POWER + 1.0));
+    (highest as u64).saturating_sub(sampled as u64).clamp(1, keys.max(1))
 }
 
 #[allow(clippy::cast_precision_loss, reason = "two decimals are shown")]
@@ -85,9 +86,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fifth_of_the_keys_gets_four_fifths_of_the_use() {
+    fn accesses_have_an_80_20_distribution() {
         let mut random = Random::from_seed(1);
-        let drawn: Vec<u64> = (0..100_000)
+        let sampled: Vec<u64> = (0..100_000)
             .map(|_| {
                 popular(
                     f64::from(u32::try_from(random.below(1 << 32)).unwrap()) / 2f64.powi(32),
@@ -95,13 +96,13 @@ mod tests {
                 )
             })
             .collect();
-        assert!(drawn.iter().all(|key| (1..=1000).contains(key)));
-        let popular = drawn.iter().filter(|key| **key <= 200).count();
+        assert!(sampled.iter().all(|key| (1..=1000).contains(key)));
+        let popular = sampled.iter().filter(|key| **key <= 200).count();
         assert!((78_000..=82_000).contains(&popular), "{popular}");
     }
 
     #[test]
-    fn lines_are_those_of_redis_cli() {
+    fn output_matches_redis_cli() {
         let expected = "111250 Gets/sec | Hits: 70703 (63.55%) | Misses: 40547 (36.45%)\n";
         assert_eq!(line(70_703, 40_547), expected);
     }

@@ -1,24 +1,24 @@
-//! `--latency-dist`: how long PING takes, as a row of colours each second. A place in the row is a span of latencies,
-//! its colour how many of the second's samples fell there.
+//! `--latency-dist`: shows the distribution of PING latency as one colored row per second. Each column is a latency
+//! range, and its color shows the share of samples in that range.
 
-use super::{SAMPLE_EVERY, ask};
+use super::{SAMPLE_EVERY, query};
 use crate::console::Console;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use base::clock;
 use std::fmt::Write;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// How long a row lasts.
+/// The default period covered by one row.
 const ROW: Duration = Duration::from_secs(1);
-/// Rows between two legends.
+/// The number of rows between two legends.
 const ROWS_PER_LEGEND: u64 = 20;
-/// Colours of an xterm from none to all, and the same without hue.
+/// The xterm palettes from 0% to 100%, in color and in grayscale.
 const COLOURS: [u8; 19] =
     [0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 144, 143, 142, 184, 226, 214, 208, 202, 196];
 const GREYS: [u8; 13] = [0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 249, 251, 253];
-/// The highest latency of each place, in microseconds, and its sign; what is slower belongs to [`SLOWER`].
-const PLACES: [(u64, char); 30] = [
+/// The upper bound in microseconds and the symbol of each bucket. Higher latencies use [`SLOWER`].
+const BUCKETS: [(u64, char); 30] = [
     (10, '.'),
     (125, '-'),
     (250, '*'),
@@ -52,27 +52,27 @@ const PLACES: [(u64, char); 30] = [
 ];
 const SLOWER: char = '?';
 
-/// Shows a row after the other until the user ends it.
-pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Ended> {
+/// Prints rows until interrupted.
+pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
     session.connect(console)?;
     let colours = if session.options.is_grey { &GREYS[..] } else { &COLOURS[..] };
     let interval = session.options.interval;
     let row = if interval.is_zero() { ROW } else { interval };
     let row_us = u64::try_from(row.as_micros()).unwrap_or(u64::MAX);
-    let (mut counts, mut rows) = ([0; PLACES.len() + 1], 0_u64);
+    let (mut counts, mut rows) = ([0; BUCKETS.len() + 1], 0_u64);
     let mut began = clock::monotonic_us();
     loop {
         let sent = clock::monotonic_us();
-        ask(session, console, "PING")?;
+        query(session, console, "PING")?;
         let now = clock::monotonic_us();
-        counts[PLACES.partition_point(|(highest, _)| *highest < now - sent)] += 1;
+        counts[BUCKETS.partition_point(|(highest, _)| *highest < now - sent)] += 1;
         if now - began > row_us {
             if rows.is_multiple_of(ROWS_PER_LEGEND) {
                 console.print(legend(colours))?;
             }
             console.print(line(&counts, colours))?;
             rows += 1;
-            (counts, began) = ([0; PLACES.len() + 1], now);
+            (counts, began) = ([0; BUCKETS.len() + 1], now);
         }
         sleep(SAMPLE_EVERY);
     }
@@ -96,7 +96,7 @@ fn legend(colours: &[u8]) -> String {
 
 fn line(counts: &[usize], colours: &[u8]) -> String {
     let total = counts.iter().sum::<usize>().max(1);
-    let signs = PLACES.iter().map(|(_, sign)| *sign).chain([SLOWER]);
+    let signs = BUCKETS.iter().map(|(_, sign)| *sign).chain([SLOWER]);
     let mut line = "\x1b[38;5;0m".to_owned();
     for (count, sign) in counts.iter().zip(signs) {
         let colour = colours[(count * (colours.len() - 1)).div_ceil(total)];
@@ -110,8 +110,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_colour_is_the_part_of_all_samples() {
-        let mut counts = [0; PLACES.len() + 1];
+    fn color_shows_the_share_of_samples() {
+        let mut counts = [0; BUCKETS.len() + 1];
         (counts[0], counts[1]) = (1, 99);
         let line = line(&counts, &COLOURS);
         assert!(line.starts_with("\x1b[38;5;0m\x1b[48;5;233m.\x1b[48;5;196m-\x1b[48;5;0m*"));

@@ -1,35 +1,35 @@
-//! `--stat`: a row of INFO each second, or as often as `-i` says.
+//! `--stat`: prints a row of INFO statistics every second, or at the `-i` interval.
 
-use super::ask;
+use super::query;
 use crate::console::Console;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use std::thread::sleep;
 use std::time::Duration;
 use wireclient::info;
 
-/// Between two rows.
+/// The default interval between rows.
 const ROW: Duration = Duration::from_secs(1);
-/// Rows between two heads.
-const ROWS_PER_HEAD: u64 = 20;
-const HEAD: &str = "\
+/// The number of rows between two headers.
+const ROWS_PER_HEADER: u64 = 20;
+const HEADER: &str = "\
 ------- data ------ --------------------- load -------------------- - child -
 keys       mem      clients blocked requests            connections          
 ";
 
-/// Shows rows until the user ends it.
-pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Ended> {
+/// Prints rows until interrupted.
+pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
     session.connect(console)?;
     let interval = session.options.interval;
     let interval = if interval.is_zero() { ROW } else { interval };
     let (mut rows, mut requests) = (0_u64, None);
     loop {
-        let reply = ask(session, console, "INFO")?;
+        let reply = query(session, console, "INFO")?;
         if let Some(text) = reply.as_error() {
-            console.complain(format!("ERROR: {text}"));
-            return Err(Ended::Failed);
+            console.print_error(format!("ERROR: {text}"));
+            return Err(CliError::Failed);
         }
-        if rows.is_multiple_of(ROWS_PER_HEAD) {
-            console.print(HEAD)?;
+        if rows.is_multiple_of(ROWS_PER_HEADER) {
+            console.print(HEADER)?;
         }
         console.print(row(&reply.as_text().unwrap_or_default(), &mut requests))?;
         rows += 1;
@@ -37,7 +37,7 @@ pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), En
     }
 }
 
-/// What INFO says now. `requests` is their number at the last row.
+/// Formats a row from an INFO reply. `requests` holds the command count of the previous row.
 fn row(text: &str, requests: &mut Option<i64>) -> String {
     let number = |name: &str| info::number(text, name).unwrap_or(0);
     let now = number("total_commands_processed");
@@ -64,13 +64,13 @@ fn row(text: &str, requests: &mut Option<i64>) -> String {
     )
 }
 
-/// Those of all databases: `db0:keys=5,expires=0,avg_ttl=0`.
+/// Sums the keys of all databases from lines such as `db0:keys=5,expires=0,avg_ttl=0`.
 fn keys(text: &str) -> i64 {
     let databases = text.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<i64>().ok()).sum()
 }
 
-/// A number of bytes in the unit that suits it.
+/// Formats a byte count with a suitable unit.
 #[allow(clippy::cast_precision_loss, reason = "two decimals are shown")]
 pub(crate) fn bytes(count: i64) -> String {
     let mut scaled = count as f64;
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(row(text, &mut requests), first);
         let text = text.replace("processed:10", "processed:15");
         assert!(row(&text, &mut requests).contains(" 15 (+5) "));
-        assert_eq!(HEAD.lines().map(str::len).collect::<Vec<_>>(), [77, 77]);
+        assert_eq!(HEADER.lines().map(str::len).collect::<Vec<_>>(), [77, 77]);
     }
 
     #[test]

@@ -1,19 +1,19 @@
-//! The options that begin with `--cluster-`.
+//! The options that start with `--cluster-`.
 
 use std::str::FromStr;
 
-/// How long a MIGRATE may take, in milliseconds.
+/// The default MIGRATE timeout, in milliseconds.
 const TIMEOUT_MS: u64 = 60_000;
-/// Keys that one MIGRATE moves.
+/// The default number of keys per MIGRATE.
 const KEYS_AT_ONCE: usize = 10;
-/// By how many percent a node's share may be off before slots are moved.
+/// The default imbalance, in percent, above which slots are rebalanced.
 const THRESHOLD: f64 = 2.0;
 
-/// What they say.
+/// The subcommand and options of `--cluster`.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is one independent switch of the user")]
-pub(crate) struct Wishes {
-    /// What to do: `create`, `check` ...
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent option")]
+pub(crate) struct ClusterOptions {
+    /// The subcommand, such as `create` or `check`.
     pub(crate) subcommand: String,
     pub(crate) replicas: usize,
     pub(crate) from: Option<String>,
@@ -23,12 +23,12 @@ pub(crate) struct Wishes {
     pub(crate) to: Option<String>,
     pub(crate) slots: Option<usize>,
     pub(crate) primary_id: Option<String>,
-    /// `ID=WEIGHT`, as they were given.
+    /// The unparsed `ID=WEIGHT` arguments.
     pub(crate) weights: Vec<String>,
     pub(crate) timeout_ms: u64,
     pub(crate) keys_at_once: usize,
     pub(crate) threshold: f64,
-    pub(crate) says_yes: bool,
+    pub(crate) assumes_yes: bool,
     pub(crate) adds_replica: bool,
     pub(crate) replaces: bool,
     pub(crate) copies: bool,
@@ -40,9 +40,9 @@ pub(crate) struct Wishes {
     pub(crate) only_replicas: bool,
 }
 
-impl Default for Wishes {
-    fn default() -> Wishes {
-        Wishes {
+impl Default for ClusterOptions {
+    fn default() -> ClusterOptions {
+        ClusterOptions {
             subcommand: String::new(),
             replicas: 0,
             from: None,
@@ -56,7 +56,7 @@ impl Default for Wishes {
             timeout_ms: TIMEOUT_MS,
             keys_at_once: KEYS_AT_ONCE,
             threshold: THRESHOLD,
-            says_yes: false,
+            assumes_yes: false,
             adds_replica: false,
             replaces: false,
             copies: false,
@@ -70,8 +70,8 @@ impl Default for Wishes {
     }
 }
 
-impl Wishes {
-    /// Takes an option that stands alone; false if it is none of these.
+impl ClusterOptions {
+    /// Applies an option without a value. Returns false if `name` is not such an option.
     pub(crate) fn set_flag(&mut self, name: &str) -> bool {
         let flag = match name {
             "--cluster-copy" => &mut self.copies,
@@ -84,14 +84,15 @@ impl Wishes {
             "--cluster-simulate" => &mut self.simulates,
             "--cluster-slave" => &mut self.adds_replica,
             "--cluster-use-empty-masters" => &mut self.uses_empty_primaries,
-            "--cluster-yes" => &mut self.says_yes,
+            "--cluster-yes" => &mut self.assumes_yes,
             _ => return false,
         };
         *flag = true;
         true
     }
 
-    /// Takes an option with the word behind it; `None` if it is none of these, false if the word does not fit.
+    /// Applies an option with a value. Returns `None` if `name` is not such an option, and false if the value is
+    /// invalid.
     pub(crate) fn set_value(&mut self, name: &str, value: &str) -> Option<bool> {
         match name {
             "--cluster-from" => self.from = Some(value.to_owned()),

@@ -1,65 +1,65 @@
-//! What the client can do instead of running commands.
+//! The modes that the client can run instead of a command.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// If several are asked for, the first in this order is done, as in redis-cli.
+/// A special mode. If several are specified, the first in this order wins, as in redis-cli.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mode {
-    /// Look after a cluster.
+    /// Manage a cluster.
     Cluster,
-    /// Measure how long PING takes, with a line now and then.
+    /// Measure PING latency, starting a new line periodically.
     LatencyHistory,
-    /// Measure how long PING takes.
+    /// Measure PING latency.
     Latency,
-    /// The same in colours.
-    Spectrum,
-    /// Show what replicas are sent.
+    /// Show the distribution of PING latency in color.
+    LatencyDistribution,
+    /// Print the replication stream.
     Stream,
-    /// Fetch a snapshot into a file, `-` for standard output.
+    /// Save a snapshot to a file, or to standard output for `-`.
     Snapshot(PathBuf),
-    /// Fetch one of the functions alone.
+    /// Save a snapshot that contains only the functions.
     Functions(PathBuf),
     /// Send standard input to the server.
     Pipe,
     /// Find the largest keys.
     Sizes(Measure),
-    /// Tell what takes the memory.
-    Spread,
-    /// Find the keys that are used most.
-    Heat,
-    /// Show what the server does.
+    /// Report memory usage by key.
+    KeyStats,
+    /// Find the most frequently used keys.
+    HotKeys,
+    /// Print server statistics continuously.
     Stat,
-    /// List the names of keys.
+    /// List key names.
     Scan,
-    /// Use the server as a cache of so many keys.
+    /// Simulate a cache workload with this many keys.
     Lru(u64),
-    /// Measure how long the machine keeps a program from running.
+    /// Measure the scheduling latency of the local host.
     Intrinsic(Duration),
     /// Run the script in a file.
     Eval,
 }
 
-/// A script that the command line names.
+/// The script specified on the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Eval {
     pub(crate) file: PathBuf,
-    pub(crate) follow: Option<Follow>,
+    pub(crate) debug_mode: Option<DebugMode>,
 }
 
-/// How a script is followed.
+/// The mode of a Lua debugging session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Follow {
-    /// On copies of keys.
-    Copies,
-    /// The server does nothing else meanwhile, and what the script does stays.
+pub(crate) enum DebugMode {
+    /// The script runs on copies of the keys, and its changes are discarded.
+    Forked,
+    /// The script blocks the server, and its changes are retained.
     Sync,
 }
 
-/// What makes a key large.
+/// The measure of a key's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Measure {
     Elements,
-    /// Bytes.
+    /// Memory usage in bytes.
     Memory,
 }

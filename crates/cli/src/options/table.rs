@@ -1,6 +1,6 @@
-//! Table: every option but those of `--cluster` and of TLS, which have tables of their own.
+//! Table: all options except the `--cluster-` and TLS options, which have their own tables.
 
-use super::{Eval, Follow, Measure, Mode, OptionError, Options, text};
+use super::{DebugMode, Eval, Measure, Mode, OptionError, Options, text};
 use crate::family::Family;
 use crate::format::Output;
 use resp::Protocol;
@@ -10,13 +10,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 use wireclient::uri;
 
-/// The longest pause or wait that can be asked for, in seconds.
+/// The maximum interval or timeout, in seconds.
 const SECONDS_MAX: f64 = 86_400.0;
 
 type Set = fn(&mut Options);
 type SetValue = fn(&mut Options, &[u8]) -> Result<(), OptionError>;
 
-/// Options that stand alone.
+/// Options without a value.
 pub(super) const SWITCHES: &[(&str, Set)] = &[
     ("-2", |options| {
         options.protocol = Some(Protocol::Resp2);
@@ -32,32 +32,32 @@ pub(super) const SWITCHES: &[(&str, Set)] = &[
     ("-e", |options| options.exits_on_error = true),
     ("-x", |options| options.last_argument_from_stdin = true),
     ("--askpass", |options| options.asks_password = true),
-    ("--bigkeys", |options| options.wish(Mode::Sizes(Measure::Elements))),
+    ("--bigkeys", |options| options.select_mode(Mode::Sizes(Measure::Elements))),
     ("--csv", |options| options.output = Output::Csv),
-    ("--hotkeys", |options| options.wish(Mode::Heat)),
+    ("--hotkeys", |options| options.select_mode(Mode::HotKeys)),
     ("--json", |options| json(options, Output::Json)),
-    ("--keystats", |options| options.wish(Mode::Spread)),
-    ("--latency", |options| options.wish(Mode::Latency)),
-    ("--latency-dist", |options| options.wish(Mode::Spectrum)),
-    ("--latency-history", |options| options.wish(Mode::LatencyHistory)),
-    ("--ldb", |options| options.follow = Some(options.follow.unwrap_or(Follow::Copies))),
-    ("--ldb-sync-mode", |options| options.follow = Some(Follow::Sync)),
-    ("--memkeys", |options| options.wish(Mode::Sizes(Measure::Memory))),
+    ("--keystats", |options| options.select_mode(Mode::KeyStats)),
+    ("--latency", |options| options.select_mode(Mode::Latency)),
+    ("--latency-dist", |options| options.select_mode(Mode::LatencyDistribution)),
+    ("--latency-history", |options| options.select_mode(Mode::LatencyHistory)),
+    ("--ldb", |options| options.debug_mode = Some(options.debug_mode.unwrap_or(DebugMode::Forked))),
+    ("--ldb-sync-mode", |options| options.debug_mode = Some(DebugMode::Sync)),
+    ("--memkeys", |options| options.select_mode(Mode::Sizes(Measure::Memory))),
     ("--mono", |options| options.is_grey = true),
     ("--no-auth-warning", |options| options.warns_about_password = false),
     ("--no-raw", |options| options.output = Output::Standard),
-    ("--pipe", |options| options.wish(Mode::Pipe)),
+    ("--pipe", |options| options.select_mode(Mode::Pipe)),
     ("--quoted-input", |options| options.input_is_quoted = true),
     ("--quoted-json", |options| json(options, Output::QuotedJson)),
     ("--raw", |options| options.output = Output::Raw),
-    ("--replica", |options| options.wish(Mode::Stream)),
-    ("--scan", |options| options.wish(Mode::Scan)),
-    ("--slave", |options| options.wish(Mode::Stream)),
-    ("--stat", |options| options.wish(Mode::Stat)),
+    ("--replica", |options| options.select_mode(Mode::Stream)),
+    ("--scan", |options| options.select_mode(Mode::Scan)),
+    ("--slave", |options| options.select_mode(Mode::Stream)),
+    ("--stat", |options| options.select_mode(Mode::Stat)),
     ("--verbose", |options| options.is_verbose = true),
 ];
 
-/// Options that take the word after them.
+/// Options that take a value.
 pub(super) const VALUES: &[(&str, SetValue)] = &[
     ("-D", |options, value| {
         options.delimiters.reply = value.to_vec();
@@ -108,7 +108,7 @@ pub(super) const VALUES: &[(&str, SetValue)] = &[
             return Err(OptionError::Twice("--cluster".to_owned()));
         }
         options.cluster.subcommand = text(value);
-        options.wish(Mode::Cluster);
+        options.select_mode(Mode::Cluster);
         Ok(())
     }),
     ("--count", |options, value| {
@@ -120,31 +120,31 @@ pub(super) const VALUES: &[(&str, SetValue)] = &[
         Ok(())
     }),
     ("--eval", |options, value| {
-        options.eval = Some(Eval { file: path(value), follow: None });
-        options.wish(Mode::Eval);
+        options.eval = Some(Eval { file: path(value), debug_mode: None });
+        options.select_mode(Mode::Eval);
         Ok(())
     }),
     ("--functions-rdb", |options, value| {
-        options.wish(Mode::Functions(path(value)));
+        options.select_mode(Mode::Functions(path(value)));
         Ok(())
     }),
     ("--intrinsic-latency", |options, value| {
         let span = seconds("--intrinsic-latency", value)?.unwrap_or_default();
-        options.wish(Mode::Intrinsic(span));
+        options.select_mode(Mode::Intrinsic(span));
         Ok(())
     }),
     ("--keystats-samples", |options, value| {
         options.memory_samples = number("--keystats-samples", value)?;
-        options.wish(Mode::Spread);
+        options.select_mode(Mode::KeyStats);
         Ok(())
     }),
     ("--lru-test", |options, value| {
-        options.wish(Mode::Lru(number("--lru-test", value)?));
+        options.select_mode(Mode::Lru(number("--lru-test", value)?));
         Ok(())
     }),
     ("--memkeys-samples", |options, value| {
         options.memory_samples = number("--memkeys-samples", value)?;
-        options.wish(Mode::Sizes(Measure::Memory));
+        options.select_mode(Mode::Sizes(Measure::Memory));
         Ok(())
     }),
     ("--pass", set_password),
@@ -157,13 +157,13 @@ pub(super) const VALUES: &[(&str, SetValue)] = &[
         Ok(())
     }),
     ("--quoted-pattern", |options, value| {
-        let words = resp::inline::split(value).unwrap_or_default();
-        let [pattern] = <[Vec<u8>; 1]>::try_from(words).map_err(|_| OptionError::QuotedPattern)?;
+        let args = resp::inline::split(value).unwrap_or_default();
+        let [pattern] = <[Vec<u8>; 1]>::try_from(args).map_err(|_| OptionError::QuotedPattern)?;
         options.keys.pattern = Some(pattern);
         Ok(())
     }),
     ("--rdb", |options, value| {
-        options.wish(Mode::Snapshot(path(value)));
+        options.select_mode(Mode::Snapshot(path(value)));
         Ok(())
     }),
     ("--show-pushes", |options, value| {
@@ -196,7 +196,7 @@ fn json(options: &mut Options, output: Output) {
     }
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "it is a row of a table")]
+#[allow(clippy::unnecessary_wraps, reason = "the option table requires this signature")]
 fn set_password(options: &mut Options, value: &[u8]) -> Result<(), OptionError> {
     options.password = Some(text(value));
     Ok(())
@@ -219,7 +219,7 @@ fn path(value: &[u8]) -> PathBuf {
     PathBuf::from(OsStr::from_bytes(value))
 }
 
-/// A span of time; `None` for 0.
+/// Parses a duration in seconds. Returns `None` for 0.
 fn seconds(name: &str, value: &[u8]) -> Result<Option<Duration>, OptionError> {
     let seconds: f64 = number(name, value)?;
     if !(0.0..=SECONDS_MAX).contains(&seconds) {

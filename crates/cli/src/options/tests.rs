@@ -1,10 +1,10 @@
-//! Command lines and what is read from them.
+//! Tests of command-line parsing.
 
 use super::*;
 
 fn read(line: &str) -> Result<Request, OptionError> {
-    let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-    parse(&words, false)
+    let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+    parse(&args, false)
 }
 
 fn run(line: &str) -> Options {
@@ -34,7 +34,7 @@ fn reads_options_up_to_the_command() {
 }
 
 #[test]
-fn json_asks_for_resp3_unless_told_otherwise() {
+fn json_defaults_to_resp3() {
     for (line, protocol, falls_back) in [
         ("--json", Some(Protocol::Resp3), true),
         ("--json -2", Some(Protocol::Resp2), false),
@@ -47,7 +47,7 @@ fn json_asks_for_resp3_unless_told_otherwise() {
 }
 
 #[test]
-fn refuses_in_one_line() {
+fn errors_are_one_line() {
     for (line, expected) in [
         ("--bogus", "Unrecognized option or bad number of args for: '--bogus'"),
         ("-p", "Unrecognized option or bad number of args for: '-p'"),
@@ -59,7 +59,7 @@ fn refuses_in_one_line() {
         ("-u foo", "Invalid URI scheme"),
         ("--ldb", "Options --ldb and --ldb-sync-mode require --eval."),
         ("--cluster", "Unrecognized option or bad number of args for: '--cluster'"),
-        ("--cluster a --cluster b", "--cluster can be given once only"),
+        ("--cluster a --cluster b", "--cluster can be specified only once"),
         ("--cluster-slots x", "Invalid value for --cluster-slots: 'x'"),
         ("--cacert", "Unrecognized option or bad number of args for: '--cacert'"),
     ] {
@@ -78,8 +78,8 @@ fn help_and_version_win() {
 }
 
 #[test]
-fn the_words_of_cluster_stand_between_its_options() {
-    for (line, words) in [
+fn cluster_arguments_may_appear_between_options() {
+    for (line, args) in [
         ("--cluster create a:1 b:2 --cluster-replicas 1 -a p", "a:1 b:2"),
         ("--cluster create --cluster-replicas 1 a:1 b:2 -a p", "a:1 b:2"),
         ("--cluster-yes --cluster-replicas 1 --cluster create a:1 b:2 -a p c:3", "a:1 b:2"),
@@ -89,15 +89,15 @@ fn the_words_of_cluster_stand_between_its_options() {
         let options = run(line);
         assert_eq!(options.mode, Some(Mode::Cluster), "{line}");
         assert_eq!(options.password.as_deref(), Some("p"), "{line}");
-        assert_eq!(options.command.join(&b' '), words.as_bytes(), "{line}");
+        assert_eq!(options.command.join(&b' '), args.as_bytes(), "{line}");
     }
     let options = run("--cluster rebalance a:1 --cluster-weight x=1 y=2.5 --cluster-yes");
     assert_eq!(options.cluster.weights, ["x=1", "y=2.5"]);
-    assert!(options.cluster.says_yes);
+    assert!(options.cluster.assumes_yes);
 }
 
 #[test]
-fn of_several_modes_the_first_in_their_order_is_done() {
+fn mode_with_highest_precedence_wins() {
     for (line, expected) in [
         ("--latency --latency-history", Mode::LatencyHistory),
         ("--scan --bigkeys", Mode::Sizes(Measure::Elements)),

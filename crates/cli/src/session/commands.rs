@@ -1,20 +1,20 @@
-//! Commands of the user's: sent, followed where a cluster has their keys, and answered in print.
+//! Runs the user's commands: sends them, follows cluster redirects and prints the replies.
 
-use super::{Ended, Session, Source};
+use super::{CliError, Session, Source};
 use crate::command::Command;
 use crate::console::Console;
 use crate::eval;
 use crate::format::{self, Output};
 use crate::interrupt::{self, Interrupt};
-use crate::options::{Follow, Options};
+use crate::options::{DebugMode, Options};
 use resp::Value;
 use std::thread::sleep;
 use wireclient::{Address, Client};
 
-/// How often one command follows a redirect before its error is shown.
+/// The maximum number of redirects per command, after which the error is printed.
 const REDIRECTS_MAX: u32 = 16;
 
-/// A place a cluster sends a command to.
+/// The target of a MOVED or ASK redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Redirect {
     slot: u16,
@@ -23,20 +23,20 @@ struct Redirect {
     is_ask: bool,
 }
 
-/// What one request led to.
+/// The outcome of one request.
 enum Outcome {
-    Answered,
+    Replied,
     Redirected(Redirect),
 }
 
 impl Session {
-    /// Sends a command `repeat` times (for ever if negative), printing every reply.
+    /// Sends a command `repeat` times (indefinitely if negative) and prints every reply.
     pub(crate) fn run(
         &mut self,
         console: &mut Console,
         arguments: &[Vec<u8>],
         repeat: i64,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), CliError> {
         let mut left = repeat;
         while left != 0 {
             left = if left < 0 { left } else { left - 1 };
@@ -47,21 +47,21 @@ impl Session {
     }
 
     /// Waits between two runs of a command.
-    fn pause(&mut self) -> Result<(), Ended> {
+    fn pause(&mut self) -> Result<(), CliError> {
         let mut left = self.options.interval;
         while !left.is_zero() {
             let step =
-                if self.interrupt.is_some() { left.min(interrupt::LOOK_EVERY) } else { left };
+                if self.interrupt.is_some() { left.min(interrupt::POLL_INTERVAL) } else { left };
             sleep(step);
             left -= step;
-            if self.interrupt.as_ref().is_some_and(Interrupt::came) {
-                return Err(Ended::Interrupted);
+            if self.interrupt.as_ref().is_some_and(Interrupt::received) {
+                return Err(CliError::Interrupted);
             }
         }
         Ok(())
     }
 
-    fn run_once(&mut self, console: &mut Console, arguments: &[Vec<u8>]) -> Result<(), Ended> {
+    fn run_once(&mut self, console: &mut Console, arguments: &[Vec<u8>]) -> Result<(), CliError> {
         if self.client.is_none() {
             self.connect(console)?;
         }
@@ -78,50 +78,50 @@ impl Session {
             self.address = Address::tcp(to.host, to.port);
             self.connect(console)?;
             if to.is_ask {
-                self.ask(console, &["ASKING"])?;
+                self.query(console, &["ASKING"])?;
             }
         }
         Ok(())
     }
 
-    /// Sends a command and prints what it is answered with.
+    /// Sends a command and prints its reply.
     fn exchange(
         &mut self,
         console: &mut Console,
         arguments: &[Vec<u8>],
         may_follow: bool,
-    ) -> Result<Outcome, Ended> {
-        let client = self.client.as_mut().ok_or(Ended::Connection)?;
+    ) -> Result<Outcome, CliError> {
+        let client = self.client.as_mut().ok_or(CliError::Connection)?;
         if let Err(error) = client.send(arguments) {
-            return Err(self.lose(console, &error));
+            return Err(self.disconnect(console, &error));
         }
         let command = Command::new(arguments);
         self.expects_end = command.is("SHUTDOWN");
         if command.is("SUBSCRIBE") || command.is("PSUBSCRIBE") || command.is("SSUBSCRIBE") {
-            return self.listen(console).map(|()| Outcome::Answered);
+            return self.listen(console).map(|()| Outcome::Replied);
         }
         loop {
             let reply = match self.receive(console) {
-                Err(Ended::Connection) if self.expects_end => return Ok(Outcome::Answered),
+                Err(CliError::Connection) if self.expects_end => return Ok(Outcome::Replied),
                 reply => reply?,
             };
             if may_follow && let Some(redirect) = self.redirect(&reply) {
                 return Ok(Outcome::Redirected(redirect));
             }
-            if command.is("EVAL") && !reply.is_error() && self.follows_next.is_some() {
-                self.following = self.follows_next.take();
-                return eval::follow(self, console, &reply).map(|()| Outcome::Answered);
+            if command.is("EVAL") && !reply.is_error() && self.debugs_next.is_some() {
+                self.debugging = self.debugs_next.take();
+                return eval::show_step(self, console, &reply).map(|()| Outcome::Replied);
             }
             self.show(console, &reply, command.is_verbatim())?;
             if reply.is_error() || !command.is("MONITOR") {
-                self.note(console, &command, &reply)?;
-                return Ok(Outcome::Answered);
+                self.track_state(console, &command, &reply)?;
+                return Ok(Outcome::Replied);
             }
         }
     }
 
-    /// Prints what is published until the connection or the user ends it.
-    fn listen(&mut self, console: &mut Console) -> Result<(), Ended> {
+    /// Prints Pub/Sub messages until the connection closes or the user interrupts.
+    fn listen(&mut self, console: &mut Console) -> Result<(), CliError> {
         if self.options.output != Output::Raw {
             console.print("Reading messages... (press Ctrl-C to quit)\n")?;
         }
@@ -134,8 +134,8 @@ impl Session {
         }
     }
 
-    /// The next reply; pushes before it are printed or dropped.
-    pub(crate) fn receive(&mut self, console: &mut Console) -> Result<Value, Ended> {
+    /// Returns the next reply. Push messages before it are printed or discarded.
+    pub(crate) fn receive(&mut self, console: &mut Console) -> Result<Value, CliError> {
         loop {
             let value = self.wait(console, Client::receive_any)?;
             if !matches!(value.plain(), Value::Push(_)) {
@@ -148,35 +148,35 @@ impl Session {
         }
     }
 
-    fn show(&self, console: &mut Console, reply: &Value, verbatim: bool) -> Result<(), Ended> {
+    fn show(&self, console: &mut Console, reply: &Value, verbatim: bool) -> Result<(), CliError> {
         let ends = self.options.exits_on_error && self.source == Source::Arguments;
         if ends && let Some(text) = reply.as_error() {
-            console.complain(text.as_bytes());
-            return Err(Ended::Failed);
+            console.print_error(text.as_bytes());
+            return Err(CliError::Failed);
         }
         let Options { output, delimiters, .. } = &self.options;
         console.print(format::reply(reply, *output, verbatim, delimiters))?;
         Ok(())
     }
 
-    /// Follows what a command did to the state of the connection.
-    fn note(
+    /// Updates the tracked connection state after a command.
+    fn track_state(
         &mut self,
         console: &mut Console,
         command: &Command<'_>,
         reply: &Value,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), CliError> {
         let is_error = reply.is_error();
         if command.is("SELECT") && !is_error {
             if let Some(db) = command.argument(1).and_then(|text| text.parse().ok()) {
-                (self.db, self.db_wanted) = (db, db);
+                (self.db, self.db_requested) = (db, db);
             }
         } else if command.is("AUTH") && !is_error {
             self.select(console)?;
-        } else if command.is("SCRIPT") && command.word_is(1, "DEBUG") && !is_error {
-            self.follows_next = match command.argument(2) {
-                Some(mode) if mode.eq_ignore_ascii_case("yes") => Some(Follow::Copies),
-                Some(mode) if mode.eq_ignore_ascii_case("sync") => Some(Follow::Sync),
+        } else if command.is("SCRIPT") && command.argument_is(1, "DEBUG") && !is_error {
+            self.debugs_next = match command.argument(2) {
+                Some(mode) if mode.eq_ignore_ascii_case("yes") => Some(DebugMode::Forked),
+                Some(mode) if mode.eq_ignore_ascii_case("sync") => Some(DebugMode::Sync),
                 _ => None,
             };
         } else if command.is("MULTI") && !is_error {
@@ -185,19 +185,19 @@ impl Session {
         } else if command.is("EXEC") && self.is_in_multi {
             self.is_in_multi = false;
             if is_error || reply.is_null() {
-                (self.db, self.db_wanted) = (self.db_before_multi, self.db_before_multi);
+                (self.db, self.db_requested) = (self.db_before_multi, self.db_before_multi);
             }
         } else if command.is("DISCARD") && !is_error {
             self.is_in_multi = false;
-            (self.db, self.db_wanted) = (self.db_before_multi, self.db_before_multi);
+            (self.db, self.db_requested) = (self.db_before_multi, self.db_before_multi);
         } else if command.is("RESET") && !is_error {
             self.is_in_multi = false;
-            (self.db, self.db_wanted) = (0, 0);
+            (self.db, self.db_requested) = (0, 0);
         }
         Ok(())
     }
 
-    /// Where an error reply of a cluster says the command should go. An empty host is this one.
+    /// Parses a MOVED or ASK error. An empty host means the current host.
     fn redirect(&self, reply: &Value) -> Option<Redirect> {
         let text = reply.as_error()?;
         let mut words = text.split(' ');

@@ -1,9 +1,9 @@
-//! What the client does instead of running commands.
+//! Tests of the special modes.
 
 use super::*;
 
-/// Answers `scan` in two steps; its requests are what redis-cli sends.
-#[allow(clippy::unnecessary_wraps, reason = "an `Answer` may close the connection")]
+/// Mocks a SCAN in two steps, expecting the requests that redis-cli sends.
+#[allow(clippy::unnecessary_wraps, reason = "a `Handler` may close the connection")]
 fn scanned(request: &str) -> Option<&'static str> {
     Some(match request {
         "SCAN 0 MATCH u:*" | "SCAN 0" => "*2\r\n$1\r\n7\r\n*2\r\n$3\r\nu:1\r\n$3\r\nu 2\r\n",
@@ -35,7 +35,7 @@ fn names_of_keys_are_listed_line_by_line() {
     }
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "an `Answer` may close the connection")]
+#[allow(clippy::unnecessary_wraps, reason = "a `Handler` may close the connection")]
 fn transferred(request: &str) -> Option<&'static str> {
     if let Some(mark) = request.strip_prefix("ECHO ") {
         return Some(Box::leak(format!("${}\r\n{mark}\r\n", mark.len()).into_boxed_str()));
@@ -99,7 +99,7 @@ fn requests_and_snapshots_are_moved() {
     }
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "an `Answer` may close the connection")]
+#[allow(clippy::unnecessary_wraps, reason = "a `Handler` may close the connection")]
 fn with_keys(request: &str) -> Option<&'static str> {
     Some(match request {
         "SCAN 0" => "*2\r\n$1\r\n7\r\n*2\r\n$1\r\na\r\n$2\r\nl1\r\n",
@@ -153,7 +153,7 @@ Biggest   list found '"l2"' has 5 items
 
 #[test]
 fn latency_in_a_pipe_is_one_line() {
-    let server = server(stock);
+    let server = server(redis);
     let (code, output, _) = run_line(&server, "--latency -i 0.01", "");
     assert_eq!((code, output.split(' ').count(), output.ends_with('\n')), (0, 4, true), "{output}");
     let (code, output, _) = run_line(&server, "--csv --latency -i 0.01", "");

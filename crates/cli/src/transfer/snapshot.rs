@@ -1,80 +1,81 @@
-//! `--rdb` and `--functions-rdb` fetch a snapshot.
+//! `--rdb` and `--functions-rdb` download a snapshot.
 //!
-//! It comes as `$LENGTH` and the bytes, or as `$EOF:MARK`, the bytes and the mark; empty lines before that say that the
-//! server is at work.
+//! The server sends either `$LENGTH` and the payload, or `$EOF:MARK`, the payload and the mark. Empty lines before the
+//! header are keepalives.
 //!
-//! Source: Redis documentation, "Replication"; behaviour observed with redis-cli 7.0.15.
+//! Source: Redis documentation, "Replication"; behavior observed with redis-cli 7.0.15.
 
-use super::{Failure, introduce};
+use super::{Failure, replconf};
 use crate::console::Console;
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 use wireclient::{Client, ClientError};
 
-/// Bytes taken from the connection at once.
+/// The maximum number of bytes per read.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The longest line in front of a snapshot.
+/// The maximum length of the header line.
 const LINE_BYTES_MAX: usize = 1024;
-/// Bytes that end a snapshot whose length is not known when it begins.
+/// The length of the mark that ends a snapshot of unknown length.
 pub(super) const MARK_BYTES: usize = 40;
 
-/// What is wanted of the data.
+/// The kind of snapshot to request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    /// Everything, as a server sends it that has been told nothing.
+pub(crate) enum SnapshotKind {
+    /// All data, requested without any REPLCONF options.
     Bare,
-    /// Everything, and no stream behind it.
+    /// All data, without the replication stream after it.
     All,
     /// The functions without the keys.
     Functions,
 }
 
-/// Fetches one into the file at `path`, `-` for standard output.
+/// Downloads a snapshot to `path`, or to standard output for `-`.
 pub(crate) fn run(
     session: &mut Session,
     console: &mut Console,
     path: &Path,
-    wanted: Wanted,
-) -> Result<(), Ended> {
+    kind: SnapshotKind,
+) -> Result<(), CliError> {
     session.connect(console)?;
-    let fetched = fetch(session.client()?, console, path, wanted);
-    fetched.map_err(|failure| failure.tell(console))
+    let fetched = fetch(session.client()?, console, path, kind);
+    fetched.map_err(|failure| failure.report(console))
 }
 
-/// The same over a connection, which is good for nothing else afterwards.
+/// Downloads a snapshot over `client`, which cannot be reused afterwards.
 pub(crate) fn fetch(
     client: &mut Client,
     console: &mut Console,
     path: &Path,
-    wanted: Wanted,
+    kind: SnapshotKind,
 ) -> Result<(), Failure> {
-    if wanted != Wanted::Bare {
-        introduce(client, console, ["capa", "eof"])?;
-        introduce(client, console, ["rdb-only", "1"])?;
+    if kind != SnapshotKind::Bare {
+        replconf(client, console, ["capa", "eof"])?;
+        replconf(client, console, ["rdb-only", "1"])?;
     }
-    if wanted == Wanted::Functions && !introduce(client, console, ["rdb-filter-only", "functions"])?
+    if kind == SnapshotKind::Functions
+        && !replconf(client, console, ["rdb-filter-only", "functions"])?
     {
-        let told = "Failed requesting functions only RDB from server, aborting";
-        return Err(Failure::Told(told.to_owned()));
+        let message = "Failed requesting functions only RDB from server, aborting";
+        return Err(Failure::Message(message.to_owned()));
     }
-    let mut incoming = Incoming::begin(client)?;
+    let mut incoming = SnapshotReader::begin(client)?;
     let name = path.display();
-    console.complain(match incoming.end {
+    console.print_error(match incoming.end {
         End::After(size) => format!("SYNC sent to master, writing {size} bytes to '{name}'"),
         End::Mark(_) => format!(
             "SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'"
         ),
     });
     let cannot = |error: std::io::Error| {
-        Failure::Told(format!("Error opening '{name}': {}", base::reason(&error)))
+        Failure::Message(format!("Error opening '{name}': {}", base::reason(&error)))
     };
     let mut file = match path.to_str() {
         Some("-") => None,
         _ => Some(File::create(path).map_err(cannot)?),
     };
-    while let Some(bytes) = incoming.more()? {
+    while let Some(bytes) = incoming.next_chunk()? {
         match &mut file {
             Some(file) => file.write_all(&bytes).map_err(cannot)?,
             None => console.print(bytes)?,
@@ -83,7 +84,7 @@ pub(crate) fn fetch(
     if let Some(file) = file {
         file.sync_all().map_err(cannot)?;
     }
-    console.complain(match incoming.end {
+    console.print_error(match incoming.end {
         End::After(_) => "Transfer finished with success.".to_owned(),
         End::Mark(_) => {
             format!("Transfer finished with success after {} bytes", incoming.bytes)
@@ -92,39 +93,39 @@ pub(crate) fn fetch(
     Ok(())
 }
 
-/// A snapshot on its way here.
-pub(super) struct Incoming<'a> {
+/// A snapshot that is being received.
+pub(super) struct SnapshotReader<'a> {
     client: &'a mut Client,
     pub(super) end: End,
-    /// Bytes of it that were given out.
+    /// The number of payload bytes returned so far.
     pub(super) bytes: u64,
-    /// What has come and may be the beginning of the mark.
+    /// Received bytes that are held back because they may be the start of the mark.
     held: Vec<u8>,
     is_over: bool,
 }
 
-/// Where a snapshot ends.
+/// The framing of a snapshot.
 pub(super) enum End {
-    /// After so many bytes.
+    /// The snapshot has this length.
     After(u64),
-    /// Before these bytes.
+    /// The snapshot is terminated by this mark.
     Mark(Vec<u8>),
 }
 
-impl<'a> Incoming<'a> {
-    /// Asks for a snapshot, and waits until it begins.
-    pub(super) fn begin(client: &'a mut Client) -> Result<Incoming<'a>, Failure> {
+impl<'a> SnapshotReader<'a> {
+    /// Sends SYNC and reads the snapshot's header.
+    pub(super) fn begin(client: &'a mut Client) -> Result<SnapshotReader<'a>, Failure> {
         client.send_raw(b"SYNC\r\n")?;
         let line = line(client)?;
         let end = End::of(&line).ok_or_else(|| {
             let text = line.strip_prefix('-').unwrap_or(&line);
-            Failure::Told(format!("SYNC with master failed: {text}"))
+            Failure::Message(format!("SYNC with master failed: {text}"))
         })?;
-        Ok(Incoming { client, end, bytes: 0, held: Vec::new(), is_over: false })
+        Ok(SnapshotReader { client, end, bytes: 0, held: Vec::new(), is_over: false })
     }
 
-    /// The next bytes of it; `None` at its end. What comes behind it is left to the connection.
-    pub(super) fn more(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+    /// Returns the next chunk, or `None` at the end of the snapshot. Any later bytes remain unread.
+    pub(super) fn next_chunk(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         let bytes = match &self.end {
             _ if self.is_over => return Ok(None),
             End::After(size) => {
@@ -135,7 +136,7 @@ impl<'a> Incoming<'a> {
                 self.client.receive_raw(left.min(CHUNK_BYTES))?
             }
             End::Mark(mark) => {
-                // Nothing comes behind the mark before the server has heard from us.
+                // The server sends nothing after the mark until it receives an acknowledgment.
                 self.held.extend(self.client.receive_raw(CHUNK_BYTES)?);
                 self.is_over = self.held.ends_with(mark);
                 let ready = self.held.len().saturating_sub(mark.len());
@@ -148,7 +149,7 @@ impl<'a> Incoming<'a> {
 }
 
 impl End {
-    /// As the line in front of the snapshot says.
+    /// Parses the header line.
     fn of(line: &str) -> Option<End> {
         let text = line.strip_prefix('$')?;
         match text.strip_prefix("EOF:") {
@@ -158,7 +159,7 @@ impl End {
     }
 }
 
-/// The line in front of a snapshot.
+/// Reads the header line, skipping keepalives.
 fn line(client: &mut Client) -> Result<String, ClientError> {
     let mut line = Vec::new();
     while line.len() < LINE_BYTES_MAX {

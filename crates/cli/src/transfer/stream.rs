@@ -1,36 +1,36 @@
-//! `--replica`: shows the changes that a server sends to its replicas, as lines of CSV.
+//! `--replica`: prints the replication stream as CSV.
 //!
-//! The snapshot before them is thrown away. A server that has sent one without a length waits to hear that it arrived,
-//! and may not be ready to hear so at once: it is told again until something comes. That is what a stream begins with, a
-//! SELECT or a PING. Stock takes it for an answer and does not show it, and neither is it shown here.
+//! The initial snapshot is discarded. After a snapshot of unknown length, the server waits for an acknowledgment but
+//! may not be ready for it immediately, so the client repeats it until the stream starts. The first command is a SELECT
+//! or a PING. redis-cli mistakes it for a reply and does not print it, so this client omits it too.
 //!
-//! Source: Redis documentation, "Replication"; behaviour observed with redis-cli 7.0.15.
+//! Source: Redis documentation, "Replication"; behavior observed with redis-cli 7.0.15.
 
-use super::snapshot::{End, Incoming, MARK_BYTES};
-use super::{Failure, introduce};
+use super::snapshot::{End, MARK_BYTES, SnapshotReader};
+use super::{Failure, replconf};
 use crate::console::Console;
 use crate::format::{self, Delimiters, Output};
-use crate::session::{Ended, Session};
+use crate::session::{CliError, Session};
 use resp::Value;
 use std::time::Duration;
 use wireclient::{Client, ClientError};
 
-/// Between two times that the server is told.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+/// The interval between acknowledgments.
+const ACK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shows them until the connection or the user ends it.
-pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Ended> {
+/// Prints the stream until the connection closes or the user interrupts.
+pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
     session.connect(console)?;
-    let followed = follow(session.client()?, console);
-    followed.map_err(|failure| failure.tell(console))
+    let result = replicate(session.client()?, console);
+    result.map_err(|failure| failure.report(console))
 }
 
-fn follow(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
-    introduce(client, console, ["capa", "eof"])?;
-    // Neither keys nor functions: nobody looks at them.
-    introduce(client, console, ["rdb-filter-only", ""])?;
-    let mut incoming = Incoming::begin(client)?;
-    console.complain(match incoming.end {
+fn replicate(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+    replconf(client, console, ["capa", "eof"])?;
+    // Request an empty snapshot, since it is discarded.
+    replconf(client, console, ["rdb-filter-only", ""])?;
+    let mut incoming = SnapshotReader::begin(client)?;
+    console.print_error(match incoming.end {
         End::After(size) => {
             format!("SYNC with master, discarding {size} bytes of bulk transfer...")
         }
@@ -38,15 +38,15 @@ fn follow(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
             "SYNC with master, discarding bytes of bulk transfer until EOF marker...".to_owned()
         }
     });
-    while incoming.more()?.is_some() {}
+    while incoming.next_chunk()?.is_some() {}
     match incoming.end {
-        End::After(_) => console.complain("SYNC done. Logging commands from master."),
+        End::After(_) => console.print_error("SYNC done. Logging commands from master."),
         End::Mark(_) => {
-            // Stock counts the mark, too.
+            // redis-cli includes the mark in the count.
             let bytes = incoming.bytes + MARK_BYTES as u64;
             let text = format!("SYNC done after {bytes} bytes. Logging commands from master.");
-            console.complain(text);
-            console.complain("sending REPLCONF ACK 0");
+            console.print_error(text);
+            console.print_error("sending REPLCONF ACK 0");
             begin(client)?;
         }
     }
@@ -55,9 +55,9 @@ fn follow(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
     }
 }
 
-/// Tells the server that we are ready, until the stream has begun.
+/// Sends acknowledgments until the stream starts.
 fn begin(client: &mut Client) -> Result<(), ClientError> {
-    client.set_read_timeout(Some(TOLD_EVERY))?;
+    client.set_read_timeout(Some(ACK_INTERVAL))?;
     loop {
         client.send(&["REPLCONF", "ACK", "0"])?;
         match client.receive_next() {

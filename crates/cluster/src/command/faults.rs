@@ -1,31 +1,31 @@
-//! Faults of the bus that tests ask for, with the words of DEBUG.
+//! DEBUG subcommands that inject faults into the cluster bus for tests.
 
-use super::{Refusal, Request, ok};
+use super::{ErrorText, Request, ok};
 use crate::machine::Cluster;
 use crate::wire::{KINDS, Message};
 use resp::Value;
 
-type Done = Result<Value, Refusal>;
+type Done = Result<Value, ErrorText>;
 
 impl Cluster {
-    /// `DROP-CLUSTER-PACKET-FILTER type`: messages of that type are lost, or none any more.
-    pub(super) fn be_deaf(&mut self, request: &Request<'_>) -> Value {
-        let kind = std::str::from_utf8(request.word(0)).ok().and_then(|word| word.parse().ok());
-        self.faults.deaf_to = kind.filter(|&kind: &u16| usize::from(kind) < KINDS.len());
+    /// `DROP-CLUSTER-PACKET-FILTER type`: drops incoming messages of that type, or clears the filter.
+    pub(super) fn set_packet_filter(&mut self, request: &Request<'_>) -> Value {
+        let kind = std::str::from_utf8(request.arg(0)).ok().and_then(|arg| arg.parse().ok());
+        self.faults.dropped_type = kind.filter(|&kind: &u16| usize::from(kind) < KINDS.len());
         ok()
     }
 
     /// `CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1`.
-    pub(super) fn close_when_deaf(&mut self, request: &Request<'_>) -> Value {
+    pub(super) fn set_close_on_drop(&mut self, request: &Request<'_>) -> Value {
         self.faults.closes = request.is(0, "1");
         ok()
     }
 
-    /// `CLUSTERLINK KILL TO|FROM|ALL id`: ends the connections to a node, from it, or both.
+    /// `CLUSTERLINK KILL TO|FROM|ALL id`: closes the connection to a node, from it, or both.
     pub(super) fn kill_links(&mut self, request: &Request<'_>) -> Done {
-        let node = self.named(request.word(2))?;
+        let node = self.named(request.arg(2))?;
         let (outbound, inbound) = (node.outbound, node.inbound);
-        let links = match request.word(1).to_ascii_lowercase().as_slice() {
+        let links = match request.arg(1).to_ascii_lowercase().as_slice() {
             _ if !request.is(0, "kill") => return Err("syntax error".to_owned()),
             b"to" => [outbound, None],
             b"from" => [inbound, None],
@@ -36,8 +36,8 @@ impl Cluster {
         Ok(ok())
     }
 
-    /// Whether a test wants `message` to be lost, and (`true`) its connection with it.
-    pub(crate) fn is_deaf_to(&self, message: &Message) -> Option<bool> {
-        (self.faults.deaf_to == Some(message.kind())).then_some(self.faults.closes)
+    /// Returns `Some` if the packet filter drops `message`, with `true` if its connection must be closed too.
+    pub(crate) fn should_drop(&self, message: &Message) -> Option<bool> {
+        (self.faults.dropped_type == Some(message.kind())).then_some(self.faults.closes)
     }
 }

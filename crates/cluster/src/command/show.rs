@@ -1,7 +1,7 @@
-//! Commands that tell what this node knows, as text and numbers.
+//! Subcommands that report this node's view of the cluster as text and numbers.
 
-use super::{Client, Refusal, Request, integer, ok, text};
-use crate::machine::{Cluster, Unsaved};
+use super::{Client, ErrorText, Request, integer, ok, text};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node};
 use crate::wire::KINDS;
 use base::Millis;
@@ -9,34 +9,34 @@ use resp::Value;
 use std::fmt::Write;
 
 impl Cluster {
-    /// The lines of all nodes.
-    pub(super) fn all_lines(&self, now: Millis, asker: &Client) -> String {
-        let nodes = self.nodes().map(|node| self.line(node, now, Some(asker)));
-        let strangers = self.strangers.iter().map(|(&id, one)| self.stranger_line(now, id, one));
-        nodes.chain(strangers).map(|line| line + "\n").collect()
+    /// Formats the reply to CLUSTER NODES, one line per node.
+    pub(super) fn all_lines(&self, now: Millis, client: &Client) -> String {
+        let nodes = self.nodes().map(|node| self.line(node, now, Some(client)));
+        let handshakes = self.handshakes.iter().map(|(&id, one)| self.handshake_line(now, id, one));
+        nodes.chain(handshakes).map(|line| line + "\n").collect()
     }
 
     pub(super) fn show_replicas(
         &self,
         request: &Request<'_>,
-        asker: &Client,
-    ) -> Result<Value, Refusal> {
-        let node = self.named(request.word(0))?;
+        client: &Client,
+    ) -> Result<Value, ErrorText> {
+        let node = self.named(request.arg(0))?;
         if !node.is_primary() {
             return Err("The specified node is not a master".to_owned());
         }
-        let lines = self.replicas(node.id).map(|node| self.line(node, request.now, Some(asker)));
+        let lines = self.replicas(node.id).map(|node| self.line(node, request.now, Some(client)));
         Ok(Value::Array(lines.map(super::bulk).collect()))
     }
 
-    pub(super) fn count_failure_reports(&self, request: &Request<'_>) -> Result<Value, Refusal> {
-        let id = self.named(request.word(0))?.id;
+    pub(super) fn count_failure_reports(&self, request: &Request<'_>) -> Result<Value, ErrorText> {
+        let id = self.named(request.arg(0))?.id;
         Ok(integer(self.reports_on(request.now, id)))
     }
 
-    /// Saves even what is saved.
+    /// Forces a save, even if nothing has changed.
     pub(super) fn save_config(&mut self) -> Value {
-        self.changed(Unsaved::Promises);
+        self.changed(UnsavedChanges::Critical);
         ok()
     }
 
@@ -45,14 +45,14 @@ impl Cluster {
             self.nodes().filter(|node| is_so(node)).map(|node| node.slots.len()).sum::<usize>()
         };
         let count = |number: usize| number as u64;
-        let state = if self.standing.is_up() { "ok" } else { "fail" };
+        let state = if self.health_state.is_up() { "ok" } else { "fail" };
         let mut lines = format!("cluster_state:{state}\r\n");
         for (name, value) in [
             ("slots_assigned", count(slots(|_| true))),
             ("slots_ok", count(slots(|node| node.health == Health::Fine))),
             ("slots_pfail", count(slots(|node| node.health == Health::Suspect))),
             ("slots_fail", count(slots(Node::has_failed))),
-            ("known_nodes", count(1 + self.peers.len() + self.strangers.len())),
+            ("known_nodes", count(1 + self.peers.len() + self.handshakes.len())),
             ("size", count(self.nodes().filter(|node| node.is_voter()).count())),
             ("current_epoch", self.current_epoch),
             ("my_epoch", self.epoch_of(&self.myself)),

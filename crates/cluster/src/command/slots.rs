@@ -1,17 +1,17 @@
-//! Commands that say whose slots are.
+//! Subcommands that assign slots to nodes.
 
-use super::{Refusal, Request, ok, printable};
+use super::{ErrorText, Request, ok, printable};
 use crate::action::Level;
-use crate::machine::{Cluster, Unsaved};
+use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
 use crate::slots::{SLOTS, SlotSet};
 use base::{Millis, NodeId};
 use resp::Value;
 
-type Done = Result<Value, Refusal>;
+type Done = Result<Value, ErrorText>;
 
-pub(super) fn slot(word: &[u8]) -> Result<u16, Refusal> {
-    let slot = std::str::from_utf8(word).ok().and_then(|word| word.parse().ok());
+pub(super) fn slot(arg: &[u8]) -> Result<u16, ErrorText> {
+    let slot = std::str::from_utf8(arg).ok().and_then(|arg| arg.parse().ok());
     slot.filter(|&slot| slot < SLOTS).ok_or_else(|| "Invalid or out of range slot".to_owned())
 }
 
@@ -44,20 +44,20 @@ impl Cluster {
         Ok(self.free(request, &all))
     }
 
-    fn unowned(&self, wanted: &[u16]) -> Result<SlotSet, Refusal> {
+    fn unowned(&self, wanted: &[u16]) -> Result<SlotSet, ErrorText> {
         self.distinct(wanted, |owned| if owned { Err("already busy") } else { Ok(()) })
     }
 
-    fn owned(&self, wanted: &[u16]) -> Result<SlotSet, Refusal> {
+    fn owned(&self, wanted: &[u16]) -> Result<SlotSet, ErrorText> {
         self.distinct(wanted, |owned| if owned { Ok(()) } else { Err("already unassigned") })
     }
 
-    /// The slots, if each is named once and has an owner, or none, as is wanted.
+    /// Collects the slots into a set. Fails if a slot is repeated or if `check` rejects its ownership.
     fn distinct(
         &self,
         wanted: &[u16],
         check: impl Fn(bool) -> Result<(), &'static str>,
-    ) -> Result<SlotSet, Refusal> {
+    ) -> Result<SlotSet, ErrorText> {
         let owned = self.nodes().fold(SlotSet::default(), |all, node| all.or(&node.slots));
         let mut slots = SlotSet::default();
         for &slot in wanted {
@@ -96,10 +96,10 @@ impl Cluster {
     fn map_changed(&mut self, now: Millis) -> Value {
         // Tools send MIGRATE right after they have covered a slot again; they do not wait for the next tick.
         if !self.is_up() {
-            self.judge_cluster(now);
+            self.update_health(now);
         }
-        self.changed(Unsaved::Promises);
-        self.duty_changed();
+        self.changed(UnsavedChanges::Critical);
+        self.role_changed();
         ok()
     }
 
@@ -113,27 +113,27 @@ impl Cluster {
                 return Err(format!("Slot {what} in progress."));
             }
         }
-        let slot = slot(request.word(0))?;
+        let slot = slot(request.arg(0))?;
         let is_mine = self.myself.slots.contains(slot);
         let names_node = request.args.len() == 3;
         if request.is(1, "migrating") && names_node {
             if !is_mine {
                 return Err(format!("I'm not the owner of hash slot {slot}"));
             }
-            let to = self.other_primary(request.word(2), "I don't know about node")?;
+            let to = self.other_primary(request.arg(2), "I don't know about node")?;
             self.moves.insert(slot, Move::To(to));
         } else if request.is(1, "importing") && names_node {
             if is_mine {
                 return Err(format!("I'm already the owner of hash slot {slot}"));
             }
-            let from = self.other_primary(request.word(2), "I don't know about node")?;
+            let from = self.other_primary(request.arg(2), "I don't know about node")?;
             self.moves.insert(slot, Move::From(from));
-            // What comes is new.
+            // Imported keys are not stale.
             self.left.remove(slot);
         } else if request.is(1, "stable") && request.args.len() == 2 {
             self.moves.remove(&slot);
         } else if request.is(1, "node") && names_node {
-            let owner = self.other_primary(request.word(2), "Unknown node")?;
+            let owner = self.other_primary(request.arg(2), "Unknown node")?;
             self.give(request, slot, owner)?;
         } else {
             return Err("Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
@@ -141,17 +141,17 @@ impl Cluster {
         }
         let reply = self.map_changed(request.now);
         let id = self.myself.id;
-        self.tell_news_to(request.now, |peer| peer.follows(id));
+        self.send_state_to(request.now, |peer| peer.follows(id));
         Ok(reply)
     }
 
-    fn other_primary(&self, word: &[u8], unknown: &str) -> Result<NodeId, Refusal> {
-        let node = self.named(word).map_err(|_| format!("{unknown} {}", printable(word)))?;
+    fn other_primary(&self, arg: &[u8], unknown: &str) -> Result<NodeId, ErrorText> {
+        let node = self.named(arg).map_err(|_| format!("{unknown} {}", printable(arg)))?;
         if node.is_primary() { Ok(node.id) } else { Err("Target node is not a master".to_owned()) }
     }
 
-    /// Notes that `slot` is `owner`'s: the end of its move.
-    fn give(&mut self, request: &Request<'_>, slot: u16, owner: NodeId) -> Result<(), Refusal> {
+    /// Assigns `slot` to `owner`, which completes its migration.
+    fn give(&mut self, request: &Request<'_>, slot: u16, owner: NodeId) -> Result<(), ErrorText> {
         let is_me = owner == self.myself.id;
         let was_mine = self.myself.slots.contains(slot);
         if was_mine && !is_me && request.keys.count(slot) > 0 {
@@ -174,18 +174,18 @@ impl Cluster {
             self.leave_last_slot(request.now, owner);
         }
         let has_come = is_me && matches!(ended, Some(Move::From(_)));
-        // Without votes: should two nodes come to the same epoch, `part_epochs` parts them.
+        // No election is held. If two nodes pick the same epoch, `part_epochs` resolves the collision.
         if has_come {
-            if self.claim_anew() {
+            if self.ensure_highest_epoch() {
                 self.log(Level::Notice, format!("configEpoch updated after importing slot {slot}"));
             }
-            self.tell_news(request.now);
+            self.broadcast_state(request.now);
         }
         Ok(())
     }
 
-    /// Puts this node's slots under the highest epoch of all, unless they are. Says whether they were not.
-    fn claim_anew(&mut self) -> bool {
+    /// Gives this node the highest config epoch, unless it has it already. Returns whether the epoch changed.
+    fn ensure_highest_epoch(&mut self) -> bool {
         let highest = self.nodes().map(|node| node.epoch).fold(self.current_epoch, u64::max);
         let is_due = self.myself.epoch == 0 || self.myself.epoch != highest;
         if is_due {
@@ -198,20 +198,20 @@ impl Cluster {
     }
 
     pub(super) fn bump_epoch(&mut self, now: Millis) -> Value {
-        let word = if self.claim_anew() { "BUMPED" } else { "STILL" };
+        let arg = if self.ensure_highest_epoch() { "BUMPED" } else { "STILL" };
         self.broadcast_later(now);
-        Value::Simple(format!("{word} {}", self.myself.epoch).into_bytes())
+        Value::Simple(format!("{arg} {}", self.myself.epoch).into_bytes())
     }
 
     pub(super) fn set_config_epoch(&mut self, request: &Request<'_>) -> Done {
-        let word = std::str::from_utf8(request.word(0)).ok();
-        let epoch: i64 = word
-            .and_then(|word| word.parse().ok())
+        let arg = std::str::from_utf8(request.arg(0)).ok();
+        let epoch: i64 = arg
+            .and_then(|arg| arg.parse().ok())
             .ok_or_else(|| "value is not an integer or out of range".to_owned())?;
         let Ok(epoch) = u64::try_from(epoch) else {
             return Err(format!("Invalid config epoch specified: {epoch}"));
         };
-        if !self.peers.is_empty() || !self.strangers.is_empty() {
+        if !self.peers.is_empty() || !self.handshakes.is_empty() {
             return Err("The user can assign a config epoch only when the node does not know any \
                         other node."
                 .to_owned());
@@ -229,11 +229,11 @@ impl Cluster {
     }
 }
 
-fn single(request: &Request<'_>) -> Result<Vec<u16>, Refusal> {
-    request.args.iter().map(|word| slot(word)).collect()
+fn single(request: &Request<'_>) -> Result<Vec<u16>, ErrorText> {
+    request.args.iter().map(|arg| slot(arg)).collect()
 }
 
-fn ranges(request: &Request<'_>, command: &str) -> Result<Vec<u16>, Refusal> {
+fn ranges(request: &Request<'_>, command: &str) -> Result<Vec<u16>, ErrorText> {
     if !request.args.len().is_multiple_of(2) {
         return Err(format!("wrong number of arguments for 'cluster|{command}' command"));
     }

@@ -1,4 +1,4 @@
-//! Commands from which clients learn where slots are: SLOTS and SHARDS; and LINKS.
+//! The subcommands SLOTS and SHARDS, from which clients learn the slot map, and LINKS.
 
 use super::{Client, bulk, integer};
 use crate::links::Link;
@@ -10,14 +10,14 @@ use resp::Value;
 use std::collections::BTreeMap;
 
 impl Cluster {
-    /// Per range its first and last slot, then its primary, then the replicas that have data.
-    pub(super) fn show_slots(&self, asker: &Client) -> Value {
+    /// Lists each range: its first and last slot, its primary, and the replicas that have data.
+    pub(super) fn show_slots(&self, client: &Client) -> Value {
         let has_data = |node: &Node| !node.has_failed() && self.offset_of(node) != 0;
         let mut rows: Vec<(u16, Value)> = Vec::new();
         for owner in self.nodes().filter(|node| !node.slots.is_empty()) {
             let nodes = self.shard(owner).into_iter();
             let nodes = nodes.filter(|node| node.id == owner.id || has_data(node));
-            let nodes: Vec<Value> = nodes.map(|node| self.in_slots(node, asker)).collect();
+            let nodes: Vec<Value> = nodes.map(|node| self.in_slots(node, client)).collect();
             rows.extend(owner.slots.ranges().into_iter().map(|(from, to)| {
                 let ends = [from, to].map(|slot| Value::Integer(slot.into()));
                 (from, Value::Array(ends.into_iter().chain(nodes.iter().cloned()).collect()))
@@ -27,7 +27,7 @@ impl Cluster {
         Value::Array(rows.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// A primary and its replicas, in an order on which all nodes agree: tools compare their answers.
+    /// Returns a primary and its replicas, in the same order on every node because tools compare the replies.
     fn shard<'a>(&'a self, primary: &'a Node) -> Vec<&'a Node> {
         let mut nodes: Vec<&Node> = self.replicas(primary.id).collect();
         nodes.sort_by_key(|replica| replica.id);
@@ -35,26 +35,26 @@ impl Cluster {
         nodes
     }
 
-    /// Endpoint, port, id, and the names that the endpoint is not.
-    fn in_slots(&self, node: &Node, asker: &Client) -> Value {
+    /// Describes a node for CLUSTER SLOTS: endpoint, port, ID, and its addresses other than the endpoint.
+    fn in_slots(&self, node: &Node, client: &Client) -> Value {
         let endpoint = match self.settings.endpoint {
             EndpointKind::Unknown => Value::Null,
-            _ => bulk(self.endpoint(node, asker)),
+            _ => bulk(self.endpoint(node, client)),
         };
         let mut names = Vec::new();
         if self.settings.endpoint != EndpointKind::Ip {
-            names.push((bulk("ip"), bulk(self.ip(node, asker))));
+            names.push((bulk("ip"), bulk(self.ip(node, client))));
         }
         if self.settings.endpoint != EndpointKind::HostName && !node.host_name.is_empty() {
             names.push((bulk("hostname"), bulk(&node.host_name)));
         }
-        let port = Value::Integer(self.port_for(node, asker).into());
+        let port = Value::Integer(self.port_for(node, client).into());
         Value::Array(vec![endpoint, port, bulk(node.id), Value::Map(names)])
     }
 
-    /// Per shard its slots, and its nodes, those first that have them. A primary that was replaced while it does not answer
-    /// still belongs to its shard, as since 7.2.
-    pub(super) fn show_shards(&self, asker: &Client) -> Value {
+    /// Lists the slots and nodes of each shard, with the slot owner first. As in Redis 7.2 and later, an unreachable
+    /// primary that was replaced still belongs to its shard.
+    pub(super) fn show_shards(&self, client: &Client) -> Value {
         let mut shards: BTreeMap<NodeId, Vec<&Node>> = BTreeMap::new();
         for node in self.nodes().filter(|node| node.is_primary()) {
             shards.entry(self.shard_of(node)).or_default().extend(self.shard(node));
@@ -64,7 +64,7 @@ impl Cluster {
             let ranges = nodes.iter().flat_map(|node| node.slots.ranges());
             let slots = ranges.flat_map(|(from, to)| [from, to]);
             let slots = slots.map(|slot| Value::Integer(slot.into())).collect();
-            let nodes = nodes.into_iter().map(|node| self.in_shards(node, asker)).collect();
+            let nodes = nodes.into_iter().map(|node| self.in_shards(node, client)).collect();
             Value::Map(vec![
                 (bulk("slots"), Value::Array(slots)),
                 (bulk("nodes"), Value::Array(nodes)),
@@ -73,7 +73,7 @@ impl Cluster {
         Value::Array(shards.into_values().map(shard).collect())
     }
 
-    fn in_shards(&self, node: &Node, asker: &Client) -> Value {
+    fn in_shards(&self, node: &Node, client: &Client) -> Value {
         let offset = self.offset_of(node);
         let health = match (node.has_failed(), node.is_primary()) {
             (true, _) => "fail",
@@ -87,8 +87,8 @@ impl Cluster {
                 fields.push((bulk(name), Value::Integer(port.into())));
             }
         }
-        fields.push((bulk("ip"), bulk(self.ip(node, asker))));
-        fields.push((bulk("endpoint"), bulk(self.endpoint(node, asker))));
+        fields.push((bulk("ip"), bulk(self.ip(node, client))));
+        fields.push((bulk("endpoint"), bulk(self.endpoint(node, client))));
         if !node.host_name.is_empty() {
             fields.push((bulk("hostname"), bulk(&node.host_name)));
         }
@@ -100,30 +100,31 @@ impl Cluster {
         Value::Map(fields)
     }
 
-    /// The port of a node for clients like this one, if there is one.
-    pub(crate) fn port_for(&self, node: &Node, asker: &Client) -> u16 {
+    /// Returns the port of a node for the client's connection type, or the other port if there is none.
+    pub(crate) fn port_for(&self, node: &Node, client: &Client) -> u16 {
         let (plain, encrypted) = self.client_ports(node);
         let (wanted, other) =
-            if asker.is_encrypted { (encrypted, plain) } else { (plain, encrypted) };
+            if client.is_encrypted { (encrypted, plain) } else { (plain, encrypted) };
         if wanted == 0 { other } else { wanted }
     }
 
-    /// How far a node's data go, as others are told it.
+    /// Returns the replication offset that a node announces.
     fn offset_of(&self, node: &Node) -> u64 {
         if node.id == self.myself.id { self.header().offset } else { node.offset }
     }
 
-    /// The address of a node. This one may not know its own yet; the client does.
-    fn ip(&self, node: &Node, asker: &Client) -> String {
-        let ip = node.ip_for(asker.comes_by_ipv6());
+    /// Returns the IP address of a node. If this node does not know its own yet, uses the one that the client connected
+    /// to.
+    fn ip(&self, node: &Node, client: &Client) -> String {
+        let ip = node.ip_for(client.comes_by_ipv6());
         let is_unknown = ip.is_empty() && node.id == self.myself.id;
-        if is_unknown { asker.reached.clone() } else { ip.to_owned() }
+        if is_unknown { client.reached.clone() } else { ip.to_owned() }
     }
 
-    /// What clients are to connect to, as text: `?` for a host name that nobody has told.
-    fn endpoint(&self, node: &Node, asker: &Client) -> String {
+    /// Returns the endpoint that clients should connect to, or `?` if a host name is required but unknown.
+    fn endpoint(&self, node: &Node, client: &Client) -> String {
         match self.settings.endpoint {
-            EndpointKind::Ip => self.ip(node, asker),
+            EndpointKind::Ip => self.ip(node, client),
             EndpointKind::HostName if node.host_name.is_empty() => "?".to_owned(),
             EndpointKind::HostName => node.host_name.clone(),
             EndpointKind::Unknown => String::new(),

@@ -1,8 +1,8 @@
-//! Commands that move slots as a whole: Valkey's MIGRATESLOTS and kin, Redis's MIGRATION, and what the two nodes say to
-//! each other.
+//! Subcommands for atomic slot migration: Valkey's MIGRATESLOTS and related commands, Redis's MIGRATION, and the
+//! internal commands between source and target.
 
 use super::slots::slot;
-use super::{Client, Refusal, Request, bulk, integer, ok, printable};
+use super::{Client, ErrorText, Request, bulk, integer, ok, printable};
 use crate::machine::Cluster;
 use crate::moves::Move;
 use crate::node::Node;
@@ -11,9 +11,9 @@ use crate::transfers::{Phase, Transfer};
 use base::{Millis, NodeId, RunId};
 use resp::Value;
 
-type Done = Result<Value, Refusal>;
+type Done = Result<Value, ErrorText>;
 
-/// What a target answers that will never take the slots, whoever asks again.
+/// The error code with which a target permanently refuses the slots. Retrying has no effect.
 const NEVER: &str = "NOTTAKEN";
 
 impl Cluster {
@@ -36,7 +36,7 @@ impl Cluster {
             if !request.is(end, "node") || end + 1 >= request.args.len() {
                 return Err("syntax error".to_owned());
             }
-            begun.push((slots, self.other_end_named(request.word(end + 1))?));
+            begun.push((slots, self.other_end_named(request.arg(end + 1))?));
             at = end + 2;
         }
         for (slots, target) in begun {
@@ -46,11 +46,11 @@ impl Cluster {
         Ok(ok())
     }
 
-    /// `SENDSLOTS name target first last [first last ...]`: another node wants to have slots of this one.
+    /// `SENDSLOTS name target first last [first last ...]`: another node requests slots from this node.
     pub(super) fn send_slots(&mut self, request: &Request<'_>) -> Done {
         self.may_transfer()?;
-        let name = RunId::parse(request.word(0)).ok_or("syntax error")?;
-        let target = self.other_end_named(request.word(1))?;
+        let name = RunId::parse(request.arg(0)).ok_or("syntax error")?;
+        let target = self.other_end_named(request.arg(1))?;
         let (slots, _) = self.ranges_of_one_node(request, 2)?;
         if !slots.without(&self.myself.slots).is_empty() {
             return Err("Slots are not served by this node.".to_owned());
@@ -60,7 +60,7 @@ impl Cluster {
         Ok(ok())
     }
 
-    fn refuse_leaving(&self, slots: &SlotSet) -> Result<(), Refusal> {
+    fn refuse_leaving(&self, slots: &SlotSet) -> Result<(), ErrorText> {
         let leaving = self.transfers.under_way(false).map(|one| &one.slots);
         let leaving = leaving.fold(SlotSet::default(), |all, one| all.or(one)).and(slots);
         match leaving.iter().next() {
@@ -69,7 +69,7 @@ impl Cluster {
         }
     }
 
-    fn may_transfer(&self) -> Result<(), Refusal> {
+    fn may_transfer(&self) -> Result<(), ErrorText> {
         if !self.myself.is_primary() {
             return Err("Slot migration can only be used on primary nodes.".to_owned());
         }
@@ -83,12 +83,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ranges of slots that one node has, from word `at` on to the first that is no number; and where that is.
+    /// Parses slot ranges that belong to a single node, from argument `at` to the first non-numeric argument. Also
+    /// returns the index of that argument.
     fn ranges_of_one_node(
         &self,
         request: &Request<'_>,
         at: usize,
-    ) -> Result<(SlotSet, usize), Refusal> {
+    ) -> Result<(SlotSet, usize), ErrorText> {
         let mut owner: Option<NodeId> = None;
         ranges_in(request, at, |slot| {
             let has = self.nodes().find(|node| node.slots.contains(slot)).map(|node| node.id);
@@ -100,9 +101,9 @@ impl Cluster {
         })
     }
 
-    fn other_end_named(&self, word: &[u8]) -> Result<NodeId, Refusal> {
+    fn other_end_named(&self, arg: &[u8]) -> Result<NodeId, ErrorText> {
         let id =
-            NodeId::parse(word).ok_or_else(|| format!("Invalid node name: {}", printable(word)))?;
+            NodeId::parse(arg).ok_or_else(|| format!("Invalid node name: {}", printable(arg)))?;
         let node = self.node(id).ok_or_else(|| format!("Unknown node name: {id}"))?;
         if id == self.myself.id {
             return Err("Target node can not be this node.".to_owned());
@@ -113,8 +114,8 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Ends all transfers from here, and to here (`imports`), or the one of that name. Gives how many there were. Of those
-    /// that are granted the target decides, unless it has failed.
+    /// Cancels all exports, and imports too if `imports` is set, or just the migration named `only`. Returns how many
+    /// were cancelled. A granted migration cannot be cancelled unless its target has failed.
     fn cancel(&mut self, only: Option<RunId>, imports: bool) -> usize {
         let has_failed = |id: &NodeId| self.peers.get(id).is_none_or(Node::has_failed);
         let wanted = |one: &&Transfer| {
@@ -148,8 +149,8 @@ impl Cluster {
                 ("source_node", bulk(one.source)),
                 ("create_time", seconds(one.created)),
                 ("last_update_time", seconds(one.updated)),
-                ("last_ack_time", seconds(one.heard)),
-                ("state", bulk(valkeys_word(one.phase))),
+                ("last_ack_time", seconds(one.last_received)),
+                ("state", bulk(valkey_state(one.phase))),
                 ("message", bulk(&one.message)),
                 ("cow_size", Value::Integer(0)),
             ])
@@ -157,7 +158,7 @@ impl Cluster {
         Value::Array(self.transfers.known.iter().map(row).collect())
     }
 
-    /// `MIGRATION IMPORT first last [first last ...]`: this node asks for slots.
+    /// `MIGRATION IMPORT first last [first last ...]`: makes this node request slots from their owner.
     fn import(&mut self, request: &Request<'_>) -> Done {
         self.may_transfer()?;
         let (slots, end) = self.ranges_of_one_node(request, 1)?;
@@ -181,9 +182,9 @@ impl Cluster {
             return self.import(request);
         }
         let only = match request.args {
-            [_, word] if word.eq_ignore_ascii_case(b"all") => None,
-            [_, word, name] if word.eq_ignore_ascii_case(b"id") => {
-                // A name that is none names nothing.
+            [_, arg] if arg.eq_ignore_ascii_case(b"all") => None,
+            [_, arg, name] if arg.eq_ignore_ascii_case(b"id") => {
+                // An invalid ID matches no migration.
                 Some(RunId::parse(name).unwrap_or(RunId::zero()))
             }
             _ => return Err("unknown argument".to_owned()),
@@ -203,7 +204,7 @@ impl Cluster {
                 ("source", bulk(one.source)),
                 ("dest", bulk(one.target)),
                 ("operation", bulk(if one.is_import { "import" } else { "migrate" })),
-                ("state", bulk(redis_word(one.phase))),
+                ("state", bulk(redis_state(one.phase))),
                 ("last_error", bulk(&one.message)),
                 ("retries", Value::Integer(0)),
                 ("create_time", number(one.created.0)),
@@ -216,11 +217,11 @@ impl Cluster {
         Ok(Value::Array(self.transfers.known.iter().filter(wanted).map(row).collect()))
     }
 
-    /// `RECEIVESLOTS name source first last [first last ...]`: keys of these slots are about to come.
-    pub(super) fn receive_slots(&mut self, request: &Request<'_>, asker: &Client) -> Done {
+    /// `RECEIVESLOTS name source first last [first last ...]`: the source is about to send the keys of these slots.
+    pub(super) fn receive_slots(&mut self, request: &Request<'_>, client: &Client) -> Done {
         self.may_transfer()?;
-        let name = RunId::parse(request.word(0)).ok_or("syntax error")?;
-        let source = NodeId::parse(request.word(1)).filter(|id| self.peers.contains_key(id));
+        let name = RunId::parse(request.arg(0)).ok_or("syntax error")?;
+        let source = NodeId::parse(request.arg(1)).filter(|id| self.peers.contains_key(id));
         let source = source.ok_or("Target node does not know the source node")?;
         let (slots, end) = self.ranges_of_one_node(request, 2)?;
         if end < request.args.len() {
@@ -231,7 +232,7 @@ impl Cluster {
             return Err("Target node does not agree about current slot ownership".to_owned());
         }
         // The keys are staged in a hidden database, which a Redis or Valkey replica would not have.
-        let is_foreign = |replica: &&Node| replica.heard.is_some() && !replica.knows_moves;
+        let is_foreign = |replica: &&Node| replica.last_received.is_some() && !replica.knows_moves;
         if let Some(replica) = self.replicas(self.myself.id).find(is_foreign) {
             let id = replica.id;
             return Err(format!("Replica {id} of the target node is not a Redoubt node"));
@@ -244,7 +245,9 @@ impl Cluster {
             );
         }
         if others.iter().any(|one| one.client.is_some()) {
-            return Ok(Value::Error(b"TRYAGAIN Old keys of these slots still arrive".to_vec()));
+            return Ok(Value::Error(
+                b"TRYAGAIN Keys from an earlier migration are still arriving".to_vec(),
+            ));
         }
         let is_dropping = self.transfers.is_dropping(&slots);
         if is_dropping || slots.iter().any(|slot| request.keys.count_all(slot) > 0) {
@@ -263,21 +266,21 @@ impl Cluster {
         else {
             return Err("Cancelled".to_owned());
         };
-        one.client = Some(asker.id);
+        one.client = Some(client.id);
         self.enter_phase(name, Phase::Receiving, "");
         Ok(ok())
     }
 
-    /// `TAKESLOTS name epoch first last [first last ...]`: the source has granted these slots. It may ask again if it has
-    /// not heard the answer.
-    pub(super) fn take_slots(&mut self, request: &Request<'_>, asker: &Client) -> Value {
+    /// `TAKESLOTS name epoch first last [first last ...]`: the source has granted these slots. It may retry if the
+    /// reply is lost.
+    pub(super) fn take_slots(&mut self, request: &Request<'_>, client: &Client) -> Value {
         let never = |why: &str| Value::Error(format!("{NEVER} {why}").into_bytes());
         if !self.myself.is_primary() {
-            return Value::Error(b"ERR This node is no primary".to_vec());
+            return Value::Error(b"ERR This node is not a primary".to_vec());
         }
-        let name = RunId::parse(request.word(0)).unwrap_or(RunId::zero());
+        let name = RunId::parse(request.arg(0)).unwrap_or(RunId::zero());
         let epoch =
-            std::str::from_utf8(request.word(1)).ok().and_then(|word| word.parse::<u64>().ok());
+            std::str::from_utf8(request.arg(1)).ok().and_then(|arg| arg.parse::<u64>().ok());
         let known = self.transfers.known.iter().find(|one| one.is_import && one.name == name);
         let is_done = known.is_some_and(|one| one.phase == Phase::Done);
         if !is_done && self.may_be_replaced(request.now) {
@@ -294,18 +297,20 @@ impl Cluster {
                     Value::Error(b"ERR The slots are being taken over".to_vec())
                 }
                 Ok((slots, _)) if is_mine(&slots) => ok(),
-                // They may have been here. The source hears from their owners that they are not its own.
+                // This node may have owned them in between. The source learns the new owners from the bus.
                 Ok((slots, _)) if slots.without(&claimed).is_empty() => {
-                    Value::Error(b"ERR The slots have gone on".to_vec())
+                    Value::Error(b"ERR The slots have moved to another node".to_vec())
                 }
-                _ => never("These slots have not come here"),
+                _ => never("This node has not imported these slots"),
             };
         };
         match known.phase {
-            // Others learn of it once it is on disk.
-            Phase::Done if self.is_silent => Value::Error(b"ERR The state is not saved".to_vec()),
+            // The change is announced only after it is on disk.
+            Phase::Done if self.is_silent => {
+                Value::Error(b"ERR Cannot save the cluster config file".to_vec())
+            }
             Phase::Done => ok(),
-            Phase::Receiving if known.client == Some(asker.id) => {
+            Phase::Receiving if known.client == Some(client.id) => {
                 let owner = self.peers.get(&known.source);
                 if owner.is_none_or(|owner| !known.slots.without(&owner.slots).is_empty()) {
                     self.refuse_import(name, "Slots are no longer owned by source node");
@@ -315,7 +320,7 @@ impl Cluster {
                 ok()
             }
             Phase::Receiving => {
-                // What came by the other connection may not all have been read.
+                // Data sent on the other connection may not have been read completely.
                 self.refuse_import(name, "Connection lost to source");
                 never("The connection was lost")
             }
@@ -324,23 +329,24 @@ impl Cluster {
     }
 }
 
-/// The slots of the ranges from word `at` on, each of which `check` takes, and the first word behind them.
+/// Parses slot ranges starting at argument `at`, and validates each slot with `check`. Returns the slots and the index
+/// of the next argument.
 fn ranges_in(
     request: &Request<'_>,
     mut at: usize,
-    mut check: impl FnMut(u16) -> Result<(), Refusal>,
-) -> Result<(SlotSet, usize), Refusal> {
-    let is_number = |word: &[u8]| {
-        let digits = word.strip_prefix(b"-").unwrap_or(word);
+    mut check: impl FnMut(u16) -> Result<(), ErrorText>,
+) -> Result<(SlotSet, usize), ErrorText> {
+    let is_number = |arg: &[u8]| {
+        let digits = arg.strip_prefix(b"-").unwrap_or(arg);
         !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
     };
     let mut ranges: Vec<(u16, u16)> = Vec::new();
-    while at < request.args.len() && is_number(request.word(at)) {
-        let first = slot(request.word(at))?;
+    while at < request.args.len() && is_number(request.arg(at)) {
+        let first = slot(request.arg(at))?;
         if at + 1 >= request.args.len() {
             return Err("No end slot for final slot range".to_owned());
         }
-        let last = slot(request.word(at + 1))?;
+        let last = slot(request.arg(at + 1))?;
         if first > last {
             return Err(format!(
                 "Start slot number {first} is greater than end slot number {last}."
@@ -365,14 +371,14 @@ fn map<const N: usize>(fields: [(&str, Value); N]) -> Value {
     Value::Map(fields.into_iter().map(|(name, value)| (bulk(name), value)).collect())
 }
 
-/// `0-100 200-200`
+/// Formats slots as `0-100 200-200`.
 fn ranges(slots: &SlotSet) -> String {
     let ranges = slots.ranges().into_iter().map(|(first, last)| format!("{first}-{last}"));
     ranges.collect::<Vec<_>>().join(" ")
 }
 
-/// What Valkey 9 calls it.
-fn valkeys_word(phase: Phase) -> &'static str {
+/// Returns the name of a phase in Valkey 9.
+fn valkey_state(phase: Phase) -> &'static str {
     match phase {
         Phase::Waiting | Phase::Connecting => "connecting",
         Phase::Copying => "snapshotting",
@@ -386,8 +392,8 @@ fn valkeys_word(phase: Phase) -> &'static str {
     }
 }
 
-/// What Redis 8.4 calls it.
-fn redis_word(phase: Phase) -> &'static str {
+/// Returns the name of a phase in Redis 8.4.
+fn redis_state(phase: Phase) -> &'static str {
     match phase {
         Phase::Waiting => "none",
         Phase::Connecting => "connecting",

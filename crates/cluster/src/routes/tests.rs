@@ -1,24 +1,28 @@
-//! Where commands are sent, beside what stock answers.
+//! Routing tests. The expected errors are those of Redis.
 
 use super::*;
 
-const READ: Wanted = Wanted { kind: Kind::Read, runs_when_down: false };
-const WRITE: Wanted = Wanted { kind: Kind::Write, ..READ };
-const MIGRATE: Wanted = Wanted { kind: Kind::Migrate, ..READ };
-const CHANNELS: Wanted = Wanted { kind: Kind::Channels, ..READ };
+const READ: CommandAccess = CommandAccess { kind: Kind::Read, runs_when_down: false };
+const WRITE: CommandAccess = CommandAccess { kind: Kind::Write, ..READ };
+const MIGRATE: CommandAccess = CommandAccess { kind: Kind::Migrate, ..READ };
+const CHANNELS: CommandAccess = CommandAccess { kind: Kind::Channels, ..READ };
 
-const PLAIN: Asker =
-    Asker { is_asking: false, reads_replicas: false, is_encrypted: false, comes_by_ipv6: false };
-const ASKING: Asker = Asker { is_asking: true, ..PLAIN };
-const READONLY: Asker = Asker { reads_replicas: true, ..PLAIN };
-const OVER_TLS: Asker = Asker { is_encrypted: true, ..PLAIN };
+const PLAIN: ClientFlags = ClientFlags {
+    is_asking: false,
+    reads_replicas: false,
+    is_encrypted: false,
+    comes_by_ipv6: false,
+};
+const ASKING: ClientFlags = ClientFlags { is_asking: true, ..PLAIN };
+const READONLY: ClientFlags = ClientFlags { reads_replicas: true, ..PLAIN };
+const OVER_TLS: ClientFlags = ClientFlags { is_encrypted: true, ..PLAIN };
 
-/// Slots 1 and 2 are of this node, and 2 leaves; 3 to 5 are of the first other one, and 4 comes here; 6 is of the
-/// second other one; the rest is nobody's.
+/// This node owns slots 1 and 2, and is migrating 2. The first peer owns 3 to 5, and this node is importing 4. The
+/// second peer owns 6. All other slots are unassigned.
 fn table() -> Routes {
     let node = |port, tls_port| Endpoint { host: "127.0.0.1".into(), port, tls_port };
     let mut routes = Routes {
-        open: BTreeMap::from([(2, Open::MigratingTo(0)), (4, Open::ImportingFrom(0))]),
+        open: BTreeMap::from([(2, OpenSlot::MigratingTo(0)), (4, OpenSlot::ImportingFrom(0))]),
         nodes: vec![node(7002, 17002), node(7003, 0)],
         is_down: false,
         ..Routes::default()
@@ -29,10 +33,17 @@ fn table() -> Routes {
     routes
 }
 
-/// What the table says to a command with keys of `slots`, `present` of which exist.
-fn answer(routes: &Routes, slots: &[u16], wanted: Wanted, asker: Asker, present: usize) -> String {
-    let keys = Keys { present, missing: slots.len() - present, are_several: slots.len() > 1 };
-    let settled = match routes.route(slots.iter().copied(), wanted, asker) {
+/// Returns the routing result for a command with keys in `slots`, of which `present` exist.
+fn answer(
+    routes: &Routes,
+    slots: &[u16],
+    access: CommandAccess,
+    client: ClientFlags,
+    present: usize,
+) -> String {
+    let keys =
+        KeyPresence { present, missing: slots.len() - present, are_several: slots.len() > 1 };
+    let settled = match routes.route(slots.iter().copied(), access, client) {
         Ok(Route::Depends(opening)) => opening.settle(keys),
         Ok(Route::Here) => Ok(()),
         Err(redirect) => Err(redirect),
@@ -41,10 +52,10 @@ fn answer(routes: &Routes, slots: &[u16], wanted: Wanted, asker: Asker, present:
 }
 
 #[track_caller]
-fn check(routes: &Routes, rows: &[(&[u16], Wanted, Asker, usize, &str)]) {
-    for (slots, wanted, asker, present, expected) in rows {
-        let told = answer(routes, slots, *wanted, *asker, *present);
-        assert_eq!(told, *expected, "{slots:?} {wanted:?} {asker:?}, {present} present");
+fn check(routes: &Routes, rows: &[(&[u16], CommandAccess, ClientFlags, usize, &str)]) {
+    for (slots, access, client, present, expected) in rows {
+        let actual = answer(routes, slots, *access, *client, *present);
+        assert_eq!(actual, *expected, "{slots:?} {access:?} {client:?}, {present} present");
     }
 }
 
@@ -54,7 +65,7 @@ const DOWN: &str = "CLUSTERDOWN The cluster is down";
 const TRY_AGAIN: &str = "TRYAGAIN Multiple keys request during rehashing of slot";
 
 #[test]
-fn a_command_goes_where_its_slot_is() {
+fn command_is_routed_to_the_slot_owner() {
     check(
         &table(),
         &[
@@ -76,7 +87,7 @@ fn a_command_goes_where_its_slot_is() {
 }
 
 #[test]
-fn what_leaves_is_served_while_it_is_here() {
+fn migrating_slot_serves_keys_that_still_exist() {
     check(
         &table(),
         &[
@@ -93,7 +104,7 @@ fn what_leaves_is_served_while_it_is_here() {
 }
 
 #[test]
-fn what_arrives_is_served_to_those_who_were_sent_for_it() {
+fn importing_slot_requires_asking() {
     check(
         &table(),
         &[
@@ -109,14 +120,14 @@ fn what_arrives_is_served_to_those_who_were_sent_for_it() {
             (&[3], READ, ASKING, 0, "MOVED 3 127.0.0.1:7002"),
         ],
     );
-    let gone = Routes { open: BTreeMap::from([(3, Open::MigratingTo(0))]), ..table() };
+    let gone = Routes { open: BTreeMap::from([(3, OpenSlot::MigratingTo(0))]), ..table() };
     check(&gone, &[(&[3], MIGRATE, PLAIN, 0, "MOVED 3 127.0.0.1:7002")]);
-    let twice = Keys { present: 0, missing: 2, are_several: false };
-    assert_eq!(Opening::Arriving.settle(twice), Ok(()), "one key, named twice");
+    let twice = KeyPresence { present: 0, missing: 2, are_several: false };
+    assert_eq!(PendingRoute::Arriving.settle(twice), Ok(()), "one key, named twice");
 }
 
 #[test]
-fn a_replica_serves_reads_of_its_primary_to_those_who_want_them() {
+fn replica_serves_reads_to_readonly_clients() {
     let routes = Routes { primary: Some(0), ..table() };
     check(
         &routes,
@@ -132,9 +143,9 @@ fn a_replica_serves_reads_of_its_primary_to_those_who_want_them() {
 }
 
 #[test]
-fn a_cluster_that_is_down_serves_what_it_is_told_to() {
+fn down_cluster_serves_only_allowed_commands() {
     let down = Routes { is_down: true, ..table() };
-    let despite = |wanted| Wanted { runs_when_down: true, ..wanted };
+    let despite = |access| CommandAccess { runs_when_down: true, ..access };
     let only_reads = "CLUSTERDOWN The cluster is down and only accepts read commands";
     check(
         &down,

@@ -1,7 +1,7 @@
 //! The addresses and ports that a node reports, for itself and for other nodes.
 
 use super::net::{Net, settings, text_of};
-use crate::{Client, Cluster, Remembered, Settings};
+use crate::{Client, Cluster, SavedConfig, Settings};
 use base::Millis;
 use base::random::Random;
 use std::collections::BTreeMap;
@@ -51,9 +51,9 @@ fn clients_get_the_ports_of_their_connection_type_from_a_loaded_file() {
             "{me} :0@0 myself,master - 0 0 0 connected\n\
              {peer} 127.0.0.1:{address} master - 0 0 1 connected 0-16383\n"
         );
-        let remembered = Remembered::parse(&text, Millis(0)).unwrap();
+        let saved = SavedConfig::parse(&text, Millis(0)).unwrap();
         let settings = Settings { is_encrypted, ..settings() };
-        let mut machine = Cluster::new(settings, remembered, Random::from_seed(1), Millis(0));
+        let mut machine = Cluster::new(settings, saved, Random::from_seed(1), Millis(0));
         for (is_encrypted, port) in [(false, plain), (true, tls)] {
             let client = Client { is_encrypted, ..Client::default() };
             let answer = machine.handle_command(Millis(0), &[b"nodes"], &BTreeMap::new(), &client);

@@ -1,7 +1,7 @@
 //! Checks for arbitrary input on the cluster bus. The fuzz target `bus` includes this file, so it uses only the public API.
 
 use crate::wire::{Body, Dialect, Extension, Frame, HEADER_BYTES, Message, frame};
-use crate::{Action, Announced, Client, Cluster, KeyCounts, LinkId, Remembered, Settings};
+use crate::{Action, Announced, Client, Cluster, KeyCounts, LinkId, SavedConfig, Settings};
 use base::random::Random;
 use base::{Millis, NodeId};
 use std::net::IpAddr;
@@ -46,8 +46,8 @@ impl Receiver {
             ..Announced::default()
         };
         let settings = Settings { announced, ..Settings::default() };
-        let remembered = Remembered::parse(&file, Millis(0)).expect("the file is valid");
-        let mut machine = Cluster::new(settings, remembered, Random::from_seed(1), Millis(0));
+        let saved = SavedConfig::parse(&file, Millis(0)).expect("the file is valid");
+        let mut machine = Cluster::new(settings, saved, Random::from_seed(1), Millis(0));
         let link = machine.handle_accepted(Millis(0), "127.0.0.1", "127.0.0.1");
         Receiver { machine, link }
     }
@@ -63,7 +63,9 @@ impl Receiver {
         let mut found = false;
         while let Some(action) = self.machine.poll_action() {
             let Action::Send(_, bytes) = action else { continue };
-            let Ok(Frame::Whole(_, message)) = frame(&bytes) else { panic!("a reply is damaged") };
+            let Ok(Frame::Complete(_, message)) = frame(&bytes) else {
+                panic!("a reply is damaged")
+            };
             found |= has_valkey_extension(&message);
         }
         found
@@ -83,7 +85,7 @@ impl Receiver {
 }
 
 fn has_valkey_extension(message: &Message) -> bool {
-    let Message::Full(_, Body::Greeting { extensions, .. }) = message else { return false };
+    let Message::Full(_, Body::Heartbeat { extensions, .. }) = message else { return false };
     extensions.iter().any(|extension| {
         matches!(
             extension,
@@ -128,9 +130,9 @@ pub(crate) fn ping_from(input: &[u8]) -> Vec<u8> {
 /// If the message changes in a round trip, leaves a nodes.conf that does not load or has a client address that is no IP
 /// address, or if Valkey's extensions are read from or sent to a Redis node.
 pub(crate) fn check(input: &[u8]) -> bool {
-    let Ok(Frame::Whole(len, message)) = frame(input) else { return false };
+    let Ok(Frame::Complete(len, message)) = frame(input) else { return false };
     assert!(len <= input.len());
-    let Ok(Frame::Whole(_, again)) = frame(&message.to_bytes()) else {
+    let Ok(Frame::Complete(_, again)) = frame(&message.to_bytes()) else {
         panic!("the message cannot be read again")
     };
     assert_eq!(again, message);
@@ -141,12 +143,12 @@ pub(crate) fn check(input: &[u8]) -> bool {
     let is_redis = Dialect::of(header.flags) == Dialect::Redis;
     assert!(!(is_redis && has_valkey_extension(&message)), "read in the wrong dialect");
     let mut receiver = Receiver::new(header.sender);
-    // The first greeting on a connection is treated differently from later ones.
+    // The first heartbeat on a connection is treated differently from later ones.
     for _ in 0..2 {
         assert!(!(receiver.deliver(message.clone()) && is_redis), "sent in the wrong dialect");
     }
     let file = receiver.file();
-    Remembered::parse(&file, Millis(0)).expect("the node can load its own file");
+    SavedConfig::parse(&file, Millis(0)).expect("the node can load its own file");
     for field in file.split([',', ' ']) {
         if let Some(("client-ipv4" | "client-ipv6", ip)) = field.split_once('=') {
             assert!(ip.parse::<IpAddr>().is_ok(), "{file}");

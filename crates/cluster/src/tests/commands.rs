@@ -1,4 +1,4 @@
-//! What CLUSTER answers, in the texts of stock 7.0.15.
+//! Replies of CLUSTER subcommands, compared with those of Redis 7.0.15.
 
 use super::net::Net;
 use crate::{Client, Facts, SlotSet};
@@ -6,7 +6,7 @@ use base::Millis;
 use resp::Value;
 
 #[test]
-fn refusals_have_the_texts_of_stock() {
+fn errors_match_redis() {
     let mut net = Net::cluster(3, 1);
     let (me, other, replica) = (net.id(0), net.id(1), net.id(3));
     let unknown = "f".repeat(40);
@@ -73,7 +73,7 @@ fn refusals_have_the_texts_of_stock() {
 }
 
 #[test]
-fn keys_keep_a_node_from_giving_up_slots() {
+fn node_cannot_release_slots_that_have_keys() {
     let mut net = Net::cluster(3, 1);
     let other = net.id(1);
     net.hosts[0].keys.insert(7, 2);
@@ -129,9 +129,9 @@ fn slots_name_the_primary_first_and_the_address_that_the_client_knows() {
     let mut net = Net::new(1);
     net.ok(0, "addslotsrange 0 9 11 11");
     let id = net.id(0).to_string();
-    let asker = Client { id: 0, reached: "10.0.0.1".to_owned(), is_encrypted: false };
+    let client = Client { id: 0, reached: "10.0.0.1".to_owned(), is_encrypted: false };
     let now = net.now;
-    let reply = net.machine(0).handle_command(now, &[b"slots"], &SlotCounts, &asker).reply;
+    let reply = net.machine(0).handle_command(now, &[b"slots"], &SlotCounts, &client).reply;
     let text = |text: &str| Value::Bulk(text.into());
     let node = |from, to| {
         let own = vec![text("10.0.0.1"), Value::Integer(7000), text(&id), Value::Map(vec![])];
@@ -153,7 +153,7 @@ impl crate::KeyCounts for SlotCounts {
 }
 
 #[test]
-fn shards_have_the_fields_of_stock_in_their_order() {
+fn shards_fields_match_redis_in_order() {
     let mut net = Net::cluster(3, 1);
     let reply = net.command(0, "shards").reply;
     let shards = reply.as_array().unwrap();
@@ -177,7 +177,7 @@ fn slots_of(shard: &[(&Value, &Value)]) -> Vec<i64> {
     shard[0].1.as_array().unwrap().iter().filter_map(Value::as_integer).collect()
 }
 
-/// As since Redis 7.2.
+/// This matches Redis 7.2 and later.
 #[test]
 fn a_dead_primary_stays_in_the_shard_of_its_successor() {
     let mut net = Net::cluster(3, 3);
@@ -205,7 +205,7 @@ fn links_go_both_ways() {
 }
 
 #[test]
-fn a_hard_reset_makes_another_node() {
+fn hard_reset_changes_the_node_id() {
     let mut net = Net::cluster(3, 0);
     let before = net.id(2);
     net.ok(2, "flushslots");
@@ -220,7 +220,7 @@ fn a_hard_reset_makes_another_node() {
 }
 
 #[test]
-fn keys_that_were_loaded_have_a_place() {
+fn loaded_keys_are_reconciled_with_the_slot_map() {
     let mut net = Net::cluster(3, 0);
     let id = net.id(1);
     net.ok(0, "delslots 7");
@@ -232,7 +232,7 @@ fn keys_that_were_loaded_have_a_place() {
 }
 
 #[test]
-fn keys_of_slots_that_another_has_taken_are_given_up() {
+fn keys_of_lost_slots_are_deleted() {
     let mut net = Net::cluster(3, 0);
     let id = net.id(1);
     assert!(net.machine(0).take_lost().is_empty());
@@ -243,7 +243,7 @@ fn keys_of_slots_that_another_has_taken_are_given_up() {
     assert!(net.machine(0).take_lost().is_empty());
 }
 
-/// Its data are from before the slot moved, or it has died before the keys were deleted.
+/// The data predates the migration, or the node crashed before it deleted the keys.
 #[test]
 fn a_node_that_starts_with_keys_of_a_slot_it_has_left_deletes_them() {
     let mut net = Net::cluster(3, 0);
@@ -254,7 +254,7 @@ fn a_node_that_starts_with_keys_of_a_slot_it_has_left_deletes_them() {
         net.ok(0, &format!("setslot {slot} node {to}"));
     }
     net.run(1_000);
-    // It comes back one key at a time: those are new.
+    // The slot is migrated back key by key, so those keys are not stale.
     net.ok(0, &format!("setslot 8 importing {to}"));
     net.kill(0);
     net.start(0);
@@ -269,21 +269,21 @@ fn a_node_that_starts_with_keys_of_a_slot_it_has_left_deletes_them() {
 #[test]
 fn all_nodes_list_slots_alike() {
     let mut net = Net::cluster(1, 2);
-    let told: Vec<Value> = (0..3).map(|node| net.command(node, "slots").reply).collect();
-    assert!(told.iter().all(|reply| *reply == told[0]), "{told:#?}");
+    let replies: Vec<Value> = (0..3).map(|node| net.command(node, "slots").reply).collect();
+    assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:#?}");
 }
 
 #[test]
-fn the_same_moment_is_told_alike() {
+fn reported_timestamps_are_stable() {
     let mut net = Net::cluster(3, 0);
-    let mut told = Vec::new();
+    let mut replies = Vec::new();
     for late in [0, 1, 2, 1] {
         let now = net.now;
         let machine = net.machine(0);
         let unix = machine.facts.unix + Millis(late);
-        machine.learn(now, Facts { unix, ..machine.facts });
+        machine.update_facts(now, Facts { unix, ..machine.facts });
         let reply = machine.handle_command(now, &[b"nodes"], &SlotCounts, &Client::default()).reply;
-        told.push(reply);
+        replies.push(reply);
     }
-    assert!(told.iter().all(|reply| *reply == told[0]), "{told:#?}");
+    assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:#?}");
 }

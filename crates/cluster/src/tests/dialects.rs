@@ -1,7 +1,7 @@
 //! Bus extensions of Redis 8 and Valkey, which give the same types different meanings.
 
 use super::bus_input::{Receiver, check, ping_from};
-use crate::wire::{Body, Frame, Greeting, Message, frame};
+use crate::wire::{Body, Frame, Heartbeat, Message, frame};
 use crate::{Action, Endpoint};
 use base::random::Random;
 use base::{Millis, NodeId};
@@ -11,18 +11,20 @@ const REDIS: &[u8] = include_bytes!("../../tests/packets/ping-redis-8.8.bin");
 const VALKEY: &[u8] = include_bytes!("../../tests/packets/ping-valkey-9.1.bin");
 
 fn parse(bytes: &[u8]) -> (NodeId, Message) {
-    let Ok(Frame::Whole(_, Message::Full(header, body))) = frame(bytes) else { panic!("damaged") };
+    let Ok(Frame::Complete(_, Message::Full(header, body))) = frame(bytes) else {
+        panic!("damaged")
+    };
     (header.sender, Message::Full(header, body))
 }
 
 fn endpoint(receiver: &Receiver) -> Endpoint {
-    receiver.machine.duty().routes.nodes[0].clone()
+    receiver.machine.desired_role().routes.nodes[0].clone()
 }
 
 /// The Valkey ping without extensions, as the first ping on a connection can be.
-fn bare(kind: Greeting) -> Message {
+fn bare(kind: Heartbeat) -> Message {
     let (_, Message::Full(header, _)) = parse(VALKEY) else { panic!("no header") };
-    Message::Full(header, Body::Greeting { kind, gossip: Vec::new(), extensions: Vec::new() })
+    Message::Full(header, Body::Heartbeat { kind, gossip: Vec::new(), extensions: Vec::new() })
 }
 
 #[test]
@@ -51,7 +53,7 @@ fn the_client_endpoint_is_exchanged_with_valkey_and_never_sent_to_redis() {
     assert!(receiver.deliver(message));
     let expected = Endpoint { host: "192.0.2.7".to_owned(), port: 6380, tls_port: 6381 };
     assert_eq!(endpoint(&receiver), expected);
-    assert_eq!(receiver.machine.duty().routes.ipv6_hosts[&0], "2001:db8::7");
+    assert_eq!(receiver.machine.desired_role().routes.ipv6_hosts[&0], "2001:db8::7");
     for bytes in [REDIS, include_bytes!("../../tests/packets/ping.bin")] {
         let (sender, message) = parse(bytes);
         assert!(!Receiver::new(sender).deliver(message));
@@ -72,7 +74,7 @@ fn a_new_connection_waits_for_the_dialect_because_the_node_may_have_restarted_as
     receiver.link = link.unwrap();
     receiver.machine.handle_connected(Millis(1), receiver.link, "127.0.0.1");
     assert!(!receiver.sends_valkey_extension());
-    assert!(receiver.deliver(bare(Greeting::Pong)), "the endpoint follows at once");
+    assert!(receiver.deliver(bare(Heartbeat::Pong)), "the endpoint follows at once");
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn a_client_endpoint_survives_a_reconnect_and_can_be_withdrawn() {
     receiver.deliver(message);
     receiver.link = receiver.machine.handle_accepted(Millis(1), "127.0.0.1", "127.0.0.1");
     for expected in ["192.0.2.7", "127.0.0.1"] {
-        receiver.deliver(bare(Greeting::Ping));
+        receiver.deliver(bare(Heartbeat::Ping));
         assert_eq!(endpoint(&receiver).host, expected);
     }
 }

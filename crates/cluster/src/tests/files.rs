@@ -1,37 +1,37 @@
-//! nodes.conf, in the forms of 7.0 and of later versions.
+//! Tests of nodes.conf in the formats of Redis 7.0 and later versions.
 
 use super::net::{Net, settings};
-use crate::{Cluster, Remembered};
+use crate::{Cluster, SavedConfig};
 use base::Millis;
 use base::random::Random;
 
 const ME: &str = "fd3a0e8e3a9d07ee33f13b6e0a5a3f6f4d6c7b81";
 const OTHER: &str = "07c37dfeb235213a872192d90877d0cd55635b91";
 
-fn read(text: &str) -> Result<Option<Remembered>, String> {
-    Remembered::parse(text, Millis(0)).map_err(|error| error.to_string())
+fn read(text: &str) -> Result<Option<SavedConfig>, String> {
+    SavedConfig::parse(text, Millis(0)).map_err(|error| error.to_string())
 }
 
 fn reopened(text: &str) -> String {
-    let remembered = read(text).unwrap();
-    let mut cluster = Cluster::new(settings(), remembered, Random::from_seed(1), Millis(0));
+    let saved = read(text).unwrap();
+    let mut cluster = Cluster::new(settings(), saved, Random::from_seed(1), Millis(0));
     cluster.file().unwrap()
 }
 
 #[test]
-fn a_file_of_stock_is_read() {
+fn redis_file_is_loaded() {
     let text = format!(
         "{OTHER} 127.0.0.1:7001@17001,b.example slave {ME} 0 1426238317239 4 connected\n\
          {ME} 127.0.0.1:7000@17000 myself,master - 0 0 4 connected 0-5460 7000 [93->-{OTHER}]\n\
          vars currentEpoch 6 lastVoteEpoch 5\n"
     );
-    let remembered = read(&text).unwrap().unwrap();
-    assert_eq!(remembered.myself.id.as_str(), ME);
-    assert_eq!(remembered.myself.slots.to_string(), "0-5460 7000");
-    assert_eq!((remembered.current_epoch, remembered.voted_epoch), (6, 5));
-    let other = remembered.peers.values().next().unwrap();
+    let saved = read(&text).unwrap().unwrap();
+    assert_eq!(saved.myself.id.as_str(), ME);
+    assert_eq!(saved.myself.slots.to_string(), "0-5460 7000");
+    assert_eq!((saved.current_epoch, saved.voted_epoch), (6, 5));
+    let other = saved.peers.values().next().unwrap();
     assert_eq!((other.host_name.as_str(), other.address.bus_port), ("b.example", 17001));
-    assert!(other.follows(remembered.myself.id));
+    assert!(other.follows(saved.myself.id));
     let again = reopened(&text);
     assert!(
         again.contains(&format!("myself,master - 0 0 4 connected 0-5460 7000 [93->-{OTHER}]\n"))
@@ -41,19 +41,19 @@ fn a_file_of_stock_is_read() {
 }
 
 #[test]
-fn the_fields_of_later_versions_are_kept_and_no_host_names() {
+fn newer_fields_are_retained_and_not_parsed_as_host_names() {
     let shard = "69bc080733d1355567173199cff4a6a039a2f024";
     let text = format!(
         "{ME} 127.0.0.1:7000@17000,,tls-port=0,shard-id={shard} myself,master - 0 0 1 connected 0-16383\n"
     );
-    let remembered = read(&text).unwrap().unwrap();
-    assert_eq!(remembered.myself.host_name, "");
-    assert_eq!(remembered.myself.shard.unwrap().as_str(), shard);
+    let saved = read(&text).unwrap().unwrap();
+    assert_eq!(saved.myself.host_name, "");
+    assert_eq!(saved.myself.shard.unwrap().as_str(), shard);
     assert!(reopened(&text).contains(&format!("@0,,shard-id={shard} myself,master")));
 }
 
 #[test]
-fn slots_that_were_left_are_remembered() {
+fn slots_with_stale_keys_are_persisted() {
     let text = format!(
         "{ME} :0@0 myself,master - 0 0 1 connected 0-5460\n\
          vars currentEpoch 1 lastVoteEpoch 0 left 5461-5470,7000\n"
@@ -63,7 +63,7 @@ fn slots_that_were_left_are_remembered() {
 }
 
 #[test]
-fn grants_are_remembered_while_their_slots_are_here() {
+fn grants_are_persisted_while_the_node_owns_their_slots() {
     let (name, target) = ("1".repeat(40), "2".repeat(40));
     let grant = format!(" granted {name}:{target}:2:0-9,70");
     let text = format!(
@@ -89,25 +89,25 @@ fn epochs_are_never_behind_those_of_nodes() {
 }
 
 #[test]
-fn damage_is_refused_with_its_place() {
+fn malformed_file_is_rejected_with_the_line_number() {
     for (text, expected) in [
-        ("\n\n", "line 2: no line says which node this is (\"myself\")".to_owned()),
-        ("abc\n", "line 1: 'abc' is no node id".to_owned()),
+        ("\n\n", "line 2: no node has the \"myself\" flag".to_owned()),
+        ("abc\n", "line 1: invalid node ID 'abc'".to_owned()),
         (
             &format!("{ME} 127.0.0.1:7000@17000 myself,master -\n"),
-            "line 1: it ends before the time of the ping".to_owned(),
+            "line 1: missing ping time".to_owned(),
         ),
         (
             &format!("{ME} x myself,master - 0 0 1 connected\n"),
-            "line 1: 'x' is no address of a node".to_owned(),
+            "line 1: invalid node address 'x'".to_owned(),
         ),
         (
             &format!("{ME} :1@2 myself,boss - 0 0 1 connected\n"),
-            "line 1: 'boss' is no flag of a node".to_owned(),
+            "line 1: unknown node flag 'boss'".to_owned(),
         ),
         (
             &format!("{ME} :1@2 myself,master - 0 0 1 connected 16384\n"),
-            "line 1: '16384' is no slot".to_owned(),
+            "line 1: invalid slot '16384'".to_owned(),
         ),
         (
             &format!("{ME} :1@2 myself,master - 0 0 1 connected\nvars currentEpoch\n"),
@@ -115,7 +115,7 @@ fn damage_is_refused_with_its_place() {
         ),
         (
             &format!("{OTHER} :1@2 master - 0 0 1 connected\n"),
-            "line 1: no line says which node this is (\"myself\")".to_owned(),
+            "line 1: no node has the \"myself\" flag".to_owned(),
         ),
     ] {
         assert_eq!(read(text).unwrap_err(), expected, "{text}");
@@ -123,7 +123,7 @@ fn damage_is_refused_with_its_place() {
 }
 
 #[test]
-fn a_restarted_node_is_who_it_was() {
+fn restarted_node_retains_its_id_and_role() {
     let mut net = Net::cluster(3, 3);
     let before: Vec<_> = (0..6).map(|host| net.id(host)).collect();
     for host in 0..6 {
@@ -150,9 +150,9 @@ fn files_of_redis_8_and_valkey_9_load() {
     ] {
         let renamed = text.replace("master", "primary").replace("slave", "replica");
         for text in [text, &renamed, &reopened(text)] {
-            let remembered = read(text).unwrap().unwrap();
-            let primary = remembered.peers.values().next().unwrap();
-            assert!(remembered.myself.follows(primary.id) && !remembered.had_secret);
+            let saved = read(text).unwrap().unwrap();
+            let primary = saved.peers.values().next().unwrap();
+            assert!(saved.myself.follows(primary.id) && !saved.had_secret);
             assert_eq!((&*primary.host_name, &*primary.human_name), ("a.example", "alpha"));
             assert_eq!(primary.slots.to_string(), "0-16383");
             assert_eq!(primary.client_ips, client_ips);

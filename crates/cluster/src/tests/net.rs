@@ -1,18 +1,18 @@
-//! A few machines on a network by hand: virtual time, in-order connections, disks that may fail.
+//! A small simulated network of state machines, with virtual time, ordered connections and disks that can fail.
 
 use crate::{
-    Action, Answer, Client, Cluster, Facts, KeyCounts, LinkId, Remembered, Settings, wire,
+    Action, Client, Cluster, CommandOutput, Facts, KeyCounts, LinkId, SavedConfig, Settings, wire,
 };
 use base::random::Random;
 use base::{HostPort, Millis, NodeId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Between two nodes.
+/// The latency between two nodes.
 const LATENCY: Millis = Millis(1);
-/// So long it takes to copy data.
+/// The duration of a full sync.
 const COPY: Millis = Millis(500);
-/// Wall time when everything begins.
+/// The wall-clock time at the start of a test.
 const BEGIN_UNIX: u64 = 1_700_000_000_000;
 /// The bus port of the first node.
 const PORT: u16 = 17_000;
@@ -22,20 +22,20 @@ pub(super) struct Host {
     pub(super) machine: Option<Cluster>,
     pub(super) disk: Option<String>,
     pub(super) disk_fails: bool,
-    /// How often its file was written.
+    /// How many times the config file was written.
     pub(super) saves: usize,
-    /// What its server has written, or followed.
+    /// The replication offset of the server.
     pub(super) offset: u64,
     pub(super) keys: BTreeMap<u16, usize>,
     pub(super) published: Vec<wire::Publication>,
     pub(super) log: Vec<String>,
-    /// What it has sent, by kind.
+    /// The types of the messages that the node has sent.
     pub(super) sent: Vec<u16>,
     /// The address of its network interface.
     pub(super) local_ip: &'static str,
     settings: Settings,
     silence: Option<Millis>,
-    /// Whose data it has had.
+    /// The host whose data the server has.
     data_of: Option<usize>,
     is_paused: bool,
     lives: u64,
@@ -61,12 +61,12 @@ pub(super) struct Net {
     events: BTreeMap<(Millis, u64), Event>,
     planned: u64,
     ends: BTreeMap<End, End>,
-    /// Hosts between which nothing passes.
+    /// Pairs of hosts that are partitioned from each other.
     pub(super) cut: BTreeSet<(usize, usize)>,
 }
 
 impl Host {
-    /// Where it is.
+    /// Returns the host's IP address.
     fn ip(&self) -> &str {
         let ip = self.settings.announced.ip.as_str();
         if ip.is_empty() { "127.0.0.1" } else { ip }
@@ -83,7 +83,7 @@ impl KeyCounts for BTreeMap<u16, usize> {
     }
 }
 
-/// An answer as text: an error, a status, a bulk string or a number.
+/// Converts an error, status, bulk string or integer reply to text.
 pub(super) fn text_of(reply: &resp::Value) -> String {
     match reply {
         resp::Value::Error(text) => String::from_utf8(text.clone()).unwrap(),
@@ -98,7 +98,7 @@ pub(super) fn settings() -> Settings {
 }
 
 impl Net {
-    /// So many nodes that do not know each other.
+    /// Creates `count` nodes that do not know each other.
     pub(super) fn new(count: usize) -> Net {
         let mut net = Net {
             now: Millis(0),
@@ -136,7 +136,8 @@ impl Net {
         net
     }
 
-    /// As `redis-cli --cluster create` makes it: the first `primaries` nodes share the slots, the others follow them.
+    /// Creates a cluster as `redis-cli --cluster create` does: the first `primaries` nodes share the slots, and the
+    /// rest are replicas.
     pub(super) fn cluster(primaries: usize, replicas: usize) -> Net {
         let mut net = Net::new(primaries + replicas);
         for host in 0..primaries {
@@ -158,24 +159,24 @@ impl Net {
 
     pub(super) fn start(&mut self, host: usize) {
         let now = self.now;
-        let place = &mut self.hosts[host];
-        place.lives += 1;
-        place.started = now;
-        let seed = u64::try_from(host).unwrap() * 1_000 + place.lives;
-        let text = place.disk.clone().unwrap_or_default();
-        let remembered = Remembered::parse(&text, now).unwrap();
+        let entry = &mut self.hosts[host];
+        entry.lives += 1;
+        entry.started = now;
+        let seed = u64::try_from(host).unwrap() * 1_000 + entry.lives;
+        let text = entry.disk.clone().unwrap_or_default();
+        let saved = SavedConfig::parse(&text, now).unwrap();
         let random = Random::from_seed(seed);
-        place.machine = Some(Cluster::new(place.settings.clone(), remembered, random, now));
+        entry.machine = Some(Cluster::new(entry.settings.clone(), saved, random, now));
         self.perform(host);
     }
 
-    /// Starts a process at another address than before.
+    /// Starts a process at a new address.
     pub(super) fn start_at(&mut self, host: usize, ip: &str) {
         ip.clone_into(&mut self.hosts[host].settings.announced.ip);
         self.start(host);
     }
 
-    /// Ends a process; others see its connections close.
+    /// Kills a process, which closes its connections.
     pub(super) fn kill(&mut self, host: usize) {
         self.hosts[host].machine = None;
         let own: Vec<End> = self.ends.keys().copied().filter(|end| end.host == host).collect();
@@ -185,7 +186,7 @@ impl Net {
     }
 
     pub(super) fn machine(&mut self, host: usize) -> &mut Cluster {
-        self.hosts[host].machine.as_mut().expect("it runs")
+        self.hosts[host].machine.as_mut().expect("the node is running")
     }
 
     pub(super) fn id(&mut self, host: usize) -> NodeId {
@@ -193,24 +194,24 @@ impl Net {
     }
 
     /// Runs `CLUSTER line` at a node.
-    pub(super) fn command(&mut self, host: usize, line: &str) -> Answer {
+    pub(super) fn command(&mut self, host: usize, line: &str) -> CommandOutput {
         self.command_of(host, 0, line)
     }
 
-    /// The same, by the client of that number.
-    pub(super) fn command_of(&mut self, host: usize, id: u64, line: &str) -> Answer {
-        self.learn(host);
+    /// Runs `CLUSTER line` as the client with the given ID.
+    pub(super) fn command_of(&mut self, host: usize, id: u64, line: &str) -> CommandOutput {
+        self.update_facts(host);
         let now = self.now;
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let asker = Client { id, ..Client::default() };
-        let place = &mut self.hosts[host];
-        let machine = place.machine.as_mut().expect("it runs");
-        let answer = machine.handle_command(now, &words, &place.keys, &asker);
+        let client = Client { id, ..Client::default() };
+        let entry = &mut self.hosts[host];
+        let machine = entry.machine.as_mut().expect("the node is running");
+        let answer = machine.handle_command(now, &words, &entry.keys, &client);
         self.perform(host);
         answer
     }
 
-    /// The answer as text: an error, a status, a bulk string or a number.
+    /// Runs `CLUSTER line` and returns the reply as text.
     pub(super) fn answer(&mut self, host: usize, line: &str) -> String {
         text_of(&self.command(host, line).reply)
     }
@@ -225,36 +226,36 @@ impl Net {
         self.perform(host);
     }
 
-    /// A field of CLUSTER INFO.
+    /// Returns a field of CLUSTER INFO.
     pub(super) fn info(&mut self, host: usize, field: &str) -> String {
         let text = self.answer(host, "info");
         let line = text.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
-        line.expect("the field is there").to_owned()
+        line.expect("the field exists").to_owned()
     }
 
-    /// What a node says first on a connection that it has opened.
-    pub(super) fn greeting(&mut self, host: usize) -> Vec<u8> {
+    /// Returns the first message that a node sends on an outbound connection.
+    pub(super) fn first_ping(&mut self, host: usize) -> Vec<u8> {
         let now = self.now;
         let machine = self.machine(host);
         let link = machine.handle_accepted(now, "127.0.0.1", "127.0.0.1");
-        machine.greet(now, link, wire::Greeting::Ping);
+        machine.send_heartbeat(now, link, wire::Heartbeat::Ping);
         machine.finish();
         let mut actions = std::iter::from_fn(|| machine.poll_action());
         let sent = actions.find_map(|action| match action {
             Action::Send(to, bytes) if to == link => Some(bytes.to_vec()),
             _ => None,
         });
-        sent.expect("it greets")
+        sent.expect("the node sends a ping")
     }
 
-    /// A node takes a connection, on which `bytes` have waited.
+    /// Makes a node accept a connection on which `bytes` are already waiting.
     pub(super) fn accept(&mut self, host: usize, bytes: Vec<u8>) {
         let now = self.now;
         let link = self.machine(host).handle_accepted(now, "127.0.0.1", "127.0.0.1");
         self.happen(Event::Data(End { host, link }, bytes));
     }
 
-    fn learn(&mut self, host: usize) {
+    fn update_facts(&mut self, host: usize) {
         let now = self.now;
         let primary = self.hosts[host].machine.as_ref().and_then(Cluster::followed);
         let primary = primary.and_then(|at| {
@@ -263,29 +264,29 @@ impl Net {
         });
         let source =
             primary.filter(|&at| self.hosts[at].machine.is_some() && !self.is_cut(host, at));
-        // One that holds less has its data copied, which takes a while where one looks for it now and then only.
+        // A replica needs some time to reconnect to a primary with a lower offset and sync from it.
         let copied = |at: &usize| {
             let (there, here) = (&self.hosts[*at], &self.hosts[host]);
             let has_moved = !there.settings.announced.ip.is_empty();
             there.offset >= here.offset || has_moved || now.since(there.started) > COPY
         };
         let ahead = source.filter(copied).map(|at| self.hosts[at].offset);
-        let place = &mut self.hosts[host];
+        let entry = &mut self.hosts[host];
         if let Some(offset) = ahead {
-            (place.offset, place.silence, place.data_of) = (offset, Some(now), primary);
+            (entry.offset, entry.silence, entry.data_of) = (offset, Some(now), primary);
         } else if primary.is_none() {
-            place.data_of = None;
+            entry.data_of = None;
         }
         let facts = Facts {
             unix: Millis(BEGIN_UNIX) + now,
-            offset: place.offset,
-            silence: place.silence,
-            is_synced: primary.is_some() && place.data_of == primary,
+            offset: entry.offset,
+            silence: entry.silence,
+            is_synced: primary.is_some() && entry.data_of == primary,
             is_linked: ahead.is_some(),
-            is_paused: place.is_paused,
+            is_paused: entry.is_paused,
         };
-        if let Some(machine) = &mut place.machine {
-            machine.learn(now, facts);
+        if let Some(machine) = &mut entry.machine {
+            machine.update_facts(now, facts);
         }
     }
 
@@ -312,27 +313,27 @@ impl Net {
     pub(super) fn perform(&mut self, host: usize) {
         let now = self.now;
         while let Some(action) = self.hosts[host].machine.as_mut().and_then(Cluster::poll_action) {
-            let place = &mut self.hosts[host];
+            let entry = &mut self.hosts[host];
             match action {
                 Action::Save => {
-                    let Some(machine) = &mut place.machine else { return };
+                    let Some(machine) = &mut entry.machine else { return };
                     let Some(text) = machine.file() else { continue };
-                    if place.disk_fails {
+                    if entry.disk_fails {
                         machine.handle_save_failed(now);
                     } else {
-                        place.disk = Some(text);
-                        place.saves += 1;
+                        entry.disk = Some(text);
+                        entry.saves += 1;
                         machine.handle_saved();
                     }
                 }
-                Action::Duty => {
-                    if let Some(machine) = &mut place.machine {
-                        machine.settle_stranded(now, &place.keys);
+                Action::DesiredRole => {
+                    if let Some(machine) = &mut entry.machine {
+                        machine.settle_stranded(now, &entry.keys);
                     }
-                    let holds = place.machine.as_ref().is_some_and(Cluster::holds_writes);
-                    if holds != place.is_paused {
-                        place.is_paused = holds;
-                        self.learn(host);
+                    let holds = entry.machine.as_ref().is_some_and(Cluster::holds_writes);
+                    if holds != entry.is_paused {
+                        entry.is_paused = holds;
+                        self.update_facts(host);
                     }
                 }
                 Action::Connect(link, HostPort { port, .. }) => {
@@ -343,7 +344,7 @@ impl Net {
                     }
                 }
                 Action::Send(link, bytes) => {
-                    place.sent.push(u16::from_be_bytes([bytes[12], bytes[13]]));
+                    entry.sent.push(u16::from_be_bytes([bytes[12], bytes[13]]));
                     if let Some(&to) = self.ends.get(&End { host, link })
                         && !self.is_cut(host, to.host)
                     {
@@ -351,8 +352,8 @@ impl Net {
                     }
                 }
                 Action::Disconnect(link) => self.close(End { host, link }),
-                Action::Publish(publication) => place.published.push(publication),
-                Action::Log(_, text) => place.log.push(format!("{now} {text}")),
+                Action::Publish(publication) => entry.published.push(publication),
+                Action::Log(_, text) => entry.log.push(format!("{now} {text}")),
             }
         }
     }
@@ -383,10 +384,10 @@ impl Net {
                 host
             }
             Event::Data(End { host, link }, bytes) => {
-                self.learn(host);
+                self.update_facts(host);
                 if let Some(machine) = &mut self.hosts[host].machine {
-                    match wire::frame(&bytes).expect("machines send messages") {
-                        wire::Frame::Whole(len, message) => {
+                    match wire::frame(&bytes).expect("nodes send valid messages") {
+                        wire::Frame::Complete(len, message) => {
                             assert_eq!(len, bytes.len());
                             machine.handle_message(now, link, message);
                         }
@@ -405,17 +406,20 @@ impl Net {
         self.perform(host);
     }
 
-    /// Lets so much time go by.
+    /// Advances time by `ms`.
     pub(super) fn run(&mut self, ms: u64) {
         let until = self.now + Millis(ms);
         self.run_until(until, |_| false);
     }
 
-    /// Lets time go by until something holds; panics if it does not within `ms`.
+    /// Advances time until the condition is true. Panics if that takes longer than `ms`.
     #[track_caller]
     pub(super) fn wait(&mut self, ms: u64, mut holds: impl FnMut(&mut Net) -> bool) -> u64 {
         let begin = self.now;
-        assert!(self.run_until(begin + Millis(ms), &mut holds), "it did not come to pass");
+        assert!(
+            self.run_until(begin + Millis(ms), &mut holds),
+            "timed out waiting for the condition"
+        );
         self.now.since(begin).0
     }
 
@@ -436,7 +440,7 @@ impl Net {
                     self.happen(event);
                 }
             } else if let Some(host) = timer {
-                self.learn(host);
+                self.update_facts(host);
                 self.machine(host).handle_timeout(next);
                 self.perform(host);
             }

@@ -116,6 +116,6 @@ fn a_node_serves_as_soon_as_a_command_has_covered_the_last_slot() {
         net.ok(0, "delslots 7");
         net.wait(200, |net| !net.machine(0).is_up());
         net.ok(0, line);
-        assert!(!net.machine(0).duty().routes.is_down, "{line}");
+        assert!(!net.machine(0).desired_role().routes.is_down, "{line}");
     }
 }

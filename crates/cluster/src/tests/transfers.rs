@@ -1,11 +1,11 @@
-//! Slots that change hands as a whole, and what breaks off.
+//! Tests of atomic slot migration, including interrupted migrations.
 
 use super::agree;
 use super::net::{Net, text_of};
-use crate::{Arrivals, Errand, Phase, SlotSet};
+use crate::{MigrationTask, Phase, SlotSet, StagedKeyWork};
 use base::NodeId;
 
-/// The client by which the source speaks to the target.
+/// The client ID of the source's connection to the target.
 const LINK: u64 = 7;
 
 fn slots(first: u16, last: u16) -> SlotSet {
@@ -13,36 +13,36 @@ fn slots(first: u16, last: u16) -> SlotSet {
 }
 
 impl Net {
-    /// The first node begins to give slots 0 to 9 to the second.
-    fn begin(&mut self) -> Errand {
+    /// Starts migrating slots 0 to 9 from the first node to the second.
+    fn begin(&mut self) -> MigrationTask {
         let target = self.id(1);
         self.ok(0, &format!("migrateslots slotsrange 0 9 node {target}"));
-        let errand = self.machine(0).next_errand().expect("something to do");
-        let line = format!("receiveslots {} {} 0 9", errand.name, errand.source);
+        let task = self.machine(0).next_task().expect("a migration task");
+        let line = format!("receiveslots {} {} 0 9", task.name, task.source);
         assert_eq!(text_of(&self.command_of(1, LINK, &line).reply), "OK");
-        errand
+        task
     }
 
-    /// It grants them; the request that tells the target.
-    fn grant(&mut self, errand: &Errand) -> String {
+    /// Grants the slots, and returns the request for the target.
+    fn grant(&mut self, task: &MigrationTask) -> String {
         let machine = self.machine(0);
         for phase in [Phase::Copying, Phase::Following, Phase::Holding] {
-            machine.carry_on(errand.name, phase).unwrap();
+            machine.advance_migration(task.name, phase).unwrap();
         }
-        assert_eq!(machine.duty().routes.held, errand.slots);
-        let above = machine.grant(errand.name).unwrap();
+        assert_eq!(machine.desired_role().routes.held, task.slots);
+        let above = machine.grant(task.name).unwrap();
         self.perform(0);
-        format!("takeslots {} {above} 0 9", errand.name)
+        format!("takeslots {} {above} 0 9", task.name)
     }
 
-    /// The first node hears that nothing has come of it.
-    fn give_up(&mut self, errand: &Errand, why: &str) {
+    /// Aborts the migration on the first node.
+    fn abort(&mut self, task: &MigrationTask, why: &str) {
         let now = self.now;
-        self.machine(0).handle_given_up(now, errand.name, why);
+        self.machine(0).handle_migration_failed(now, task.name, why);
         self.perform(0);
     }
 
-    /// A node takes an epoch above that under which anybody claims what it has granted.
+    /// Gives a node a higher epoch than any with which its granted slots can be claimed.
     fn outbid(&mut self, host: usize) {
         let now = self.now;
         self.machine(host).current_epoch += 5;
@@ -56,75 +56,75 @@ impl Net {
 }
 
 #[test]
-fn slots_change_hands_and_all_agree() {
+fn slots_migrate_and_all_nodes_agree() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
-    // Clients wait until the keys are where they are looked for.
-    let held = |net: &mut Net, host: usize| net.machine(host).duty().routes.held;
-    assert_eq!(held(&mut net, 1), errand.slots);
+    // Clients are blocked until the keys are visible.
+    let held = |net: &mut Net, host: usize| net.machine(host).desired_role().routes.held;
+    assert_eq!(held(&mut net, 1), task.slots);
     let third = net.id(2);
     net.ok(1, &format!("migrateslots slotsrange 0 0 node {third}"));
-    assert_eq!(net.machine(1).next_errand(), None);
-    let arrived = net.machine(1).take_arrivals();
-    assert_eq!(arrived, Arrivals { settle: errand.slots.clone(), drop: SlotSet::default() });
+    assert_eq!(net.machine(1).next_task(), None);
+    let arrived = net.machine(1).take_staged_work();
+    assert_eq!(arrived, StagedKeyWork { settle: task.slots.clone(), drop: SlotSet::default() });
     net.machine(1).handle_settled(&arrived.settle);
     assert!(held(&mut net, 1).is_empty());
-    assert!(net.machine(1).next_errand().is_some());
+    assert!(net.machine(1).next_task().is_some());
     net.ok(1, "cancelslotmigrations");
     let now = net.now;
-    net.machine(0).handle_taken(now, errand.name);
+    net.machine(0).handle_migration_done(now, task.name);
     net.perform(0);
     assert!(held(&mut net, 0).is_empty());
-    assert_eq!(net.machine(0).take_lost(), errand.slots);
+    assert_eq!(net.machine(0).take_lost(), task.slots);
     net.wait(1_000, |net| agree(net, &[0, 1, 2]));
-    assert!(net.has(1, &errand.slots));
+    assert!(net.has(1, &task.slots));
 }
 
 #[test]
-fn a_source_that_hears_no_answer_learns_it_from_the_bus() {
+fn source_without_a_reply_learns_the_outcome_from_the_bus() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     net.command_of(1, LINK, &take);
-    net.wait(1_000, |net| net.machine(0).is_taken_over(errand.name));
-    assert_eq!(net.machine(0).take_lost(), errand.slots);
-    // Who asks again hears the same.
+    net.wait(1_000, |net| net.machine(0).is_taken_over(task.name));
+    assert_eq!(net.machine(0).take_lost(), task.slots);
+    // A retry gets the same reply.
     assert_eq!(net.answer(1, &take), "OK");
-    // A refusal that is read after that is no reason for a new epoch.
+    // A refusal that arrives afterwards does not cause a new epoch.
     let (now, epoch) = (net.now, net.machine(0).myself.epoch);
-    net.machine(0).handle_given_up(now, errand.name, "refused");
+    net.machine(0).handle_migration_failed(now, task.name, "refused");
     assert_eq!(net.machine(0).myself.epoch, epoch);
 }
 
 #[test]
-fn a_target_that_is_asked_by_another_connection_has_refused_for_good() {
+fn grant_on_another_connection_is_refused_permanently() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
     assert!(text_of(&net.command_of(1, LINK, &take).reply).starts_with("NOTTAKEN "));
-    // What may still come by the first one goes with the rest.
-    assert!(net.machine(1).take_arrivals().drop.is_empty());
-    net.machine(1).handle_import_ended(errand.name);
-    assert_eq!(net.machine(1).take_arrivals().drop, errand.slots);
-    net.machine(1).handle_import_ended(errand.name);
-    assert!(net.machine(1).take_arrivals().drop.is_empty());
+    // Keys that still arrive on the first connection are dropped with the rest.
+    assert!(net.machine(1).take_staged_work().drop.is_empty());
+    net.machine(1).handle_import_ended(task.name);
+    assert_eq!(net.machine(1).take_staged_work().drop, task.slots);
+    net.machine(1).handle_import_ended(task.name);
+    assert!(net.machine(1).take_staged_work().drop.is_empty());
     let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    assert!(net.machine(0).duty().routes.held.is_empty());
+    net.machine(0).handle_migration_failed(now, task.name, "refused");
+    assert!(net.machine(0).desired_role().routes.held.is_empty());
     net.run(1_000);
-    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.has(0, &task.slots) && agree(&mut net, &[0, 1, 2]));
 }
 
-/// The target has claimed the slots, and dies before anybody hears of it; its successor knows nothing. When it is back, its
-/// claim counts no more.
+/// The target claims the slots and crashes before announcing it, and its successor has no record of the grant. The
+/// claim must be invalid when the target restarts.
 #[test]
-fn a_claim_that_nobody_heard_is_void_once_the_slots_went_back() {
+fn unannounced_claim_is_invalid_after_the_slots_return() {
     let mut net = Net::cluster(3, 3);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     for host in [0, 2, 3, 4, 5] {
         net.cut.insert((1, host));
     }
@@ -132,36 +132,35 @@ fn a_claim_that_nobody_heard_is_void_once_the_slots_went_back() {
     net.kill(1);
     net.cut.clear();
     net.wait(10_000, |net| net.machine(4).myself.is_primary());
-    let is_asked = |net: &mut Net| net.machine(0).other_end(errand.name).map(|at| at.port);
+    let is_asked = |net: &mut Net| net.machine(0).other_end(task.name).map(|at| at.port);
     net.wait(5_000, |net| is_asked(net) == Some(7_004));
     assert!(net.answer(4, &take).starts_with("NOTTAKEN "));
-    net.give_up(&errand, "refused");
+    net.abort(&task, "refused");
     net.start(1);
     net.run(5_000);
-    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
+    assert!(net.has(0, &task.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
 }
 
-/// The target's successor knows of the grant, and claims in its stead; but not what went back to the source before. The keys
-/// may be where clients find them: then the target has claimed the slots, and nobody has heard of it.
+/// The target's successor has the grant and claims the slots, unless they have already returned to the source. The keys
+/// may already be visible if the target claimed the slots without announcing it.
 #[test]
-fn a_successor_takes_what_was_granted_to_its_primary() {
+fn successor_claims_slots_granted_to_its_primary() {
     for (goes_back, is_settled) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut net = Net::cluster(3, 3);
-        let errand = net.begin();
-        let take = net.grant(&errand);
+        let task = net.begin();
+        let take = net.grant(&task);
         let above = net.machine(0).current_epoch;
-        net.machine(4).note_grant(errand.slots.clone(), above);
+        net.machine(4).note_grant(task.slots.clone(), above);
         if goes_back {
-            net.give_up(&errand, "refused");
+            net.abort(&task, "refused");
             net.run(100);
         }
         net.kill(1);
         net.wait(10_000, |net| net.machine(4).myself.is_primary());
-        // Until it has looked at its keys nobody knows what becomes of them.
+        // The outcome is unknown until the successor has checked its keys.
         assert!(net.answer(4, &take).starts_with("ERR "));
         let (now, none) = (net.now, SlotSet::default());
-        let (found, staged) =
-            if is_settled { (&errand.slots, &none) } else { (&none, &errand.slots) };
+        let (found, staged) = if is_settled { (&task.slots, &none) } else { (&none, &task.slots) };
         net.machine(4).handle_promoted(now, found, staged);
         net.perform(4);
         assert_eq!(net.answer(4, &take) == "OK", !goes_back);
@@ -169,55 +168,56 @@ fn a_successor_takes_what_was_granted_to_its_primary() {
         assert_eq!(net.machine(4).take_lost(), *lost);
         net.run(1_000);
         let owner = if goes_back { 0 } else { 4 };
-        assert!(net.has(owner, &errand.slots) && agree(&mut net, &[0, 2, 3, 4, 5]));
-        assert_eq!(net.machine(0).is_taken_over(errand.name), !goes_back);
+        assert!(net.has(owner, &task.slots) && agree(&mut net, &[0, 2, 3, 4, 5]));
+        assert_eq!(net.machine(0).is_taken_over(task.name), !goes_back);
     }
 }
 
-/// A primary deletes the keys of slots that it has given away, here as well; but it may die before.
+/// A primary deletes the keys of exported slots on its replicas too, but it may crash first.
 #[test]
-fn a_successor_deletes_what_its_primary_has_given_away() {
+fn successor_deletes_keys_that_its_primary_exported() {
     let mut net = Net::cluster(3, 3);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
     let now = net.now;
-    net.machine(0).handle_taken(now, errand.name);
+    net.machine(0).handle_migration_done(now, task.name);
     net.perform(0);
     net.run(1_000);
     assert!(net.machine(3).take_lost().is_empty());
     net.kill(0);
     net.wait(10_000, |net| net.machine(3).myself.is_primary());
-    assert_eq!(net.machine(3).take_lost(), errand.slots);
+    assert_eq!(net.machine(3).take_lost(), task.slots);
 }
 
-/// Clients would write to slots that are the source's again, should this node die before its disk has recovered.
+/// Otherwise, if this node crashed before its disk recovered, clients would have written to slots that return to the
+/// source.
 #[test]
-fn keys_are_found_once_their_slots_are_on_disk() {
+fn keys_become_visible_once_ownership_is_saved() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     net.hosts[1].disk_fails = true;
     net.command_of(1, LINK, &take);
-    assert_eq!(net.machine(1).take_arrivals(), Arrivals::default());
-    assert_eq!(net.machine(1).duty().routes.held, errand.slots);
-    // One of them goes to somebody else before.
+    assert_eq!(net.machine(1).take_staged_work(), StagedKeyWork::default());
+    assert_eq!(net.machine(1).desired_role().routes.held, task.slots);
+    // One of the slots moves to another node first.
     let third = net.id(2);
     net.command(1, &format!("setslot 0 node {third}"));
     net.hosts[1].disk_fails = false;
     net.run(2_000);
-    let arrivals = net.machine(1).take_arrivals();
-    assert_eq!((arrivals.settle, arrivals.drop), (slots(1, 9), slots(0, 0)));
+    let staged_work = net.machine(1).take_staged_work();
+    assert_eq!((staged_work.settle, staged_work.drop), (slots(1, 9), slots(0, 0)));
 }
 
-/// As when it takes slots over itself meanwhile: it does not know yet that these are taken. The target may be out of touch
-/// for as long as it likes.
+/// This happens when the source imports other slots before it learns that the grant was accepted. The target may be
+/// unreachable for any length of time.
 #[test]
 fn a_source_that_takes_a_higher_epoch_does_not_claim_what_it_has_granted() {
     for (away, is_answered) in [(0, true), (0, false), (3_000, true), (3_000, false)] {
         let mut net = Net::cluster(3, 0);
-        let errand = net.begin();
-        let take = net.grant(&errand);
+        let task = net.begin();
+        let take = net.grant(&task);
         net.cut.extend([(1, 0), (1, 2)]);
         assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
         net.outbid(0);
@@ -226,37 +226,37 @@ fn a_source_that_takes_a_higher_epoch_does_not_claim_what_it_has_granted() {
         net.run(1_000);
         if is_answered {
             let now = net.now;
-            net.machine(0).handle_taken(now, errand.name);
+            net.machine(0).handle_migration_done(now, task.name);
             net.perform(0);
         }
         net.run(5_000);
-        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_answered}");
+        assert!(net.has(1, &task.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_answered}");
         assert!(net.machine(1).take_lost().is_empty());
-        assert_eq!(net.machine(0).take_lost(), errand.slots);
+        assert_eq!(net.machine(0).take_lost(), task.slots);
     }
 }
 
 #[test]
 fn a_source_claims_again_what_its_target_has_refused() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    net.grant(&errand);
+    let task = net.begin();
+    net.grant(&task);
     net.outbid(0);
     net.run(1_000);
-    assert_eq!(net.machine(2).unclaimed, errand.slots);
-    net.give_up(&errand, "refused");
+    assert_eq!(net.machine(2).unclaimed, task.slots);
+    net.abort(&task, "refused");
     net.run(1_000);
-    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.has(0, &task.slots) && agree(&mut net, &[0, 1, 2]));
     assert!(net.machine(2).unclaimed.is_empty());
 }
 
-/// The target has served the slots since. It may be out of touch for as long as it likes.
+/// The target has served the slots since, and may be unreachable for any length of time.
 #[test]
 fn a_restarted_source_does_not_claim_what_it_has_granted() {
     for (away, is_cut_off) in [(100, false), (5_000, false), (5_000, true)] {
         let mut net = Net::cluster(3, 0);
-        let errand = net.begin();
-        let take = net.grant(&errand);
+        let task = net.begin();
+        let take = net.grant(&task);
         net.outbid(0);
         net.kill(0);
         if is_cut_off {
@@ -265,29 +265,28 @@ fn a_restarted_source_does_not_claim_what_it_has_granted() {
         assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
         net.run(away);
         net.start(0);
-        assert_eq!(net.machine(0).duty().routes.held, errand.slots);
+        assert_eq!(net.machine(0).desired_role().routes.held, task.slots);
         net.run(4_000);
         net.cut.clear();
         net.run(8_000);
-        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_cut_off}");
+        assert!(net.has(1, &task.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_cut_off}");
         assert!(net.machine(1).take_lost().is_empty());
         assert!(!net.machine(0).to_file().contains("granted"));
     }
 }
 
-/// The target has been started again as well, and knows nothing of the transfer.
+/// The target has also restarted, and has no record of the migration.
 #[test]
-fn a_restarted_source_is_not_refused_slots_that_have_gone_on() {
+fn restarted_source_gets_no_refusal_for_slots_that_moved_again() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     net.outbid(0);
     net.kill(0);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
     net.run(200);
     let third = net.id(2);
-    for (host, line) in [(2, format!("importing {}", errand.target)), (2, format!("node {third}"))]
-    {
+    for (host, line) in [(2, format!("importing {}", task.target)), (2, format!("node {third}"))] {
         net.ok(host, &format!("setslot 0 {line}"));
     }
     net.run(1_000);
@@ -295,86 +294,86 @@ fn a_restarted_source_is_not_refused_slots_that_have_gone_on() {
     net.start(1);
     assert_eq!(net.answer(1, &take), "ERR This node may have been replaced");
     net.run(3_000);
-    assert_eq!(net.answer(1, &take), "ERR The slots have gone on");
+    assert_eq!(net.answer(1, &take), "ERR The slots have moved to another node");
     net.start(0);
     net.run(8_000);
     assert!(net.has(2, &slots(0, 0)) && net.has(1, &slots(1, 9)) && agree(&mut net, &[0, 1, 2]));
 }
 
 #[test]
-fn a_restarted_source_asks_what_has_become_of_its_grant() {
+fn restarted_source_queries_the_outcome_of_its_grant() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     let granted_above = Some(net.machine(0).current_epoch);
     net.kill(0);
     net.start(0);
-    assert_eq!(net.machine(0).next_errand(), None, "it may have been replaced");
+    assert_eq!(net.machine(0).next_task(), None, "the source may have been replaced");
     net.run(3_000);
-    assert_eq!(net.machine(0).next_errand(), Some(Errand { granted_above, ..errand.clone() }));
-    assert_eq!(net.machine(0).next_errand(), None);
+    assert_eq!(net.machine(0).next_task(), Some(MigrationTask { granted_above, ..task.clone() }));
+    assert_eq!(net.machine(0).next_task(), None);
     assert!(net.machine(0).transfers.known[0].created > base::Millis(0));
     assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
-    net.give_up(&errand, "refused");
+    net.abort(&task, "refused");
     net.kill(0);
     net.start(0);
     net.run(3_000);
-    assert!(net.machine(0).duty().routes.held.is_empty());
-    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.machine(0).desired_role().routes.held.is_empty());
+    assert!(net.has(0, &task.slots) && agree(&mut net, &[0, 1, 2]));
 }
 
-/// It hears of the newest epoch from somebody who says nothing of its successor.
+/// The source learns the newest epoch from a message that does not mention its successor.
 #[test]
-fn a_source_that_was_replaced_does_not_come_back_by_a_refusal() {
+fn refusal_does_not_restore_a_replaced_source() {
     let mut net = Net::cluster(3, 3);
-    let errand = net.begin();
-    net.grant(&errand);
+    let task = net.begin();
+    net.grant(&task);
     net.cut.extend((1..6).map(|host| (0, host)));
     net.wait(10_000, |net| net.machine(3).myself.is_primary());
     net.machine(0).current_epoch = net.machine(3).current_epoch;
-    net.give_up(&errand, "refused");
+    net.abort(&task, "refused");
     net.cut.clear();
     net.run(5_000);
-    assert!(net.has(3, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
+    assert!(net.has(3, &task.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
 }
 
-/// Messages of a node come by two connections, each in its own order.
+/// A node's messages arrive on two connections, which are not ordered relative to each other.
 #[test]
 fn a_stale_claim_does_not_count_under_the_later_epoch() {
     let mut net = Net::cluster(3, 0);
-    let (errand, old) = (net.begin(), net.machine(0).header());
-    let take = net.grant(&errand);
+    let (task, old) = (net.begin(), net.machine(0).header());
+    let take = net.grant(&task);
     net.command_of(1, LINK, &take);
     net.run(500);
     net.outbid(0);
     net.run(500);
     let now = net.now;
-    net.machine(1).hear_slots(now, errand.source, &old);
-    assert!(net.has(1, &errand.slots));
+    net.machine(1).process_slots(now, task.source, &old);
+    assert!(net.has(1, &task.slots));
 }
 
 /// The source may have served the slots since.
 #[test]
-fn a_target_that_was_out_of_touch_gives_way() {
+fn partitioned_target_does_not_reclaim_slots() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
+    let task = net.begin();
+    let take = net.grant(&task);
     net.cut.extend([(1, 0), (1, 2)]);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
     net.run(3_000);
-    net.give_up(&errand, "cancelled");
+    net.abort(&task, "cancelled");
     net.cut.clear();
     net.run(8_000);
-    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.has(0, &task.slots) && agree(&mut net, &[0, 1, 2]));
     assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
 }
 
 #[test]
-fn a_source_that_has_given_all_away_may_take_the_place_of_its_target_at_once() {
+fn source_that_exported_all_slots_can_replace_its_target_immediately() {
     let mut net = Net::cluster(3, 0);
     let (source, target) = (net.id(0), net.id(1));
     net.ok(0, &format!("migrateslots slotsrange 0 5460 node {target}"));
-    let name = net.machine(0).next_errand().expect("something to do").name;
+    let name = net.machine(0).next_task().expect("a migration task").name;
     net.command_of(1, LINK, &format!("receiveslots {name} {source} 0 5460"));
     let above = net.machine(0).grant(name).unwrap();
     net.perform(0);
@@ -383,77 +382,80 @@ fn a_source_that_has_given_all_away_may_take_the_place_of_its_target_at_once() {
     assert!(net.machine(0).myself.follows(target));
     net.ok(0, "failover takeover");
     net.run(1_000);
-    // The target's answer is read late.
+    // The target's reply is read late.
     let now = net.now;
-    net.machine(0).handle_taken(now, name);
+    net.machine(0).handle_migration_done(now, name);
     net.perform(0);
     net.run(4_000);
     assert!(net.machine(1).myself.follows(source) && agree(&mut net, &[0, 1, 2]));
 }
 
 #[test]
-fn a_target_asks_for_slots() {
+fn target_requests_slots() {
     let mut net = Net::cluster(3, 0);
     let name = net.answer(1, "migration import 0 9");
-    let errand = net.machine(1).next_errand().expect("the source to be asked");
+    let task = net.machine(1).next_task().expect("a task that requests the slots");
     let (source, target) = (net.id(0), net.id(1));
-    assert_eq!((errand.name.to_string(), errand.source, errand.target), (name, source, target));
-    net.ok(0, &format!("sendslots {} {target} 0 9", errand.name));
-    assert_eq!(net.machine(0).next_errand(), Some(errand.clone()));
-    let line = format!("receiveslots {} {source} 0 9", errand.name);
+    assert_eq!((task.name.to_string(), task.source, task.target), (name, source, target));
+    net.ok(0, &format!("sendslots {} {target} 0 9", task.name));
+    assert_eq!(net.machine(0).next_task(), Some(task.clone()));
+    let line = format!("receiveslots {} {source} 0 9", task.name);
     assert_eq!(text_of(&net.command_of(1, LINK, &line).reply), "OK");
     assert_eq!(net.answer(1, "migration cancel all"), "1");
-    let take = format!("takeslots {} 9 0 9", errand.name);
+    let take = format!("takeslots {} 9 0 9", task.name);
     assert!(text_of(&net.command_of(1, LINK, &take).reply).starts_with("NOTTAKEN "));
 }
 
 #[test]
-fn a_transfer_ends_when_it_is_cancelled_or_its_nodes_are_not_what_they_were() {
+fn migration_stops_on_cancel_or_topology_change() {
     let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
+    let task = net.begin();
     net.ok(0, "cancelslotmigrations");
-    assert_eq!(net.machine(0).carry_on(errand.name, Phase::Copying), Err("Cancelled".into()));
-    net.machine(1).handle_import_ended(errand.name);
-    assert_eq!(net.machine(1).take_arrivals().drop, errand.slots);
+    assert_eq!(
+        net.machine(0).advance_migration(task.name, Phase::Copying),
+        Err("Cancelled".into())
+    );
+    net.machine(1).handle_import_ended(task.name);
+    assert_eq!(net.machine(1).take_staged_work().drop, task.slots);
     net.machine(1).handle_dropped();
-    let errand = net.begin();
+    let task = net.begin();
     net.ok(0, "delslots 3");
-    assert!(net.machine(0).carry_on(errand.name, Phase::Copying).is_err());
+    assert!(net.machine(0).advance_migration(task.name, Phase::Copying).is_err());
 }
 
-/// The last old key is gone before the server has looked through all slots: what came then would be taken for old.
+/// The last old key is deleted before the server has scanned all slots. Keys that arrived then would be deleted as old.
 #[test]
-fn no_keys_come_while_old_ones_are_dropped() {
+fn import_waits_until_old_keys_are_dropped() {
     let mut net = Net::cluster(3, 0);
     net.hosts[1].keys.insert(3, 5);
     let target = net.id(1);
     net.ok(0, &format!("migrateslots slotsrange 0 9 node {target}"));
-    let errand = net.machine(0).next_errand().expect("something to do");
-    let receive = format!("receiveslots {} {} 0 9", errand.name, errand.source);
+    let task = net.machine(0).next_task().expect("a migration task");
+    let receive = format!("receiveslots {} {} 0 9", task.name, task.source);
     let is_refused = |net: &mut Net| net.answer(1, &receive).starts_with("TRYAGAIN ");
     assert!(is_refused(&mut net) && is_refused(&mut net));
-    assert_eq!(net.machine(1).take_lost(), errand.slots);
-    assert_eq!(net.machine(1).take_arrivals().drop, errand.slots);
+    assert_eq!(net.machine(1).take_lost(), task.slots);
+    assert_eq!(net.machine(1).take_staged_work().drop, task.slots);
     net.hosts[1].keys.clear();
     assert!(is_refused(&mut net));
-    assert_eq!(net.machine(1).take_arrivals(), Arrivals::default());
+    assert_eq!(net.machine(1).take_staged_work(), StagedKeyWork::default());
     net.machine(1).handle_dropped();
     assert_eq!(net.answer(1, &receive), "OK");
 }
 
-/// Whoever starts or is promoted with keys that came with slots keeps those of its own.
+/// A node that starts or is promoted with staged keys retains those in its own slots.
 #[test]
-fn a_start_finds_out_what_has_become_of_slots() {
+fn startup_reconciles_staged_keys() {
     let mut net = Net::cluster(3, 0);
     let now = net.now;
     net.machine(0).handle_promoted(now, &SlotSet::default(), &slots(5_450, 5_500));
-    let arrivals = net.machine(0).take_arrivals();
-    assert_eq!((arrivals.settle, arrivals.drop), (slots(5_450, 5_460), slots(5_461, 5_500)));
+    let staged_work = net.machine(0).take_staged_work();
+    assert_eq!((staged_work.settle, staged_work.drop), (slots(5_450, 5_460), slots(5_461, 5_500)));
 }
 
-/// As the tests of Valkey 9 want them.
+/// The texts are those that the Valkey 9 test suite expects.
 #[test]
-fn refusals_have_the_texts_of_valkey() {
+fn errors_match_valkey() {
     let mut net = Net::cluster(3, 1);
     let (me, other) = (net.id(0), net.id(1));
     let unknown = NodeId::parse(&[b'a'; 40]).unwrap();

@@ -1,6 +1,6 @@
-//! What a greeting says beyond its gossip. Each extension is
+//! Extensions, which follow the gossip in a heartbeat. Each has this layout:
 //!
-//!     u32 length of all of it, a multiple of 8   u16 type   u16 zero   data, padded with zeros
+//!     u32 total length, a multiple of 8   u16 type   u16 zero   data, padded with zeros
 //!
 //! Redis and Valkey agree on types 0 to 3 and number the later types independently:
 //!
@@ -22,10 +22,10 @@ use crate::slots::SLOTS;
 use base::NodeId;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The type of [`Extension::Moves`], far from those that others count on with.
+/// The type of [`Extension::Moves`], far above the sequential types of Redis and Valkey.
 const MOVES: u16 = 0x5244;
 
-/// The bytes before an extension's data.
+/// The size of an extension's header.
 const HEAD_BYTES: usize = 8;
 
 /// The numbering of extension types above 3.
@@ -45,18 +45,18 @@ impl Dialect {
     }
 }
 
-/// One of them.
+/// A heartbeat extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Extension {
     /// The host name of the sender.
     HostName(String),
-    /// The name by which people know the sender.
+    /// The human-readable name of the sender.
     HumanName(String),
     /// A node that was forgotten.
     Forgotten {
-        /// Which.
+        /// The ID of the forgotten node.
         id: NodeId,
-        /// How long it is to stay unknown.
+        /// How long gossip about the node must be ignored.
         seconds: u64,
     },
     /// The shard of the sender.
@@ -69,19 +69,19 @@ pub enum Extension {
     ClientPort(u16),
     /// The sender's port for clients with TLS.
     ClientTlsPort(u16),
-    /// The slots of the sender that are on their way. Nodes of other makes are not told it.
+    /// The sender's key-by-key slot migrations. Sent only to Redoubt nodes.
     Moves(Vec<(u16, Move)>),
     /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
 
 impl Extension {
-    /// Whether nodes of 7.0 know it. They log each that they do not.
+    /// Returns whether Redis 7.0 supports this extension. It logs every extension that it does not support.
     pub fn is_old(&self) -> bool {
         matches!(self, Extension::HostName(_))
     }
 
-    /// Takes the next one; `None` if its bytes are none.
+    /// Parses the next extension. Returns `None` if it is malformed.
     pub(super) fn read(input: &mut Input<'_>, dialect: Dialect) -> Option<Extension> {
         let len = usize::try_from(input.u32()?).ok()?;
         let kind = input.u16()?;
@@ -117,7 +117,7 @@ impl Extension {
             Extension::ClientIpv6(ip) => (5, terminated(&ip.to_string())),
             Extension::ClientPort(port) => (6, port.to_be_bytes().into()),
             Extension::ClientTlsPort(port) => (7, port.to_be_bytes().into()),
-            Extension::Moves(moves) => (MOVES, moves.iter().flat_map(written).collect()),
+            Extension::Moves(moves) => (MOVES, moves.iter().flat_map(encode_move).collect()),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };
         let len = HEAD_BYTES + data.len().next_multiple_of(HEAD_BYTES);
@@ -130,8 +130,8 @@ impl Extension {
     }
 }
 
-/// A move: u16 slot, u16 whether it leaves the sender, the id of the other node.
-fn written(&(slot, one): &(u16, Move)) -> Vec<u8> {
+/// Encodes a migration: the slot (u16), whether the sender is the source (u16), and the ID of the other node.
+fn encode_move(&(slot, one): &(u16, Move)) -> Vec<u8> {
     let leaves = u16::from(matches!(one, Move::To(_)));
     let other = one.other();
     [&slot.to_be_bytes()[..], &leaves.to_be_bytes(), other.as_str().as_bytes()].concat()

@@ -1,8 +1,8 @@
-//! The bits that say what a node is, and those that say how a message is meant.
+//! Node flags and message flags.
 
 use std::ops::BitOr;
 
-/// What a node is.
+/// The flags of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub u16);
 
@@ -11,31 +11,31 @@ impl Flags {
     pub const PRIMARY: Flags = Flags(1);
     /// A replica.
     pub const REPLICA: Flags = Flags(2);
-    /// It does not answer whoever says so.
+    /// The sender cannot reach the node (PFAIL).
     pub const SUSPECT: Flags = Flags(4);
-    /// Most primaries agree that it does not answer.
+    /// A majority of primaries cannot reach the node (FAIL).
     pub const FAILED: Flags = Flags(8);
     /// The sender itself.
     pub const MYSELF: Flags = Flags(0x10);
-    /// Not known yet by its real id.
+    /// The node's real ID is not known yet.
     pub const HANDSHAKE: Flags = Flags(0x20);
-    /// Nobody knows where it is.
+    /// The node's address is unknown.
     pub const NO_ADDRESS: Flags = Flags(0x40);
-    /// Replicas may leave their primary for it, should it have none.
+    /// Replicas may migrate to the node if it has none.
     pub const TAKES_REPLICAS: Flags = Flags(0x100);
-    /// A replica that does not take its primary's place.
+    /// The node is a replica that does not fail over automatically.
     pub const NO_FAILOVER: Flags = Flags(0x200);
-    /// It sends extensions. To be believed of the sender alone.
+    /// The node sends extensions. Valid only in the sender's own flags.
     pub const EXTENSIONS: Flags = Flags(0x400);
-    /// It understands light messages. To be believed of the sender alone.
+    /// The node supports light messages. Valid only in the sender's own flags.
     pub const LIGHT: Flags = Flags(0x800);
 
-    /// Whether any bit of `other` is set.
+    /// Returns whether any bit of `other` is set.
     pub fn has(self, other: Flags) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// These, if it holds.
+    /// Returns these flags if the condition is true, or else no flags.
     pub fn when(self, holds: bool) -> Flags {
         if holds { self } else { Flags(0) }
     }
@@ -48,38 +48,38 @@ impl BitOr for Flags {
     }
 }
 
-/// What goes for one message.
+/// The flags of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Marks(pub u32);
+pub struct MessageFlags(pub u32);
 
-impl Marks {
-    /// Writes stand still at the sender, for a failover by order.
-    pub const PAUSED: Marks = Marks(1);
-    /// The vote is wanted although the primary answers.
-    pub const FORCED: Marks = Marks(2);
-    /// There are extensions, or the sender would understand them.
-    pub const EXTENSIONS: Marks = Marks(4);
-    /// The sender tells its replicas of its moves, and understands those of its primary. Stock knows no such bit.
-    pub const MOVES: Marks = Marks(1 << 23);
-    /// The sender has granted slots that it leaves out here, and may claim again. Stock knows no such bit.
-    pub const WITHHOLDS: Marks = Marks(1 << 22);
-    /// The sender has several databases. Stock knows no such bit.
-    pub const DATABASES: Marks = Marks(1 << 21);
+impl MessageFlags {
+    /// The sender has paused writes for a manual failover.
+    pub const PAUSED: MessageFlags = MessageFlags(1);
+    /// The sender requests a vote even though its primary is reachable.
+    pub const FORCED: MessageFlags = MessageFlags(2);
+    /// The message has extensions, or the sender supports them.
+    pub const EXTENSIONS: MessageFlags = MessageFlags(4);
+    /// The sender supports sharing slot migrations between a primary and its replicas. Specific to Redoubt.
+    pub const MOVES: MessageFlags = MessageFlags(1 << 23);
+    /// The header omits slots that the sender has granted and may reclaim. Specific to Redoubt.
+    pub const WITHHOLDS: MessageFlags = MessageFlags(1 << 22);
+    /// The sender has several databases. Specific to Redoubt.
+    pub const DATABASES: MessageFlags = MessageFlags(1 << 21);
 
-    /// Whether any bit of `other` is set.
-    pub fn has(self, other: Marks) -> bool {
+    /// Returns whether any bit of `other` is set.
+    pub fn has(self, other: MessageFlags) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// These, if it holds.
-    pub fn when(self, holds: bool) -> Marks {
-        if holds { self } else { Marks(0) }
+    /// Returns these flags if the condition is true, or else no flags.
+    pub fn when(self, holds: bool) -> MessageFlags {
+        if holds { self } else { MessageFlags(0) }
     }
 }
 
-impl BitOr for Marks {
-    type Output = Marks;
-    fn bitor(self, other: Marks) -> Marks {
-        Marks(self.0 | other.0)
+impl BitOr for MessageFlags {
+    type Output = MessageFlags;
+    fn bitor(self, other: MessageFlags) -> MessageFlags {
+        MessageFlags(self.0 | other.0)
     }
 }

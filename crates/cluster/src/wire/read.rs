@@ -1,8 +1,8 @@
-//! Reading: from bytes to messages.
+//! Decoding of bus messages.
 
 use super::{
-    ADDRESS_BYTES, Address, Body, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip, Greeting,
-    HEADER_BYTES, Header, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Marks, Message,
+    ADDRESS_BYTES, Address, Body, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip, HEADER_BYTES,
+    Header, Heartbeat, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Message, MessageFlags,
     NAME_BYTES_MAX, Publication, SIGNATURE, VERSION,
 };
 use crate::slots::{SET_BYTES, SlotSet};
@@ -10,32 +10,32 @@ use base::NodeId;
 use base::id::ID_LEN;
 use thiserror::Error;
 
-/// What is at the beginning of some bytes.
+/// The result of decoding the start of a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// Not a whole message yet.
-    Part,
-    /// A message of so many bytes.
-    Whole(usize, Message),
-    /// So many bytes that this node passes over, and why.
-    Odd(usize, &'static str),
+    /// The buffer does not contain a complete message yet.
+    Incomplete,
+    /// A message, with its length in bytes.
+    Complete(usize, Message),
+    /// A message that must be skipped, with its length in bytes and the reason.
+    Invalid(usize, &'static str),
 }
 
-/// The bytes are no messages of the bus: the connection is of no more use.
+/// The input is not a stream of bus messages, so the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("Bad message length or signature received from Cluster bus.")]
-pub struct Broken;
+pub struct FramingError;
 
-/// Looks for a message at the beginning of `input`.
+/// Decodes the message at the start of `input`.
 ///
 /// # Errors
-/// There is none and there never will be.
-pub fn frame(input: &[u8]) -> Result<Frame, Broken> {
+/// Returns an error if the signature or the length is invalid.
+pub fn frame(input: &[u8]) -> Result<Frame, FramingError> {
     let Some(head) = input.get(..LIGHT_HEADER_BYTES) else {
         return if SIGNATURE.iter().zip(input).all(|(one, other)| one == other) {
-            Ok(Frame::Part)
+            Ok(Frame::Incomplete)
         } else {
-            Err(Broken)
+            Err(FramingError)
         };
     };
     let mut head = Input::new(head);
@@ -47,11 +47,11 @@ pub fn frame(input: &[u8]) -> Result<Frame, Broken> {
     let is_light = kind & LIGHT != 0;
     let header = if is_light { LIGHT_HEADER_BYTES } else { HEADER_BYTES };
     if signature != Some(SIGNATURE) || len < header || len > MESSAGE_BYTES_MAX {
-        return Err(Broken);
+        return Err(FramingError);
     }
-    let Some(bytes) = input.get(..len) else { return Ok(Frame::Part) };
+    let Some(bytes) = input.get(..len) else { return Ok(Frame::Incomplete) };
     if version != Some(VERSION) {
-        return Ok(Frame::Odd(len, "it is of another version of the bus"));
+        return Ok(Frame::Invalid(len, "unsupported protocol version"));
     }
     let mut input = Input::new(bytes);
     let message = if is_light {
@@ -61,12 +61,12 @@ pub fn frame(input: &[u8]) -> Result<Frame, Broken> {
         full(&mut input, kind)
     };
     match message {
-        Some(message) if input.is_empty() => Ok(Frame::Whole(len, message)),
-        Some(_) => Ok(Frame::Odd(len, "it is longer than what it says")),
+        Some(message) if input.is_empty() => Ok(Frame::Complete(len, message)),
+        Some(_) => Ok(Frame::Invalid(len, "unexpected trailing bytes")),
         None if usize::from(kind & !LIGHT) >= super::KINDS.len() => {
-            Ok(Frame::Odd(len, "its type is unknown"))
+            Ok(Frame::Invalid(len, "unknown message type"))
         }
-        None => Ok(Frame::Odd(len, "it is damaged")),
+        None => Ok(Frame::Invalid(len, "malformed message")),
     }
 }
 
@@ -95,21 +95,21 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
         address: Address { ip, port, other_port, bus_port },
         flags,
         finds_down: state != 0,
-        marks: Marks(u32::from_le_bytes([first, second, third, 0])),
+        marks: MessageFlags(u32::from_le_bytes([first, second, third, 0])),
     };
     let greeting = |kind, input: &mut Input<'_>| {
-        let mut told = Vec::new();
+        let mut items = Vec::new();
         for _ in 0..entries {
-            told.extend(gossip(Input::new(input.take(GOSSIP_BYTES)?)));
+            items.extend(gossip(Input::new(input.take(GOSSIP_BYTES)?)));
         }
         let extensions = (0..extensions).map(|_| Extension::read(input, Dialect::of(flags)));
         let extensions = extensions.collect::<Option<Vec<_>>>()?;
-        Some(Body::Greeting { kind, gossip: told, extensions })
+        Some(Body::Heartbeat { kind, gossip: items, extensions })
     };
     let body = match kind {
-        0 => greeting(Greeting::Ping, input)?,
-        1 => greeting(Greeting::Pong, input)?,
-        2 => greeting(Greeting::Meet, input)?,
+        0 => greeting(Heartbeat::Ping, input)?,
+        1 => greeting(Heartbeat::Pong, input)?,
+        2 => greeting(Heartbeat::Meet, input)?,
         3 => Body::Fail(input.id()?),
         4 | 10 => Body::Publish(publication(input, kind)?),
         5 => Body::VoteRequest,
@@ -118,7 +118,7 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
             let epoch = input.u64()?;
             Body::Update { node: input.id()?, epoch, slots: input.slots()? }
         }
-        8 => Body::HandOver,
+        8 => Body::ManualFailoverStart,
         9 => {
             input.rest();
             Body::Module
@@ -128,7 +128,7 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
     Some(Message::Full(Box::new(header), body))
 }
 
-/// An entry of gossip; `None` if it names nobody.
+/// Parses a gossip entry. Returns `None` if its node ID is invalid.
 fn gossip(mut entry: Input<'_>) -> Option<Gossip> {
     let id = entry.id()?;
     let (ping_s, pong_s) = (entry.u32()?, entry.u32()?);
@@ -151,7 +151,7 @@ fn publication(input: &mut Input<'_>, kind: u16) -> Option<Publication> {
     Some(Publication { is_sharded, channel, message: input.take(message)?.to_vec() })
 }
 
-/// Bytes that are taken from the front.
+/// A cursor that consumes bytes from the front of a slice.
 pub(super) struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -189,7 +189,7 @@ impl<'a> Input<'a> {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// An id. Where there may be none, its bytes are taken by themselves.
+    /// Parses a required node ID. For an optional ID, the caller reads the raw bytes instead.
     pub(super) fn id(&mut self) -> Option<NodeId> {
         NodeId::parse(self.take(ID_LEN)?)
     }
@@ -203,8 +203,8 @@ impl<'a> Input<'a> {
         Some(Input::new(text).name())
     }
 
-    /// The text up to the first zero. Other than the characters of names and addresses there are none in it: it
-    /// goes into files and answers whose fields those would end.
+    /// Reads a zero-terminated string. Returns an empty string if it has characters that are not valid in names and
+    /// addresses, because those could act as field separators in files and replies.
     pub(super) fn name(&mut self) -> String {
         let text = self.rest().split(|&byte| byte == 0).next().unwrap_or_default();
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b".:-_%".contains(byte);

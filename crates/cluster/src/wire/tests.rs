@@ -1,11 +1,11 @@
-//! Messages that stock has sent, what is written and read again, and bytes that are none.
+//! Tests with captured Redis messages, round trips and invalid input.
 
 use super::*;
 use crate::moves::Move;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// What stock 7.0.15 sent on loopback: see `tests/packets/README.md`.
+/// Messages captured from Redis 7.0.15 on loopback. See `tests/packets/README.md`.
 const PACKETS: &[(&str, &[u8])] = &[
     ("ping", include_bytes!("../../tests/packets/ping.bin")),
     ("pong", include_bytes!("../../tests/packets/pong.bin")),
@@ -19,55 +19,55 @@ const PACKETS: &[(&str, &[u8])] = &[
     ("publishshard", include_bytes!("../../tests/packets/publishshard.bin")),
 ];
 
-fn whole(bytes: &[u8]) -> Message {
+fn decode(bytes: &[u8]) -> Message {
     match frame(bytes) {
-        Ok(Frame::Whole(len, message)) if len == bytes.len() => message,
+        Ok(Frame::Complete(len, message)) if len == bytes.len() => message,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn what_stock_sends_is_read_and_written_again() {
+fn redis_messages_round_trip() {
     for (name, bytes) in PACKETS {
-        let message = whole(bytes);
+        let message = decode(bytes);
         assert_eq!(KINDS[usize::from(message.kind())], *name);
         assert!(message.to_bytes() == *bytes, "{name}: {message:?}");
     }
 }
 
 #[test]
-fn a_message_in_pieces_is_waited_for() {
+fn partial_message_needs_more_input() {
     let (_, bytes) = PACKETS[0];
     for len in [0, 3, 4, 15, 16, HEADER_BYTES, bytes.len() - 1] {
-        assert_eq!(frame(&bytes[..len]), Ok(Frame::Part), "{len}");
+        assert_eq!(frame(&bytes[..len]), Ok(Frame::Incomplete), "{len}");
     }
 }
 
 #[test]
-fn what_is_no_message_ends_the_connection_and_what_is_odd_does_not() {
+fn only_framing_errors_close_the_connection() {
     let good = PACKETS[0].1;
     let with = |at: usize, byte: u8| {
         let mut bytes = good.to_vec();
         bytes[at] = byte;
         frame(&bytes)
     };
-    assert_eq!(frame(b"GET / HTTP/1.1\r\n"), Err(Broken));
-    assert_eq!(frame(b"G"), Err(Broken));
-    assert_eq!(with(0, b'X'), Err(Broken));
-    // A length below that of a header.
-    assert_eq!(with(6, 8), Err(Broken));
-    assert!(matches!(with(9, 2), Ok(Frame::Odd(len, _)) if len == good.len()));
-    assert!(matches!(with(13, 11), Ok(Frame::Odd(len, _)) if len == good.len()));
-    // More gossip than there is.
-    assert!(matches!(with(14, 1), Ok(Frame::Odd(len, _)) if len == good.len()));
+    assert_eq!(frame(b"GET / HTTP/1.1\r\n"), Err(FramingError));
+    assert_eq!(frame(b"G"), Err(FramingError));
+    assert_eq!(with(0, b'X'), Err(FramingError));
+    // The length is smaller than a header.
+    assert_eq!(with(6, 8), Err(FramingError));
+    assert!(matches!(with(9, 2), Ok(Frame::Invalid(len, _)) if len == good.len()));
+    assert!(matches!(with(13, 11), Ok(Frame::Invalid(len, _)) if len == good.len()));
+    // The gossip count exceeds the entries in the message.
+    assert!(matches!(with(14, 1), Ok(Frame::Invalid(len, _)) if len == good.len()));
 }
 
 #[test]
-fn names_that_would_end_a_field_are_none() {
-    let Message::Full(mut header, body) = whole(PACKETS[0].1) else { panic!() };
+fn names_with_separators_are_discarded() {
+    let Message::Full(mut header, body) = decode(PACKETS[0].1) else { panic!() };
     for (ip, expected) in [("10.0.0.1", "10.0.0.1"), ("::1", "::1"), ("a b", ""), ("a,b\n", "")] {
         header.address.ip = ip.to_owned();
-        let Message::Full(read, _) = whole(&header.with(&body)) else { panic!() };
+        let Message::Full(read, _) = decode(&header.with(&body)) else { panic!() };
         assert_eq!(read.address.ip, expected);
     }
 }
@@ -93,7 +93,7 @@ fn headers() -> impl Strategy<Value = Header> {
     )
         .prop_map(|(sender, primary, [current_epoch, epoch, offset], slots, address, rest)| {
             let (flags, finds_down, marks) = rest;
-            let (flags, marks) = (Flags(flags), Marks(u32::from(marks)));
+            let (flags, marks) = (Flags(flags), MessageFlags(u32::from(marks)));
             Header {
                 sender,
                 primary,
@@ -127,11 +127,11 @@ fn bodies() -> impl Strategy<Value = Body> {
         any::<u16>().prop_map(Extension::ClientPort),
         (8u16..0x5000).prop_map(Extension::Unknown),
     ];
-    let kinds = prop_oneof![Just(Greeting::Ping), Just(Greeting::Pong), Just(Greeting::Meet)];
+    let kinds = prop_oneof![Just(Heartbeat::Ping), Just(Heartbeat::Pong), Just(Heartbeat::Meet)];
     let bytes = || vec(any::<u8>(), 0..50);
     prop_oneof![
         (kinds, vec(gossip, 0..4), vec(extensions, 0..4))
-            .prop_map(|(kind, gossip, extensions)| Body::Greeting { kind, gossip, extensions }),
+            .prop_map(|(kind, gossip, extensions)| Body::Heartbeat { kind, gossip, extensions }),
         ids().prop_map(Body::Fail),
         (any::<bool>(), bytes(), bytes()).prop_map(|(is_sharded, channel, message)| {
             Body::Publish(Publication { is_sharded, channel, message })
@@ -143,26 +143,26 @@ fn bodies() -> impl Strategy<Value = Body> {
             epoch,
             slots: SlotSet::all()
         }),
-        Just(Body::HandOver),
+        Just(Body::ManualFailoverStart),
     ]
 }
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(header in headers(), body in bodies()) {
+    fn full_messages_round_trip(header in headers(), body in bodies()) {
         let header = Header { flags: header.flags | Flags::LIGHT, ..header };
         let message = Message::Full(Box::new(header), body);
-        prop_assert_eq!(whole(&message.to_bytes()), message);
+        prop_assert_eq!(decode(&message.to_bytes()), message);
     }
 
     #[test]
-    fn light_messages_too(is_sharded: bool, channel: Vec<u8>, message: Vec<u8>) {
+    fn light_messages_round_trip(is_sharded: bool, channel: Vec<u8>, message: Vec<u8>) {
         let message = Message::Light(Publication { is_sharded, channel, message });
-        prop_assert_eq!(whole(&message.to_bytes()), message);
+        prop_assert_eq!(decode(&message.to_bytes()), message);
     }
 
     #[test]
-    fn no_bytes_panic(head in vec(any::<u8>(), 0..40), at in 0..3000usize, byte: u8) {
+    fn arbitrary_input_does_not_panic(head in vec(any::<u8>(), 0..40), at in 0..3000usize, byte: u8) {
         let _ = frame(&head);
         let _ = frame(&[b"RCmb", head.as_slice()].concat());
         let mut packet = PACKETS[0].1.to_vec();

@@ -1,4 +1,4 @@
-//! Writing: from messages to bytes.
+//! Encoding of bus messages.
 
 use super::{
     ADDRESS_BYTES, Body, Gossip, HEADER_BYTES, Header, LIGHT, Message, Publication, SIGNATURE,
@@ -7,7 +7,7 @@ use super::{
 use base::NodeId;
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             Message::Full(header, body) => header.with(body),
@@ -25,10 +25,10 @@ impl Message {
 }
 
 impl Header {
-    /// The bytes of a message with this header and that body.
+    /// Encodes a message with this header and the given body.
     pub fn with(&self, body: &Body) -> Vec<u8> {
         let (entries, extensions) = match body {
-            Body::Greeting { gossip, extensions, .. } => (gossip.len(), extensions.len()),
+            Body::Heartbeat { gossip, extensions, .. } => (gossip.len(), extensions.len()),
             _ => (0, 0),
         };
         let mut out = Vec::with_capacity(2 * HEADER_BYTES);
@@ -63,7 +63,7 @@ impl Body {
     fn write(&self, out: &mut Vec<u8>) {
         let id = |out: &mut Vec<u8>, id: &NodeId| out.extend(id.as_str().as_bytes());
         match self {
-            Body::Greeting { gossip, extensions, .. } => {
+            Body::Heartbeat { gossip, extensions, .. } => {
                 let entries = usize::from(count(gossip.len()));
                 for entry in gossip.iter().take(entries) {
                     entry.write(out);
@@ -79,7 +79,7 @@ impl Body {
                 id(out, node);
                 out.extend(slots.as_bytes());
             }
-            Body::VoteRequest | Body::Vote | Body::HandOver | Body::Module => {}
+            Body::VoteRequest | Body::Vote | Body::ManualFailoverStart | Body::Module => {}
         }
     }
 }
@@ -107,7 +107,7 @@ impl Publication {
     }
 }
 
-/// An address, which ends with a zero.
+/// Writes a zero-terminated address field.
 fn address(out: &mut Vec<u8>, ip: &str) {
     let end = out.len() + ADDRESS_BYTES;
     out.extend(ip.bytes().take(ADDRESS_BYTES - 1));
@@ -118,11 +118,11 @@ fn count(entries: usize) -> u16 {
     u16::try_from(entries).unwrap_or(u16::MAX)
 }
 
-/// Fills in the length of a message, which stands behind the signature.
+/// Fills in the length field, which follows the signature.
 fn with_length(mut message: Vec<u8>) -> Vec<u8> {
     let len = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
-    if let Some(place) = message.get_mut(4..8) {
-        place.copy_from_slice(&len);
+    if let Some(field) = message.get_mut(4..8) {
+        field.copy_from_slice(&len);
     }
     message
 }

@@ -1,4 +1,4 @@
-//! GETBIT and SETBIT: one bit.
+//! GETBIT and SETBIT: read and write a single bit.
 
 use super::offset::bit_offset;
 use engine::effects::Event;
@@ -12,7 +12,7 @@ pub const GETBIT: Command = Command {
         name: "getbit",
         since: "2.2.0",
         group: Group::Bitmap,
-        summary: "Answers one bit of the string at a key; 0 behind its end.",
+        summary: "Returns one bit of the string at a key, or 0 if the offset is past its end.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::integer("offset")],
@@ -29,11 +29,11 @@ pub const SETBIT: Command = Command {
         name: "setbit",
         since: "2.2.0",
         group: Group::Bitmap,
-        summary: "Sets one bit of the string at a key, which grows as far as needed.",
+        summary: "Sets or clears one bit of the string at a key, extending the string if necessary.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("offset"), Arg::integer("value")],
-        reply: &[ReplyShape::Integer("The bit before.")],
+        reply: &[ReplyShape::Integer("The previous value of the bit.")],
         ..CommandSpec::EMPTY
     },
     run: setbit,
@@ -44,8 +44,8 @@ fn getbit(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let offset = bit_offset(cx, args.bytes()?, None)?;
     let text = cx.keys.string(key)?;
-    let mut room = itoa::Buffer::new();
-    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
     cx.reply.integer(i64::from(bitmap::bit(bytes, offset)));
     Ok(())
 }
@@ -58,8 +58,8 @@ fn setbit(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         _ => return Err(CommandError::text("ERR bit is not an integer or out of range")),
     };
     let text = cx.keys.peek_string(key)?;
-    let mut room = itoa::Buffer::new();
-    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
     let before = bitmap::bit(bytes, offset);
     if before != on || bytes.len() <= offset / 8 {
         let byte = offset / 8;

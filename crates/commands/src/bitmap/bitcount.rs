@@ -1,6 +1,6 @@
-//! BITCOUNT key [start [end [BYTE | BIT]]]: how many bits are set.
+//! BITCOUNT key [start [end [BYTE | BIT]]]: counts the set bits.
 
-use super::offset::Stated;
+use super::offset::RangeArgs;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::bitmap;
@@ -12,7 +12,7 @@ pub const BITCOUNT: Command = Command {
         since: "2.6.0",
         group: Group::Bitmap,
         summary: "Counts the bits set in the string at a key or in a range of it.",
-        complexity: "O(N) in the bytes looked at.",
+        complexity: "O(N) in the bytes examined.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -31,7 +31,7 @@ pub const BITCOUNT: Command = Command {
             )
             .optional(),
         ],
-        reply: &[ReplyShape::Integer("How many bits are set.")],
+        reply: &[ReplyShape::Integer("The number of set bits.")],
         history: &[("7.0.0", "Added the `BYTE|BIT` option.")],
         ..CommandSpec::EMPTY
     },
@@ -41,10 +41,10 @@ pub const BITCOUNT: Command = Command {
 
 fn bitcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let range = Stated::parse(args)?;
+    let range = RangeArgs::parse(args)?;
     let text = cx.keys.string(key)?;
-    let mut room = itoa::Buffer::new();
-    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
     let ones = match range {
         None => bitmap::ones(bytes),
         Some(range) if range.is_reversed() => 0,

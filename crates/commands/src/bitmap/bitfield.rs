@@ -1,13 +1,15 @@
-//! BITFIELD and `BITFIELD_RO`: integers of any width inside of a string.
+//! BITFIELD and `BITFIELD_RO`: integers of arbitrary width within a string.
 //!
-//! All operations are looked at without changing anything first: up to the first that changes
-//! something they see what they would see, and if none does the key is not disturbed.
+//! All operations are first evaluated without writing. The results are exact up to the first operation that changes a
+//! value, and if no operation does, the key is not modified.
 
 use super::offset::bit_offset;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use smallvec::SmallVec;
-use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, OptionWords, ReplyShape, Unless};
+use spec::{
+    Arg, CommandSpec, Flag, FlagOverride, Group, KeyFlag, KeySpec, OptionWords, ReplyShape,
+};
 use values::bitmap::field::{Form, Overflow};
 use values::string::parse_i64;
 
@@ -19,14 +21,14 @@ pub const BITFIELD: Command = Command {
         name: "bitfield",
         since: "3.2.0",
         group: Group::Bitmap,
-        summary: "Reads and changes integers of any width inside of the string at a key.",
+        summary: "Reads and writes integers of arbitrary width within the string at a key.",
         complexity: "O(1) for each operation.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(
             1,
             &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update, KeyFlag::VariableFlags],
         )
-        .unless(Unless {
+        .unless(FlagOverride {
             from: 2,
             options: OptionWords::Only(&[("GET", 2), ("OVERFLOW", 1)]),
             flags: &[KeyFlag::ReadOnly, KeyFlag::Access],
@@ -43,7 +45,9 @@ pub const BITFIELD: Command = Command {
             .multiple()
             .optional(),
         ],
-        reply: &[ReplyShape::Array("For each operation a number, or null if it failed.")],
+        reply: &[ReplyShape::Array(
+            "One integer per operation, or null for an operation that failed.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| bitfield(cx, args, true),
@@ -78,14 +82,14 @@ pub const BITFIELD_RO: Command = Command {
     spec: CommandSpec {
         name: "bitfield_ro",
         since: "6.0.0",
-        summary: "Reads integers of any width inside of the string at a key.",
+        summary: "Reads integers of arbitrary width within the string at a key.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
             Arg::key("key"),
             Arg::block("encoding_offset", GET_ARGS).token("GET").multiple().optional(),
         ],
-        reply: &[ReplyShape::Array("For each operation a number.")],
+        reply: &[ReplyShape::Array("One integer per operation.")],
         ..BITFIELD.spec
     },
     run: |cx, args| bitfield(cx, args, false),
@@ -108,7 +112,7 @@ struct Operation {
 }
 
 impl Operation {
-    /// What it answers, and what it would write.
+    /// Returns the operation's reply and the value that it would write.
     fn on(&self, bytes: &[u8]) -> (Option<i64>, Option<i64>) {
         let before = self.form.read(bytes, self.offset);
         match self.action {
@@ -124,12 +128,12 @@ impl Operation {
         }
     }
 
-    /// The first byte that is written to.
+    /// Returns the index of the first byte that the operation writes, if any.
     fn first_written(&self) -> Option<usize> {
         (!matches!(self.action, Action::Get)).then_some(self.offset / 8)
     }
 
-    /// The bytes a string must have to be written to.
+    /// Returns the minimum string length that the operation needs for its write.
     fn bytes_needed(&self) -> usize {
         match self.action {
             Action::Get => 0,
@@ -200,22 +204,22 @@ fn bitfield(cx: &mut Context<'_>, args: &mut Args<'_>, may_write: bool) -> Comma
         return Err(CommandError::text("ERR BITFIELD_RO only supports the GET subcommand"));
     }
     let text = if needed == 0 { cx.keys.string(key)? } else { cx.keys.peek_string(key)? };
-    let mut room = itoa::Buffer::new();
-    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
     let grows = bytes.len() < needed;
     let changes = grows
         || operations.iter().any(|operation| {
             let new = operation.on(bytes).1;
             new.is_some_and(|new| new != operation.form.read(bytes, operation.offset))
         });
-    let mut answers: SmallVec<[Option<i64>; 4]> = SmallVec::new();
+    let mut results: SmallVec<[Option<i64>; 4]> = SmallVec::new();
     if changes {
         let mut string = cx.keys.write_string(key)?;
         let starts = operations.iter().filter_map(Operation::first_written);
         let bytes = string.at_least(needed, starts.min().unwrap_or(0)..needed)?;
         for operation in &operations {
-            let (answer, new) = operation.on(bytes);
-            answers.push(answer);
+            let (result, new) = operation.on(bytes);
+            results.push(result);
             if let Some(new) = new {
                 operation.form.write(bytes, operation.offset, new);
             }
@@ -223,11 +227,11 @@ fn bitfield(cx: &mut Context<'_>, args: &mut Args<'_>, may_write: bool) -> Comma
         drop(string);
         cx.effects.changed(cx.keys.db, key, Event::SetBit);
     } else {
-        answers.extend(operations.iter().map(|operation| operation.on(bytes).0));
+        results.extend(operations.iter().map(|operation| operation.on(bytes).0));
     }
-    cx.reply.array(answers.len());
-    for answer in answers {
-        match answer {
+    cx.reply.array(results.len());
+    for result in results {
+        match result {
             Some(number) => cx.reply.integer(number),
             None => cx.reply.null(),
         }
@@ -239,7 +243,7 @@ fn bitfield(cx: &mut Context<'_>, args: &mut Args<'_>, may_write: bool) -> Comma
 mod tests {
     use crate::harness::Server;
 
-    /// Stock looks only at where a field begins: its last bytes may lie beyond the limit.
+    /// Redis checks only where a field starts, so its last bytes may be beyond the limit.
     #[test]
     fn a_field_may_begin_in_the_last_byte() {
         let mut server = Server::new();

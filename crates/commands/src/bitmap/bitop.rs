@@ -1,6 +1,6 @@
-//! BITOP operation destkey key [key ...]: a bitmap out of several.
+//! BITOP operation destkey key [key ...]: combines several bitmaps into one.
 //!
-//! Operations that stock 7.0 does not know are logged as the SET of their result.
+//! Operations that Redis 7.0 does not support are replicated as a SET of their result.
 
 use crate::count::count;
 use engine::effects::Event;
@@ -49,10 +49,10 @@ fn bitop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (name, destination) = (args.bytes()?, args.key()?);
     let operation = parse(name, args.left())?;
     let mut combination = Combination::new(operation);
-    let mut room = itoa::Buffer::new();
+    let mut digits = itoa::Buffer::new();
     while let Some(key) = args.next() {
         let text = cx.keys.string(key)?;
-        combination.add(text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room)));
+        combination.add(text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits)));
     }
     let result = combination.finish();
     let db = cx.keys.db;

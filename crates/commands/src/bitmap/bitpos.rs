@@ -1,8 +1,8 @@
-//! BITPOS key bit [start [end [BYTE | BIT]]]: the first bit that is set or clear.
+//! BITPOS key bit [start [end [BYTE | BIT]]]: finds the first set or clear bit.
 //!
-//! Without an end the string goes on with zeros for ever, so a clear bit is always found.
+//! Without an end, the string is treated as padded with zeros, so a clear bit is always found.
 
-use super::offset::Stated;
+use super::offset::RangeArgs;
 use crate::count::count;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -18,7 +18,7 @@ pub const BITPOS: Command = Command {
         since: "2.8.7",
         group: Group::Bitmap,
         summary: "Finds the first bit that is set, or clear, in a string or in a range of it.",
-        complexity: "O(N) in the bytes looked at.",
+        complexity: "O(N) in the bytes examined.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -33,7 +33,7 @@ pub const BITPOS: Command = Command {
             )
             .optional(),
         ],
-        reply: &[ReplyShape::Integer("The bit's place, -1 if there is none.")],
+        reply: &[ReplyShape::Integer("The position of the bit, or -1 if there is none.")],
         history: &[("7.0.0", "Added the `BYTE|BIT` option.")],
         ..CommandSpec::EMPTY
     },
@@ -47,13 +47,13 @@ fn bitpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("ERR The bit argument must be 1 or 0."));
     }
     let wanted = bit == 1;
-    let range = Stated::parse(args)?;
+    let range = RangeArgs::parse(args)?;
     let Some(text) = cx.keys.string(key)? else {
         cx.reply.integer(if wanted { -1 } else { 0 });
         return Ok(());
     };
-    let mut room = itoa::Buffer::new();
-    let bytes = text.bytes(&mut room);
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.bytes(&mut digits);
     let within = match range {
         None => bytes.len().checked_mul(8).and_then(|bits| Some((0, bits.checked_sub(1)?))),
         Some(range) => range.bits(bytes.len()),

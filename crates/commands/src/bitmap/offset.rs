@@ -1,12 +1,12 @@
-//! Offsets of bits and ranges of bytes or bits, as clients state them.
+//! Parsing of bit offsets and of byte or bit ranges.
 
 use engine::{Args, CommandError, Context};
 use values::string::parse_i64;
 
-/// The bit that `word` names: a number, or `#` and a number of fields of `bits` bits if `fields`.
+/// Parses a bit offset: a number or, if `bits` is given, `#` followed by a number of fields of that width.
 ///
 /// # Errors
-/// If it is no number, below zero or beyond the longest string.
+/// Returns an error if the offset is not an integer, is negative or exceeds the maximum string length.
 pub(super) fn bit_offset(
     cx: &Context<'_>,
     word: &[u8],
@@ -23,21 +23,21 @@ pub(super) fn bit_offset(
     if bit / 8 < cx.keys.string_bytes_max() { Ok(bit) } else { Err(refused()) }
 }
 
-/// A range as it came: `start [end [BYTE | BIT]]`.
+/// An unresolved range argument: `start [end [BYTE | BIT]]`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stated {
+pub(super) struct RangeArgs {
     start: i64,
     /// The end, if it was given.
     pub(super) end: Option<i64>,
     in_bits: bool,
 }
 
-impl Stated {
-    /// What is left of the arguments, if anything.
+impl RangeArgs {
+    /// Parses the remaining arguments as a range. Returns `None` if there are none.
     ///
     /// # Errors
-    /// `Syntax` if there is too much or an unknown unit, `NotInteger` for what is no number.
-    pub(super) fn parse(args: &mut Args<'_>) -> Result<Option<Stated>, CommandError> {
+    /// Returns `Syntax` for extra arguments or an unknown unit, and `NotInteger` for an invalid bound.
+    pub(super) fn parse(args: &mut Args<'_>) -> Result<Option<RangeArgs>, CommandError> {
         if args.left() == 0 {
             return Ok(None);
         }
@@ -52,17 +52,17 @@ impl Stated {
         }
         args.end()?;
         let end = end.map(|end| parse_i64(end).ok_or(CommandError::NotInteger)).transpose()?;
-        Ok(Some(Stated { start, end, in_bits }))
+        Ok(Some(RangeArgs { start, end, in_bits }))
     }
 
-    /// Whether it ends before it begins, both counted from the end. BITCOUNT finds nothing there;
-    /// BITPOS takes ends before the string for its first place.
+    /// Returns whether both bounds are negative and the start is after the end. BITCOUNT treats such a range as empty,
+    /// whereas BITPOS clamps bounds before the start of the string to position 0.
     pub(super) fn is_reversed(self) -> bool {
         let end = self.end.unwrap_or(-1);
         self.start < 0 && end < 0 && self.start > end
     }
 
-    /// The first and the last bit of a string of `len` bytes, if the range holds any.
+    /// Returns the first and last bit of the range in a string of `len` bytes, or `None` if the range is empty.
     pub(super) fn bits(self, len: usize) -> Option<(usize, usize)> {
         let end = self.end.unwrap_or(-1);
         let total = i64::try_from(len).ok()? * if self.in_bits { 8 } else { 1 };

@@ -1,8 +1,10 @@
-//! What a server outside of a cluster counts as refused by one. The numbers are those of Redis 8's documentation and tests.
+//! Tests how a standalone server counts requests that a cluster would reject. The expected numbers come from the
+//! documentation and tests of Redis 8.
 
 use crate::harness::Server;
 
-/// What INFO says after these requests, whose words are parted by `|` if they have one.
+/// Runs the requests and returns the counter from INFO. Arguments are separated by `|` if a request contains one,
+/// otherwise by spaces.
 fn count_after(server: &mut Server, requests: &[&str]) -> Option<u64> {
     for request in requests {
         let words = request.split(if request.contains('|') { '|' } else { ' ' });
@@ -33,7 +35,7 @@ fn a_request_that_a_cluster_would_refuse_counts_once() {
         (&["eval|#!lua\nredis.call('get', 'b')|1|a"], 1),
         (&["eval|#!lua flags=allow-cross-slot-keys\nredis.call('get', 'b')|1|a"], 0),
         (&["eval|redis.call('get', 'b')|1|a"], 0),
-        // It begins anew when it comes to the whole keyspace.
+        // The script restarts when it needs the entire keyspace.
         (&["eval|redis.call('mget', 'a', 'b') redis.call('flushall')|0"], 1),
     ];
     for (requests, expected) in rows {
@@ -44,7 +46,7 @@ fn a_request_that_a_cluster_would_refuse_counts_once() {
 }
 
 #[test]
-fn the_ratio_says_how_many_count() {
+fn the_sample_ratio_controls_the_count() {
     let mut server = Server::new();
     assert_eq!(count_after(&mut server, &["mget a b", "select 1"]), None);
     server.check("config set cluster-compatibility-sample-ratio 30", "+OK\r\n");

@@ -1,6 +1,6 @@
-//! CLUSTER KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT: keys and their slots, as this node has them.
+//! CLUSTER KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT: the keys on this node and their slots.
 
-use super::{refused_outside, row};
+use super::{require_cluster_mode, row};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{SLOT_COUNT, Slot};
 use spec::{Arg, CommandSpec, Flag, ReplyShape};
@@ -12,7 +12,7 @@ pub(super) const KEYSLOT: Command = Command {
     spec: CommandSpec {
         complexity: "O(N) in the length of the key.",
         reply: &[ReplyShape::Integer("The slot.")],
-        ..row("keyslot", "Answers the slot of a key.", &[Flag::Stale], &[Arg::bytes("key")])
+        ..row("keyslot", "Computes the slot of a key.", &[Flag::Stale], &[Arg::bytes("key")])
     },
     run: keyslot,
     subcommands: &[],
@@ -21,8 +21,13 @@ pub(super) const KEYSLOT: Command = Command {
 /// CLUSTER COUNTKEYSINSLOT.
 pub(super) const COUNTKEYSINSLOT: Command = Command {
     spec: CommandSpec {
-        reply: &[ReplyShape::Integer("How many.")],
-        ..row("countkeysinslot", "Answers how many keys a slot has here.", ENTERS, &[SLOT])
+        reply: &[ReplyShape::Integer("The number of keys.")],
+        ..row(
+            "countkeysinslot",
+            "Counts the keys that this node stores in a slot.",
+            ENTERS,
+            &[SLOT],
+        )
     },
     run: count_keys_in_slot,
     subcommands: &[],
@@ -31,10 +36,15 @@ pub(super) const COUNTKEYSINSLOT: Command = Command {
 /// CLUSTER GETKEYSINSLOT.
 pub(super) const GETKEYSINSLOT: Command = Command {
     spec: CommandSpec {
-        complexity: "O(N) in the keys that are answered.",
+        complexity: "O(N) in the keys returned.",
         reply: &[ReplyShape::Array("The keys.")],
         tips: super::VARIES,
-        ..row("getkeysinslot", "Answers keys that a slot has here.", ENTERS, SLOT_AND_COUNT)
+        ..row(
+            "getkeysinslot",
+            "Lists keys that this node stores in a slot.",
+            ENTERS,
+            SLOT_AND_COUNT,
+        )
     },
     run: get_keys_in_slot,
     subcommands: &[],
@@ -43,20 +53,20 @@ pub(super) const GETKEYSINSLOT: Command = Command {
 const ENTERS: &[Flag] = &[Flag::Stale, Flag::EntersShards];
 const SLOT_AND_COUNT: &[Arg] = &[SLOT, Arg::integer("count")];
 
-/// The slot of that number, if there is one.
+/// Converts a number to a slot, if it is in range.
 fn slot(number: i64) -> Option<Slot> {
     u16::try_from(number).ok().filter(|&slot| slot < SLOT_COUNT).map(Slot)
 }
 
 fn keyslot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
+    require_cluster_mode(cx)?;
     let Slot(slot) = Slot::of(args.bytes()?);
     cx.reply.integer(i64::from(slot));
     Ok(())
 }
 
 fn count_keys_in_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
+    require_cluster_mode(cx)?;
     let slot = slot(args.integer()?).ok_or_else(|| CommandError::text("ERR Invalid slot"))?;
     cx.keys.release();
     let count = cx.node.keyspace.lock(slot.shard()).count_in_slot(cx.keys.db, slot);
@@ -65,7 +75,7 @@ fn count_keys_in_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResul
 }
 
 fn get_keys_in_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
+    require_cluster_mode(cx)?;
     let (slot, most) = (slot(args.integer()?), usize::try_from(args.integer()?));
     let (Some(slot), Ok(most)) = (slot, most) else {
         return Err(CommandError::text("ERR Invalid slot or number of keys"));

@@ -1,7 +1,7 @@
-//! Commands at a node of a cluster. What is expected is what stock 7.0.15 answered.
+//! Tests of commands on a cluster node. The expected replies were observed with Redis 7.0.15.
 
 use crate::harness::Server;
-use ::cluster::{Endpoint, Open, Owner, Routes};
+use ::cluster::{Endpoint, OpenSlot, Owner, Routes};
 use engine::context::Outcome;
 use engine::mailbox::{Answer, Message, Via};
 use keyspace::Slot;
@@ -15,8 +15,8 @@ fn slot(tag: &str) -> u16 {
     Slot::of(tag.as_bytes()).0
 }
 
-/// This node owns the slots of `here`, `near` and `leaves`, the first other one that of `comes` and `there`; nobody owns
-/// the rest.
+/// Returns routes in which this node owns the slots of `here`, `near` and `leaves`, the first other node owns those of
+/// `comes` and `there`, and the rest are unassigned.
 fn routes() -> Routes {
     let node = |port| Endpoint { host: "127.0.0.1".into(), port, tls_port: 0 };
     let mut routes = Routes { nodes: vec![node(7002)], is_down: false, ..Routes::default() };
@@ -30,13 +30,14 @@ fn routes() -> Routes {
     routes
 }
 
-/// As [`routes`], with the slot of `leaves` on its way to the other node, and that of `comes` on its way here.
+/// Like [`routes`], with the slot of `leaves` migrating to the other node and the slot of `comes` being imported.
 fn open_routes() -> Routes {
-    let open = [(slot("leaves"), Open::MigratingTo(0)), (slot("comes"), Open::ImportingFrom(0))];
+    let open =
+        [(slot("leaves"), OpenSlot::MigratingTo(0)), (slot("comes"), OpenSlot::ImportingFrom(0))];
     Routes { open: open.into(), ..routes() }
 }
 
-/// A node with that table.
+/// Creates a cluster node with the given routing table.
 fn node(routes: Routes) -> Server {
     let server = Server::new();
     server.node().enter_cluster();
@@ -64,7 +65,7 @@ fn check(server: &mut Server, rows: &[(&str, &str)]) {
 }
 
 #[test]
-fn clients_are_sent_where_their_keys_are() {
+fn clients_are_redirected_to_the_slot_owner() {
     check(
         &mut node(routes()),
         &[
@@ -120,7 +121,7 @@ fn a_transaction_runs_where_all_its_keys_are() {
 }
 
 #[test]
-fn a_slot_that_leaves_is_served_while_its_keys_are_here() {
+fn a_migrating_slot_is_served_while_its_keys_are_local() {
     let mut server = node(routes());
     server.check("mset {leaves}1 a {leaves}2 b", "+OK\r\n");
     change(&server, open_routes());
@@ -151,7 +152,7 @@ fn a_slot_that_leaves_is_served_while_its_keys_are_here() {
 }
 
 #[test]
-fn a_slot_that_comes_is_served_to_those_who_were_sent_for_it() {
+fn an_importing_slot_is_served_after_asking() {
     let mut server = node(open_routes());
     check(
         &mut server,
@@ -192,7 +193,7 @@ fn a_slot_that_comes_is_served_to_those_who_were_sent_for_it() {
 }
 
 #[test]
-fn a_replica_serves_reads_to_those_who_want_them() {
+fn a_replica_serves_reads_after_readonly() {
     let mut server = node(routes());
     server.follow("127.0.0.1", 7002);
     change(&server, Routes { primary: Some(0), ..routes() });
@@ -218,7 +219,7 @@ fn a_replica_serves_reads_to_those_who_want_them() {
 }
 
 #[test]
-fn a_cluster_that_is_down_says_so() {
+fn a_cluster_that_is_down_returns_clusterdown() {
     let mut server = node(routes());
     server.check("set {here}1 v", "+OK\r\n");
     change(&server, Routes { is_down: true, ..routes() });
@@ -242,19 +243,19 @@ fn a_cluster_that_is_down_says_so() {
     );
 }
 
-/// What the loop is told, by kind and text.
+/// Returns the messages sent to the event loop, as text.
 fn mail(server: &Server) -> Vec<String> {
-    let told = |message| match message {
+    let text_of = |message| match message {
         Message::Answer(_, Answer::Refused(text), _) => Some(text),
         Message::EndShardChannel(_, name) => Some(String::from_utf8_lossy(&name).into_owned()),
         Message::Push(push) if matches!(push.via, Via::Tracking(_)) => Some("invalidate".into()),
         _ => None,
     };
-    server.node().mailboxes()[0].take().into_iter().filter_map(told).collect()
+    server.node().mailboxes()[0].take().into_iter().filter_map(text_of).collect()
 }
 
 #[test]
-fn who_waits_listens_or_watches_hears_that_a_slot_has_gone() {
+fn losing_a_slot_notifies_waiters_subscribers_and_watchers() {
     let mut server = node(routes());
     server.check("watch {here}w", "+OK\r\n");
     let watched = server.session.watched.as_ref().map(|watched| watched.flag.clone());
@@ -320,13 +321,13 @@ fn keys_are_counted_named_and_dropped_by_slot() {
     );
 }
 
-/// As Valkey 8 answers without `cluster-slot-stats-enabled`.
+/// Matches Valkey 8 without `cluster-slot-stats-enabled`.
 #[test]
 fn slots_are_ordered_by_their_keys() {
     let mut owned = Routes { is_down: false, ..Routes::default() };
     owned.owners[..3].fill(Owner::Me);
     let mut server = node(owned);
-    // Of slot 1, found by trying.
+    // Search for a key in slot 1.
     let key = (0..1 << 20).map(|number: u32| number.to_string()).find(|key| slot(key) == 1);
     server.check(&format!("set {} v", key.expect("some number")), "+OK\r\n");
     let stat =
@@ -354,9 +355,9 @@ fn slots_are_ordered_by_their_keys() {
     assert!(server.line("cluster slot-stats orderby cpu-usec").starts_with("-ERR "));
 }
 
-/// The figures of Valkey 8's documentation and tests: bytes as a client sends and gets them, for the slot of the key.
+/// Uses the values from the documentation and tests of Valkey 8: request and reply bytes count toward the key's slot.
 #[test]
-fn slots_tell_what_was_taken_for_them() {
+fn slot_stats_report_resource_usage() {
     let mut owned = Routes { is_down: false, ..Routes::default() };
     owned.owners.fill(Owner::Me);
     let mut server = node(owned);
@@ -365,7 +366,7 @@ fn slots_tell_what_was_taken_for_them() {
         (usage.bytes_in, usage.bytes_out)
     };
     server.check("set key value", "+OK\r\n");
-    assert_eq!(usage(&server, "key"), (0, 0), "nobody has asked for it");
+    assert_eq!(usage(&server, "key"), (0, 0), "no client requested it");
     server.check("config set cluster-slot-stats-enabled yes", "+OK\r\n");
     for (lines, expected) in [
         (&["set key value"][..], (33, 5)),
@@ -389,11 +390,11 @@ fn slots_tell_what_was_taken_for_them() {
     assert!(order.starts_with(&expected), "{order}");
     assert!(order.ends_with("$17\r\nnetwork-bytes-out\r\n:5\r\n"), "{order}");
     change(&server, routes());
-    assert_eq!(usage(&server, "key"), (0, 0), "the slot has gone");
+    assert_eq!(usage(&server, "key"), (0, 0), "the slot was lost");
 }
 
 #[test]
-fn programs_touch_one_slot_unless_they_say_otherwise() {
+fn scripts_access_one_slot_unless_flagged() {
     let mut server = node(routes());
     let get = |head: &str, key: &str| {
         format!("eval \"{head}return redis.call('get', '{key}')\" 1 {{here}}1")
@@ -414,8 +415,8 @@ fn programs_touch_one_slot_unless_they_say_otherwise() {
             "-ERR Can not run script on cluster, 'no-cluster' flag is set.",
         ),
     ] {
-        let told = server.line(&get(head, key));
-        assert!(told.starts_with(expected), "{head:?} {key}: {told}");
+        let text_of = server.line(&get(head, key));
+        assert!(text_of.starts_with(expected), "{head:?} {key}: {text_of}");
     }
 }
 

@@ -1,7 +1,6 @@
-//! ASKING, READONLY and READWRITE: what a client says to a node of a cluster before commands that another node would
-//! serve.
+//! ASKING, READONLY and READWRITE: let a client run commands on a cluster node that would otherwise redirect them.
 
-use super::{refused_outside, row};
+use super::{require_cluster_mode, row};
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Category, CommandSpec, Flag, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -22,7 +21,7 @@ const fn connection(
 pub const ASKING: Command = Command {
     spec: connection(
         "asking",
-        "Lets the next command reach a slot that is on its way here.",
+        "Allows the next command to access a slot that this node is importing.",
         &[Flag::Fast],
     ),
     run: asking,
@@ -33,7 +32,7 @@ pub const ASKING: Command = Command {
 pub const READONLY: Command = Command {
     spec: connection(
         "readonly",
-        "Lets the connection read from a replica of a cluster.",
+        "Allows the connection to read from a cluster replica.",
         &[Flag::Loading, Flag::Stale, Flag::Fast],
     ),
     run: |cx, _| read_replicas(cx, true),
@@ -44,7 +43,7 @@ pub const READONLY: Command = Command {
 pub const READWRITE: Command = Command {
     spec: connection(
         "readwrite",
-        "Lets the connection read from primaries of a cluster alone.",
+        "Restricts the connection to reading from cluster primaries.",
         &[Flag::Loading, Flag::Stale, Flag::Fast],
     ),
     run: |cx, _| read_replicas(cx, false),
@@ -52,8 +51,8 @@ pub const READWRITE: Command = Command {
 };
 
 fn asking(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
-    // What a transaction runs has been judged before.
+    require_cluster_mode(cx)?;
+    // Commands in a transaction have already been routed.
     if !cx.session.executing {
         cx.session.ask();
     }
@@ -62,11 +61,11 @@ fn asking(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn read_replicas(cx: &mut Context<'_>, reads: bool) -> CommandResult {
-    // Outside of a cluster it says something only to who would be sent to the primary.
+    // Outside a cluster, this applies only to clients that would be redirected to the primary.
     if !cx.session.info.follows_primary.load(Ordering::Relaxed) {
-        refused_outside(cx)?;
+        require_cluster_mode(cx)?;
     }
-    // A script does not change the connection of its caller, which may be a forwarder's.
+    // A script must not change its caller's connection, which may belong to a forwarding node.
     if cx.session.script_us.is_none() {
         cx.session.info.reads_replicas.store(reads, Ordering::Relaxed);
     }

@@ -1,9 +1,9 @@
-//! CLUSTER SLOT-STATS: how many keys the slots have that this node or its primary owns, and with
-//! `cluster-slot-stats-enabled` what their commands have taken; by slot, or by one of these figures.
+//! CLUSTER SLOT-STATS: key counts of the slots owned by this node or its primary and, with
+//! `cluster-slot-stats-enabled`, their CPU and network usage. Results are ordered by slot or by one of the metrics.
 //!
 //! Source: Valkey 8 and its documentation.
 
-use super::{VARIES, refused_outside, row};
+use super::{VARIES, require_cluster_mode, row};
 use crate::help;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{SLOT_COUNT, Slot};
@@ -14,15 +14,15 @@ use std::cmp::Reverse;
 pub(super) const SLOT_STATS: Command = Command {
     spec: CommandSpec {
         since: "8.0.0",
-        complexity: "O(N) in the slots that are asked about, O(N*log(N)) with ORDERBY.",
+        complexity: "O(N) in the slots requested, O(N*log(N)) with ORDERBY.",
         reply: &[ReplyShape::Array(
-            "For each slot its number, and a map: `key-count`; with `cluster-slot-stats-enabled` \
-             also `cpu-usec`, `network-bytes-in` and `network-bytes-out`.",
+            "For each slot, its number and a map with `key-count` and, with `cluster-slot-stats-enabled`, \
+             `cpu-usec`, `network-bytes-in` and `network-bytes-out`.",
         )],
         tips: &[VARIES[0], "request_policy:all_shards"],
         ..row(
             "slot-stats",
-            "Answers how much the node's slots hold and are used.",
+            "Returns key counts and usage statistics for this node's slots.",
             &[Flag::Stale, Flag::Loading, Flag::EntersShards],
             &[Arg::one_of("filter", FILTERS)],
         )
@@ -45,14 +45,14 @@ const FILTERS: &[Arg] = &[
     .token("ORDERBY"),
 ];
 
-/// What is told of a slot. Only the first is known without `cluster-slot-stats-enabled`.
+/// The metrics reported per slot. Only the first is available without `cluster-slot-stats-enabled`.
 const METRICS: [&str; 4] = ["key-count", "cpu-usec", "network-bytes-in", "network-bytes-out"];
 
-/// A slot and its figures, in the order of [`METRICS`].
+/// A slot and its values, in the order of [`METRICS`].
 type Stat = (u16, [u64; METRICS.len()]);
 
 fn slot_stats(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    refused_outside(cx)?;
+    require_cluster_mode(cx)?;
     cx.keys.release();
     let counts_usage = cx.node.settings.cluster_slot_stats_enabled.get();
     let metrics = &METRICS[..if counts_usage { METRICS.len() } else { 1 }];
@@ -71,29 +71,29 @@ fn slot_stats(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let (limit, descends) = order(args)?;
         let mut stats = counted(cx, 0..SLOT_COUNT);
         if descends {
-            stats.sort_by_key(|(_, figures)| Reverse(figures[by]));
+            stats.sort_by_key(|(_, measurements)| Reverse(measurements[by]));
         } else {
-            stats.sort_by_key(|(_, figures)| figures[by]);
+            stats.sort_by_key(|(_, measurements)| measurements[by]);
         }
         stats.truncate(limit);
         stats
     } else {
-        return Err(help::wrong_words(args));
+        return Err(help::subcommand_arity_error(args));
     };
     cx.reply.array(stats.len());
-    for (slot, figures) in stats {
+    for (slot, measurements) in stats {
         cx.reply.array(2);
         cx.reply.integer(i64::from(slot));
         cx.reply.map(metrics.len());
-        for (metric, figure) in metrics.iter().zip(figures) {
+        for (metric, measurement) in metrics.iter().zip(measurements) {
             cx.reply.bulk(metric);
-            cx.reply.integer(i64::try_from(figure).unwrap_or(i64::MAX));
+            cx.reply.integer(i64::try_from(measurement).unwrap_or(i64::MAX));
         }
     }
     Ok(())
 }
 
-/// Those of `slots` that this node or its primary owns.
+/// Returns the statistics of the given slots that this node or its primary owns.
 fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
     let routes = cx.node.slots.routes();
     let stat = |slot: u16| {
@@ -101,7 +101,7 @@ fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
         let keys = cx.node.keys_of_slot(keys).found as u64;
         (slot, [keys, usage.micros, usage.bytes_in, usage.bytes_out])
     };
-    slots.filter(|&slot| routes.is_ours(slot)).map(stat).collect()
+    slots.filter(|&slot| routes.is_in_own_shard(slot)).map(stat).collect()
 }
 
 fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
@@ -110,17 +110,17 @@ fn slot(args: &mut Args<'_>) -> Result<u16, CommandError> {
         .ok_or_else(|| CommandError::text("ERR Invalid or out of range slot"))
 }
 
-/// How many slots are to be answered, and whether those with most come first.
+/// Parses the maximum number of slots to return and whether the order is descending.
 fn order(args: &mut Args<'_>) -> Result<(usize, bool), CommandError> {
     let (mut limit, mut descends) = (None, None);
     while args.left() > 0 {
         let is_repeated = if args.left() > 1 && args.take_token("LIMIT") {
-            let wanted = usize::try_from(args.integer()?).unwrap_or(0);
-            if !(1..=usize::from(SLOT_COUNT)).contains(&wanted) {
+            let requested = usize::try_from(args.integer()?).unwrap_or(0);
+            if !(1..=usize::from(SLOT_COUNT)).contains(&requested) {
                 let text = "ERR Limit has to lie in between 1 and 16384 (maximum number of slots).";
                 return Err(CommandError::text(text));
             }
-            limit.replace(wanted).is_some()
+            limit.replace(requested).is_some()
         } else if args.take_token("ASC") {
             descends.replace(false).is_some()
         } else if args.take_token("DESC") {

@@ -1,7 +1,8 @@
-//! Moving slots as a whole: MIGRATESLOTS and kin as in Valkey 9, MIGRATION as in Redis 8.4, and what the two nodes say to
-//! each other: RECEIVESLOTS, GRANTSLOTS and TAKESLOTS, and SENDSLOTS the other way.
+//! Atomic slot migration: MIGRATESLOTS and related commands as in Valkey 9, and MIGRATION as in Redis 8.4. The source
+//! node sends the internal commands RECEIVESLOTS, GRANTSLOTS and TAKESLOTS to the target, and the target sends
+//! SENDSLOTS to the source.
 
-use super::{ADMIN, RANGES, answer, answers, asked, row};
+use super::{ADMIN, RANGES, cluster_reply, delegated, delegated_with_reply, row};
 use base::RunId;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
@@ -9,7 +10,7 @@ use spec::{Arg, CommandSpec, Flag, ReplyShape};
 
 const RANGE: Arg = RANGES[0];
 const FLAGS: &[Flag] = &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading];
-/// Of what nodes say to each other.
+/// The flags of internal commands between nodes.
 const BETWEEN_NODES: &[Flag] =
     &[Flag::Admin, Flag::Stale, Flag::NoAsyncLoading, Flag::NoScript, Flag::NoMulti];
 
@@ -18,9 +19,9 @@ const fn since9(spec: CommandSpec) -> CommandSpec {
 }
 
 /// CLUSTER MIGRATESLOTS.
-pub(super) const MIGRATESLOTS: Command = asked(since9(row(
+pub(super) const MIGRATESLOTS: Command = delegated(since9(row(
     "migrateslots",
-    "Begins to move slots from the node to others.",
+    "Starts migrating slots from this node to other nodes.",
     FLAGS,
     &[Arg::block(
         "migration-group",
@@ -35,31 +36,31 @@ pub(super) const MIGRATESLOTS: Command = asked(since9(row(
 )));
 
 /// CLUSTER GETSLOTMIGRATIONS.
-pub(super) const GETSLOTMIGRATIONS: Command = answers(
-    &[ReplyShape::Array("A map for each, the newest first.")],
-    since9(row("getslotmigrations", "Answers how far moves of slots have come.", FLAGS, &[])),
+pub(super) const GETSLOTMIGRATIONS: Command = delegated_with_reply(
+    &[ReplyShape::Array("One map per migration, newest first.")],
+    since9(row("getslotmigrations", "Returns the progress of slot migrations.", FLAGS, &[])),
 );
 
 /// CLUSTER CANCELSLOTMIGRATIONS.
-pub(super) const CANCELSLOTMIGRATIONS: Command = asked(since9(row(
+pub(super) const CANCELSLOTMIGRATIONS: Command = delegated(since9(row(
     "cancelslotmigrations",
-    "Ends all moves of slots from the node: they stay.",
+    "Cancels all outgoing slot migrations. This node keeps the slots.",
     FLAGS,
     &[],
 )));
 
 /// CLUSTER MIGRATION.
-pub(super) const MIGRATION: Command = answers(
+pub(super) const MIGRATION: Command = delegated_with_reply(
     &[
-        ReplyShape::Bulk("The name of the move that begins."),
-        ReplyShape::Integer("How many were cancelled."),
-        ReplyShape::Array("A map for each, the newest first."),
+        ReplyShape::Bulk("The ID of the new migration."),
+        ReplyShape::Integer("The number of cancelled migrations."),
+        ReplyShape::Array("One map per migration, newest first."),
     ],
     CommandSpec {
         since: "8.4.0",
         ..row(
             "migration",
-            "Begins to move slots to the node, ends such moves, or answers how far they have come.",
+            "Starts, cancels or reports the progress of slot migrations to this node.",
             FLAGS,
             &[Arg::one_of(
                 "subcommand",
@@ -76,12 +77,12 @@ pub(super) const MIGRATION: Command = answers(
 const WHICH: &[Arg] = &[Arg::bytes("task-id").token("ID"), Arg::word("all", "ALL")];
 
 /// CLUSTER SENDSLOTS.
-pub(super) const SENDSLOTS: Command = asked(CommandSpec {
+pub(super) const SENDSLOTS: Command = delegated(CommandSpec {
     since: "7.2.0",
     internal: true,
     ..row(
         "sendslots",
-        "Internal: another node asks for slots.",
+        "Internal: requests that this node migrate slots to the sender.",
         BETWEEN_NODES,
         &[Arg::bytes("name"), Arg::bytes("target-id"), RANGE],
     )
@@ -94,7 +95,7 @@ pub(super) const RECEIVESLOTS: Command = Command {
         internal: true,
         ..row(
             "receiveslots",
-            "Internal: the connection is about to bring the keys of slots.",
+            "Internal: announces that the connection will transfer the keys of slots.",
             BETWEEN_NODES,
             &[Arg::bytes("name"), Arg::bytes("source-id"), RANGE],
         )
@@ -110,7 +111,7 @@ pub(super) const GRANTSLOTS: Command = Command {
         internal: true,
         ..row(
             "grantslots",
-            "Internal: tells the node's replicas that it is about to have slots.",
+            "Internal: notifies this node's replicas that it is about to own slots.",
             BETWEEN_NODES,
             &[Arg::bytes("name"), Arg::integer("epoch"), RANGE],
         )
@@ -120,19 +121,19 @@ pub(super) const GRANTSLOTS: Command = Command {
 };
 
 /// CLUSTER TAKESLOTS.
-pub(super) const TAKESLOTS: Command = asked(CommandSpec {
+pub(super) const TAKESLOTS: Command = delegated(CommandSpec {
     since: "7.2.0",
     internal: true,
     ..row(
         "takeslots",
-        "Internal: slots whose keys have come are the node's now.",
+        "Internal: takes ownership of slots whose keys have been imported.",
         ADMIN,
         &[Arg::bytes("name"), Arg::integer("epoch"), RANGE],
     )
 });
 
 fn receive(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reply = answer(cx, args)?;
+    let reply = cluster_reply(cx, args)?;
     if let (Value::Simple(_), Some(name)) = (&reply, RunId::parse(args.bytes()?)) {
         cx.node.begin_import(cx.session, name);
     }

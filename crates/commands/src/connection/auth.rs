@@ -1,4 +1,4 @@
-//! AUTH [username] password: who the connection speaks for.
+//! AUTH [username] password: authenticates the connection as a user.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
@@ -18,12 +18,12 @@ pub const AUTH: Command = Command {
             Flag::Fast,
             Flag::NoAuth,
             Flag::AllowBusy,
-            Flag::EndsWindow,
+            Flag::EndsBatch,
         ],
         args: &[Arg::bytes("username").optional(), Arg::bytes("password")],
         secrets: &Secrets::From(1),
         reply: &[ReplyShape::Status("OK")],
-        history: &[("6.0.0", "Takes a username.")],
+        history: &[("6.0.0", "Accepts a username.")],
         ..CommandSpec::EMPTY
     },
     run: auth,
@@ -55,16 +55,16 @@ fn auth(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Makes the connection that of `user`, if the password is right.
+/// Authenticates the connection as `user` if the password is correct.
 pub(super) fn log_in(
     cx: &Context<'_>,
     args: &Args<'_>,
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let asked = (args.request().word(0), cx.session.executing);
+    let attempt = (args.request().word(0), cx.session.executing);
     let accounts = &cx.node.accounts;
-    if accounts.log_in(&cx.session.info, (user, password), asked) {
+    if accounts.log_in(&cx.session.info, (user, password), attempt) {
         Ok(())
     } else {
         Err(CommandError::WrongPass)
@@ -93,7 +93,7 @@ mod tests {
     fn with_a_password() {
         let mut server = Server::new();
         server.check("config set requirepass secret", "+OK\r\n");
-        // Who is in stays in; whoever comes now does not get in.
+        // Existing connections stay authenticated; new connections must authenticate.
         server.check("ping", "+PONG\r\n");
         server.session = server.other_session();
         server.check("ping", "-NOAUTH Authentication required.\r\n");

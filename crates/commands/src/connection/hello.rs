@@ -1,4 +1,4 @@
-//! HELLO [protover [AUTH username password] [SETNAME clientname]]: greets, and chooses the protocol.
+//! HELLO [protover [AUTH username password] [SETNAME clientname]]: the handshake that selects the protocol.
 
 use super::{auth, client};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -13,7 +13,7 @@ pub const HELLO: Command = Command {
         name: "hello",
         since: "6.0.0",
         group: Group::Connection,
-        summary: "Greets the server and chooses the protocol.",
+        summary: "Selects the protocol version, optionally authenticates, and returns server properties.",
         flags: &[
             Flag::NoScript,
             Flag::Loading,
@@ -21,7 +21,7 @@ pub const HELLO: Command = Command {
             Flag::Fast,
             Flag::NoAuth,
             Flag::AllowBusy,
-            Flag::EndsWindow,
+            Flag::EndsBatch,
         ],
         args: &[Arg::block(
             "arguments",
@@ -35,8 +35,8 @@ pub const HELLO: Command = Command {
         )
         .optional()],
         secrets: &Secrets::Behind { options: &[("AUTH", 2)], from: 1, end: None },
-        reply: &[ReplyShape::Map("Facts of the server and the connection.")],
-        history: &[("6.2.0", "Without arguments it changes nothing.")],
+        reply: &[ReplyShape::Map("Properties of the server and the connection.")],
+        history: &[("6.2.0", "Without arguments, it only returns the properties.")],
         ..CommandSpec::EMPTY
     },
     run: hello,
@@ -74,7 +74,7 @@ fn hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if let Some((user, password)) = credentials {
         auth::log_in(cx, args, user, password)?;
     }
-    if !cx.session.info.login.is_let_in() {
+    if !cx.session.info.login.is_authenticated() {
         return Err(CommandError::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
              AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
@@ -87,11 +87,11 @@ fn hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.session.protocol = protocol;
     cx.session.info.resp3.store(protocol == Protocol::Resp3, Ordering::Relaxed);
     cx.reply.set_protocol(protocol);
-    answer(cx);
+    write_reply(cx);
     Ok(())
 }
 
-fn answer(cx: &mut Context<'_>) {
+fn write_reply(cx: &mut Context<'_>) {
     let is_replica = cx.node.replication.is_replica();
     let id = i64::try_from(cx.session.info.id).unwrap_or(i64::MAX);
     let is_cluster = cx.node.slots.is_on();
@@ -117,7 +117,7 @@ fn answer(cx: &mut Context<'_>) {
 mod tests {
     use crate::harness::Server;
 
-    fn greeting(head: &str, proto: u8, role: &str) -> String {
+    fn hello_reply(head: &str, proto: u8, role: &str) -> String {
         format!(
             "{head}\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n\
              $5\r\nproto\r\n:{proto}\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n\
@@ -128,7 +128,8 @@ mod tests {
     #[test]
     fn chooses_the_protocol() {
         let mut server = Server::new();
-        let (two, three) = (greeting("*14", 2, "$6\r\nmaster"), greeting("%7", 3, "$6\r\nmaster"));
+        let (two, three) =
+            (hello_reply("*14", 2, "$6\r\nmaster"), hello_reply("%7", 3, "$6\r\nmaster"));
         server.check("hello", &two);
         server.check("hello 3", &three);
         server.check("get nokey", "_\r\n");
@@ -137,11 +138,11 @@ mod tests {
         server.check("get nokey", "$-1\r\n");
         server.check("client getname", "$2\r\nme\r\n");
         server.check("replicaof 10.0.0.1 1", "+OK\r\n");
-        server.check("hello", &greeting("*14", 2, "$7\r\nreplica"));
+        server.check("hello", &hello_reply("*14", 2, "$7\r\nreplica"));
     }
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let rows = [
             ("hello x", "-ERR Protocol version is not an integer or out of range\r\n"),
@@ -171,7 +172,7 @@ mod tests {
         assert!(server.line("hello 3").starts_with("-NOAUTH HELLO must be called with the client"));
         assert!(server.line("hello 3 auth default x").starts_with("-WRONGPASS "));
         server.check("get k", "-NOAUTH Authentication required.\r\n");
-        let expected = greeting("%7", 3, "$6\r\nmaster").replace(":1\r\n", ":2\r\n");
+        let expected = hello_reply("%7", 3, "$6\r\nmaster").replace(":1\r\n", ":2\r\n");
         server.check("hello 3 auth default pw", &expected);
         server.check("get k", "_\r\n");
     }

@@ -1,4 +1,4 @@
-//! The connection itself: greeting, authentication, names, ends.
+//! Connection commands: handshake, authentication, naming and closing.
 
 mod auth;
 pub(crate) mod client;

@@ -1,4 +1,4 @@
-//! PING [message] and ECHO message: whether the connection is alive.
+//! PING [message] and ECHO message: test that the connection is alive.
 
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context};
@@ -10,13 +10,13 @@ pub const PING: Command = Command {
         name: "ping",
         since: "1.0.0",
         group: Group::Connection,
-        summary: "Answers PONG, or the message.",
-        flags: &[Flag::Fast, Flag::TellsOfHealth, Flag::ForSubscribers],
+        summary: "Returns PONG, or the message if one is given.",
+        flags: &[Flag::Fast, Flag::ReportsHealth, Flag::ForSubscribers],
         args: &[Arg::bytes("message").optional()],
         reply: &[
             ReplyShape::Status("PONG"),
             ReplyShape::Bulk("The message."),
-            ReplyShape::Array("To a RESP2 subscriber: `pong` and the message."),
+            ReplyShape::Array("For a RESP2 subscriber: `pong` and the message."),
         ],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         ..CommandSpec::EMPTY
@@ -31,7 +31,7 @@ pub const ECHO: Command = Command {
         name: "echo",
         since: "1.0.0",
         group: Group::Connection,
-        summary: "Answers the message.",
+        summary: "Returns the message unchanged.",
         flags: &[Flag::Loading, Flag::Stale, Flag::Fast],
         args: &[Arg::bytes("message")],
         reply: &[ReplyShape::Bulk("The message.")],

@@ -1,7 +1,7 @@
-//! QUIT and RESET: the connection ends, or becomes as new.
+//! QUIT and RESET: close the connection, or reset it to its initial state.
 
 use engine::context::Outcome;
-use engine::maintenance::Wish;
+use engine::maintenance::NotificationMode;
 use engine::session::ReplyMode;
 use engine::{Args, Command, CommandResult, Context, transaction};
 use resp::reply::Protocol;
@@ -18,7 +18,7 @@ const FLAGS: &[Flag] = &[
     Flag::NotQueued,
     Flag::EndsMulti,
     Flag::ForSubscribers,
-    Flag::EndsWindow,
+    Flag::EndsBatch,
 ];
 
 /// QUIT.
@@ -27,7 +27,7 @@ pub const QUIT: Command = Command {
         name: "quit",
         since: "1.0.0",
         group: Group::Connection,
-        summary: "Closes the connection once everything is answered.",
+        summary: "Closes the connection after all pending replies have been sent.",
         flags: FLAGS,
         args: &[spec::Arg::bytes("ignored").optional().multiple()],
         reply: &[ReplyShape::Status("OK")],
@@ -43,7 +43,7 @@ pub const RESET: Command = Command {
         name: "reset",
         since: "6.2.0",
         group: Group::Connection,
-        summary: "Makes the connection as if it were new.",
+        summary: "Resets the connection to its initial state.",
         complexity: "O(N) in the keys watched and the channels subscribed to.",
         flags: FLAGS,
         reply: &[ReplyShape::Status("RESET")],
@@ -65,7 +65,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     transaction::unwatch(cx.node, session);
     cx.node.pubsub.forget(session);
     cx.node.monitors.remove(session);
-    cx.node.tracking.end(&cx.node.notes, session);
+    cx.node.tracking.end(&cx.node.observers, session);
     cx.node.end_import(session);
     session.db = 0;
     session.protocol = Protocol::Resp2;
@@ -78,7 +78,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     info.no_touch.store(false, Ordering::Relaxed);
     info.no_evict.store(false, Ordering::Relaxed);
     info.reads_replicas.store(false, Ordering::Relaxed);
-    Wish::None.note(info);
+    NotificationMode::None.note(info);
     info.follows_primary.store(false, Ordering::Relaxed);
     info.names.lock().name.clear();
     cx.reply.set_protocol(Protocol::Resp2);
@@ -92,7 +92,7 @@ mod tests {
     use engine::context::Outcome;
 
     #[test]
-    fn quit_answers_and_closes() {
+    fn quit_replies_and_closes() {
         let mut server = Server::new();
         let (reply, outcome) = server.run(&[b"QUIT"]);
         assert_eq!(reply, b"+OK\r\n");

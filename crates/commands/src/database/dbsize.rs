@@ -1,7 +1,7 @@
-//! DBSIZE: how many keys the database has.
+//! DBSIZE: counts the keys in the database.
 //!
-//! Shards are counted one lock at a time; nothing is declared, for nothing is held (see SCAN). Keys
-//! that have expired and were not yet taken out count, as in stock.
+//! Shards are locked and counted one at a time, so the row declares no keys (see SCAN). As in Redis, the count includes
+//! expired keys that have not been removed yet.
 
 use crate::count::count;
 use engine::{Args, Command, CommandResult, Context};
@@ -13,8 +13,8 @@ pub const DBSIZE: Command = Command {
         name: "dbsize",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Answers how many keys the database has.",
-        complexity: "O(1): the shards are counted, not the keys.",
+        summary: "Counts the keys in the selected database.",
+        complexity: "O(1): sums a counter per shard.",
         flags: &[Flag::ReadOnly, Flag::Fast, Flag::EntersShards],
         categories: &[Category::Keyspace],
         reply: &[ReplyShape::Integer("The number of keys.")],

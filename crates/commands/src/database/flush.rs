@@ -1,15 +1,15 @@
-//! FLUSHDB and FLUSHALL [ASYNC | SYNC]: empty databases at one instant.
+//! FLUSHDB and FLUSHALL [ASYNC | SYNC]: empty databases atomically.
 //!
-//! With the whole keyspace alone the shards' tables are only detached. They are freed on the
-//! thread that frees if that was asked for or would take long, and before the reply otherwise. If there
-//! are save rules, FLUSHALL saves before it replies, as stock does.
+//! Under the global keyspace lock, the shards' tables are only detached. They are freed on the lazy-free thread if that
+//! was requested or would take long, and otherwise before the reply. If save rules are configured, FLUSHALL saves
+//! before it replies, as Redis does.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{Db, Shard};
 use persist::snapshot::save_now;
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 
-/// More keys than this are always freed behind the reply.
+/// Flushes of more keys than this always free them in the background.
 const FREED_INLINE_MAX: u64 = 10_000;
 
 /// FLUSHDB.
@@ -18,8 +18,8 @@ pub const FLUSHDB: Command = Command {
         name: "flushdb",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Deletes all keys of the database.",
-        complexity: "O(shards); the freeing is O(N) in the keys.",
+        summary: "Deletes all keys in the selected database.",
+        complexity: "O(shards), plus O(N) in the keys to free them.",
         flags: &[Flag::Write, Flag::WholeKeyspace],
         categories: &[Category::Keyspace, Category::Dangerous],
         args: &[Arg::one_of("async", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")])
@@ -40,38 +40,38 @@ pub const FLUSHDB: Command = Command {
 pub const FLUSHALL: Command = Command {
     spec: CommandSpec {
         name: "flushall",
-        summary: "Deletes all keys of all databases; a save under way is given up.",
+        summary: "Deletes all keys in all databases and aborts any save in progress.",
         ..FLUSHDB.spec
     },
     run: flushall,
     subcommands: &[],
 };
 
-/// Whether freeing may go on behind the reply.
+/// Parses the flush mode and returns whether memory may be freed in the background.
 fn is_async(cx: &Context<'_>, args: &mut Args<'_>) -> Result<bool, CommandError> {
     let by_default = args.left() == 0 && cx.node.settings.lazyfree_lazy_user_flush.get();
-    let asked = args.take_token("ASYNC");
-    if !asked {
+    let requested = args.take_token("ASYNC");
+    if !requested {
         args.take_token("SYNC");
     }
     args.end()?;
-    Ok(asked || by_default)
+    Ok(requested || by_default)
 }
 
 fn flushdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let behind = is_async(cx, args)?;
+    let in_background = is_async(cx, args)?;
     let db = cx.keys.db;
-    empty(cx, behind, |shard, freed| freed.extend(shard.clear(db)));
+    empty(cx, in_background, |shard, freed| freed.extend(shard.clear(db)));
     cx.reply.ok();
     Ok(())
 }
 
 fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let behind = is_async(cx, args)?;
+    let in_background = is_async(cx, args)?;
     cx.node.saves.abort();
-    // What has come with slots of another node is that one's to delete.
+    // Staged keys of a slot import are left for the source node to delete.
     let node = cx.node;
-    empty(cx, behind, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
+    empty(cx, in_background, |shard, freed| clear(shard, freed, |db| !node.is_stage(db)));
     cx.reply.ok();
     if !cx.node.settings.save.get().is_empty() {
         save(cx);
@@ -79,15 +79,14 @@ fn flushall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Saves at once that nothing is left: what is on disk would bring the keys back at the next start. A
-/// save under way, which was given up, must end first; then it is done as soon as it has. That the disk
-/// fails does not undo the flush.
+/// Saves the empty dataset immediately, because the old snapshot would restore the keys at the next start. If an
+/// aborted save is still running, the new one is scheduled to follow it. A disk failure does not undo the flush.
 fn save(cx: &mut Context<'_>) {
     let is_running = cx.node.saves.state().running.is_some();
-    match cx.alone.filter(|_| !is_running) {
+    match cx.exclusive.filter(|_| !is_running) {
         Some(alone) => {
             if save_now(cx.node, alone).is_ok() {
-                // The flush itself, which is counted when the command ends.
+                // Include the flush itself, which is counted when the command finishes.
                 cx.node.saves.state().saved_changes += cx.effects.dirty();
             }
         }
@@ -95,25 +94,29 @@ fn save(cx: &mut Context<'_>) {
     }
 }
 
-fn clear(shard: &mut Shard, freed: &mut Vec<Db>, is_wanted: impl Fn(u32) -> bool) {
-    let dbs: Vec<u32> = shard.dbs().map(|(db, _)| db).filter(|db| is_wanted(*db)).collect();
+fn clear(shard: &mut Shard, freed: &mut Vec<Db>, is_selected: impl Fn(u32) -> bool) {
+    let dbs: Vec<u32> = shard.dbs().map(|(db, _)| db).filter(|db| is_selected(*db)).collect();
     freed.extend(dbs.into_iter().filter_map(|db| shard.clear(db)));
 }
 
-/// Empties all databases, for a command that does more; it is logged as FLUSHALL.
+/// Empties all databases as part of another command. This is replicated as FLUSHALL.
 pub(crate) fn drop_data(cx: &mut Context<'_>) {
     empty(cx, false, |shard, freed| clear(shard, freed, |_| true));
     cx.effects.log_instead(cx.keys.db, &[b"FLUSHALL"]);
 }
 
-fn empty(cx: &mut Context<'_>, behind: bool, mut clear: impl FnMut(&mut Shard, &mut Vec<Db>)) {
+fn empty(
+    cx: &mut Context<'_>,
+    in_background: bool,
+    mut clear: impl FnMut(&mut Shard, &mut Vec<Db>),
+) {
     let mut freed = Vec::new();
     cx.keys.release();
     cx.node.keyspace.each_shard(|_, shard| clear(shard, &mut freed));
     freed.retain(|db| !db.is_empty());
     let keys: u64 = freed.iter().map(|db| db.len() as u64).sum();
     cx.effects.changed_database(keys);
-    if keys > 0 && (behind || keys > FREED_INLINE_MAX) {
+    if keys > 0 && (in_background || keys > FREED_INLINE_MAX) {
         cx.node.lazyfree.databases(freed);
     }
 }
@@ -151,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_long_is_freed_elsewhere() {
+    fn large_databases_are_freed_in_the_background() {
         let mut server = Server::new();
         for number in 0..=super::FREED_INLINE_MAX {
             server.line(&format!("set key{number} v"));

@@ -1,4 +1,4 @@
-//! Whole databases: choosing, counting, exchanging and emptying them.
+//! Commands that select, count, swap and flush databases.
 
 mod dbsize;
 mod flush;

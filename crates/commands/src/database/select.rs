@@ -1,4 +1,4 @@
-//! SELECT index: the database that the connection's commands act on.
+//! SELECT index: selects the database for the connection's commands.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
@@ -10,7 +10,7 @@ pub const SELECT: Command = Command {
         name: "select",
         since: "1.0.0",
         group: Group::Connection,
-        summary: "Chooses the database of this connection.",
+        summary: "Selects the database for this connection.",
         flags: &[Flag::Loading, Flag::Stale, Flag::Fast, Flag::NamesDatabase],
         args: &[Arg::integer("index")],
         reply: &[ReplyShape::Status("OK")],
@@ -20,10 +20,11 @@ pub const SELECT: Command = Command {
     subcommands: &[],
 };
 
-/// The database that `word` names.
+/// Parses a database index.
 ///
 /// # Errors
-/// `NotInteger` or a text if it is no 32-bit integer, `DbOutOfRange` if there is no such database.
+/// Returns `NotInteger` or a range error if `word` is not a 32-bit integer, and `DbOutOfRange` if the database does not
+/// exist.
 pub(crate) fn db_index(cx: &Context<'_>, word: &[u8]) -> Result<u32, CommandError> {
     let number = values::string::parse_i64(word).ok_or(CommandError::NotInteger)?;
     if i32::try_from(number).is_err() {
@@ -36,7 +37,7 @@ pub(crate) fn db_index(cx: &Context<'_>, word: &[u8]) -> Result<u32, CommandErro
     existing(cx, number)
 }
 
-/// Refuses what no cluster has.
+/// Rejects an operation that is never allowed in cluster mode.
 pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
     if cx.node.slots.is_on() {
         return Err(CommandError::Text(format!("ERR {what} is not allowed in cluster mode")));
@@ -45,18 +46,18 @@ pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
     Ok(())
 }
 
-/// Refuses what a cluster does not have whose nodes have one database.
+/// Rejects an operation that is not allowed in a cluster with a single database.
 pub(crate) fn refuse_with_one_database(cx: &Context<'_>, what: &str) -> CommandResult {
     if cx.node.settings.cluster_databases.get() > 1 { Ok(()) } else { refuse_in_cluster(cx, what) }
 }
 
-/// Database `number`, which must be there.
+/// Checks that database `number` exists and returns its index.
 ///
 /// # Errors
-/// `DbOutOfRange` if it is not.
+/// Returns `DbOutOfRange` if the database does not exist.
 pub(super) fn existing(cx: &Context<'_>, number: i64) -> Result<u32, CommandError> {
-    // With one database, the commands of a cluster refuse the others in words of their own.
-    let is_bound = !cx.session.follows && cx.node.has_cluster_databases();
+    // In a cluster with a single database, commands reject other indexes with their own error messages.
+    let is_bound = !cx.session.is_replaying && cx.node.has_cluster_databases();
     let count = if is_bound { cx.node.databases() } else { cx.node.stored_databases() };
     u32::try_from(number).ok().filter(|db| *db < count).ok_or(CommandError::DbOutOfRange)
 }

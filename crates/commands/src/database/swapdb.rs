@@ -1,4 +1,4 @@
-//! SWAPDB index1 index2: exchanges two databases for everybody at one instant.
+//! SWAPDB index1 index2: atomically swaps two databases for all clients.
 
 use super::select::{existing, refuse_in_cluster};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn watchers_of_both_databases_are_told() {
+    fn watchers_of_both_databases_are_notified() {
         let mut server = Server::new();
         server.line("set k zero");
         let flags = [keyspace::WatchFlag::default(), keyspace::WatchFlag::default()];

@@ -1,5 +1,5 @@
-//! COPY and MOVE: a key into another key or database. A key's shard is the same in every database,
-//! so the keys that the rows name are all that must be locked.
+//! COPY and MOVE: copy or move a key to another key or database. A key maps to the same shard in every database, so
+//! only the keys declared in the rows need to be locked.
 
 use crate::database::{db_index, refuse_with_one_database};
 use engine::effects::Event;
@@ -26,7 +26,7 @@ pub const COPY: Command = Command {
             Arg::word("replace", "REPLACE").optional(),
         ],
         reply: &[ReplyShape::Integer(
-            "1 if it was copied; 0 if there is no such key or the destination was taken.",
+            "1 if the key was copied; 0 if the source does not exist or the destination already exists.",
         )],
         ..CommandSpec::EMPTY
     },
@@ -45,7 +45,7 @@ pub const MOVE: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("db")],
         reply: &[ReplyShape::Integer(
-            "1 if it was moved; 0 if there is no such key or it is there already.",
+            "1 if the key was moved; 0 if it does not exist or already exists in the target database.",
         )],
         ..CommandSpec::EMPTY
     },
@@ -53,7 +53,7 @@ pub const MOVE: Command = Command {
     subcommands: &[],
 };
 
-fn same_place() -> CommandError {
+fn same_object_error() -> CommandError {
     CommandError::text("ERR source and destination objects are the same")
 }
 
@@ -73,9 +73,9 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         refuse_with_one_database(cx, "Copying to another database")?;
     }
     if db == cx.keys.db && from == to {
-        return Err(same_place());
+        return Err(same_object_error());
     }
-    // Redis cannot copy a vector set, so a Redis replica would lack the key.
+    // Redis cannot copy a vector set, so the key would be missing on a Redis replica.
     let own_db = cx.keys.db;
     let source = cx.keys.peek_in(own_db, from).and_then(engine::keys::opaque);
     if source.is_some_and(|value| value.type_name() == "vectorset") {
@@ -96,14 +96,14 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn move_key(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    // A primary's stream brings keys of slots that have come to where clients find them.
-    if !cx.session.follows {
+    // The replication stream uses MOVE to transfer imported keys from the staging database to the visible one.
+    if !cx.session.is_replaying {
         refuse_with_one_database(cx, "MOVE")?;
     }
     let (key, to) = (args.key()?, args.bytes()?);
     let (from, to) = (cx.keys.db, db_index(cx, to)?);
     if from == to {
-        return Err(same_place());
+        return Err(same_object_error());
     }
     let is_free = cx.keys.peek(key).is_some() && cx.keys.peek_in(to, key).is_none();
     let done = match is_free.then(|| cx.keys.remove(key)).flatten() {

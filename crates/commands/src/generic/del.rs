@@ -1,5 +1,5 @@
-//! DEL and UNLINK: delete keys. Values with many elements are freed behind the reply by UNLINK, and by
-//! DEL if `lazyfree-lazy-user-del` says so.
+//! DEL and UNLINK: delete keys. UNLINK frees values with many elements in the background, and so does DEL if
+//! `lazyfree-lazy-user-del` is enabled.
 
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
@@ -12,17 +12,17 @@ pub const DEL: Command = Command {
         since: "1.0.0",
         group: Group::Generic,
         summary: "Deletes keys.",
-        complexity: "O(N) in the keys, and in the elements of those that hold collections.",
+        complexity: "O(N) in the keys, plus the elements of any collections.",
         flags: &[Flag::Write],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::Remove, KeyFlag::Delete])],
         args: &[Arg::key("key").multiple()],
-        reply: &[ReplyShape::Integer("How many of the keys were there.")],
+        reply: &[ReplyShape::Integer("The number of keys deleted.")],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| {
-        let behind = cx.node.settings.lazyfree_lazy_user_del.get();
-        delete(cx, args, behind)
+        let in_background = cx.node.settings.lazyfree_lazy_user_del.get();
+        delete(cx, args, in_background)
     },
     subcommands: &[],
 };
@@ -32,8 +32,8 @@ pub const UNLINK: Command = Command {
     spec: CommandSpec {
         name: "unlink",
         since: "4.0.0",
-        summary: "Deletes keys, freeing what is large elsewhere.",
-        complexity: "O(1) for each key; the freeing is O(N) in the elements, on another thread.",
+        summary: "Deletes keys and frees large values in the background.",
+        complexity: "O(1) per key. Freeing is O(N) in the elements and runs on another thread.",
         flags: &[Flag::Write, Flag::Fast],
         ..DEL.spec
     },
@@ -41,11 +41,11 @@ pub const UNLINK: Command = Command {
     subcommands: &[],
 };
 
-fn delete(cx: &mut Context<'_>, args: &mut Args<'_>, behind: bool) -> CommandResult {
+fn delete(cx: &mut Context<'_>, args: &mut Args<'_>, in_background: bool) -> CommandResult {
     let mut deleted = 0;
     while let Some(key) = args.next() {
         if let Some(entry) = cx.keys.remove(key) {
-            cx.node.lazyfree.entry(entry, behind);
+            cx.node.lazyfree.entry(entry, in_background);
             cx.effects.changed(cx.keys.db, key, Event::Delete);
             deleted += 1;
         }
@@ -71,9 +71,9 @@ mod tests {
         server.check("del", "-ERR wrong number of arguments for 'del' command\r\n");
     }
 
-    /// Only the thread that frees behind counts what it has freed.
+    /// Only the lazy-free thread counts the objects that it frees.
     #[test]
-    fn large_values_are_freed_behind_whatever_deletes_them() {
+    fn large_values_are_freed_lazily_on_every_kind_of_deletion() {
         let mut server = Server::new();
         let settings = &server.node().settings;
         let (expire, overwrite) =

@@ -1,13 +1,13 @@
-//! DUMP and RESTORE: one value as bytes that any server of the family understands, and back.
+//! DUMP and RESTORE: serialize and deserialize a value in the format shared with Redis and Valkey.
 //!
-//! RESTORE is logged with the absolute millisecond at which the key expires. One that has expired
-//! already is not put in: what REPLACE would have replaced is deleted, and the log says only that. A payload that
-//! contradicts itself is refused; if it comes from a primary it was taken there, and is mended where that can be.
+//! RESTORE is replicated with the key's absolute expiration time in milliseconds. An already expired key is not
+//! inserted: with REPLACE the existing key is deleted, and only that deletion is replicated. An inconsistent payload is
+//! rejected, unless it comes from a primary, which has already accepted it; in that case it is repaired if possible.
 
 use crate::expire_time::{PX, PXAT, millis};
 use base::Millis;
 use engine::effects::Event;
-use engine::image::{self, BadValue, Limits, Mended};
+use engine::image::{self, BadValue, Limits, Repair};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use persist::snapshot;
@@ -22,12 +22,15 @@ pub const DUMP: Command = Command {
         name: "dump",
         since: "2.6.0",
         group: Group::Generic,
-        summary: "Answers the value at a key as bytes that RESTORE understands.",
+        summary: "Serializes the value at a key in the format that RESTORE accepts.",
         complexity: "O(N) in the size of the value.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Bulk("The bytes."), ReplyShape::Null("There is no such key.")],
+        reply: &[
+            ReplyShape::Bulk("The serialized value."),
+            ReplyShape::Null("The key does not exist."),
+        ],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -41,7 +44,7 @@ pub const RESTORE: Command = Command {
         name: "restore",
         since: "2.6.0",
         group: Group::Generic,
-        summary: "Makes a key of the bytes that DUMP has given.",
+        summary: "Creates a key from a payload produced by DUMP.",
         complexity: "O(N) in the size of the value, O(N*log(N)) for sorted sets.",
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &[Category::Dangerous],
@@ -67,13 +70,13 @@ pub const RESTORE: Command = Command {
     subcommands: &[],
 };
 
-/// RESTORE-ASKING, by which MIGRATE brings keys to another node of a cluster.
+/// RESTORE-ASKING, which MIGRATE uses to transfer keys to another cluster node.
 pub const RESTORE_ASKING: Command = Command {
     spec: CommandSpec {
         name: "restore-asking",
         since: "3.0.0",
         group: Group::Server,
-        summary: "Internal: as RESTORE, for a key whose slot is on its way here.",
+        summary: "Internal: like RESTORE, for a key whose slot this node is importing.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Asking],
         categories: &[Category::Keyspace, Category::Dangerous],
         internal: true,
@@ -86,8 +89,12 @@ pub const RESTORE_ASKING: Command = Command {
 fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let encoder = Encoder::new(cx.node.settings.rdbcompression.get());
-    let mut encoder = encoder.speaking(snapshot::dialect(&cx.node.settings));
-    match cx.keys.find_whole(key).map(|entry| payload::dump(&mut encoder, image::saved(entry))) {
+    let mut encoder = encoder.with_dialect(snapshot::dialect(&cx.node.settings));
+    match cx
+        .keys
+        .find_entire_value(key)
+        .map(|entry| payload::dump(&mut encoder, image::saved(entry)))
+    {
         Some(bytes) => cx.reply.bulk(&bytes),
         None => cx.reply.null(),
     }
@@ -98,7 +105,7 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 struct Options {
     replace: bool,
     absolute: bool,
-    /// When the key was last used, or how often.
+    /// The key's idle time or access frequency.
     used: Attributes,
 }
 
@@ -127,8 +134,8 @@ impl Options {
     }
 }
 
-/// The instant that `ttl` milliseconds mean; zero is never. One that no number can tell has passed, as in
-/// stock, whose sum wraps: it is taken for the first millisecond.
+/// Converts `ttl` in milliseconds to an expiration time; 0 means no expiration. A time that overflows is treated as
+/// past, as in Redis, where the addition wraps around: it becomes the first millisecond of the epoch.
 fn expiry(cx: &Context<'_>, ttl: &[u8], absolute: bool) -> Result<Option<Millis>, CommandError> {
     let ttl = values::string::parse_i64(ttl).ok_or(CommandError::NotInteger)?;
     if ttl < 0 {
@@ -138,14 +145,14 @@ fn expiry(cx: &Context<'_>, ttl: &[u8], absolute: bool) -> Result<Option<Millis>
     Ok((ttl > 0).then(|| form.instant(ttl, cx.now, "restore").map_or(Millis(1), millis)))
 }
 
-/// Logs what stock logs of a payload that it refuses.
-fn tell_of_damage(payload: &[u8], what: &str) {
+/// Logs the same warning as Redis for a rejected payload.
+fn log_corruption(payload: &[u8], what: &str) {
     let form = payload.first().map_or("Value", |&kind| rdb::format::value_type::form(kind));
     tracing::warn!("{form} {what}");
 }
 
-/// The entry of `key` with the value in `payload`.
-fn unpacked(
+/// Deserializes `payload` into an entry for `key`.
+fn deserialize_entry(
     cx: &Context<'_>,
     key: &[u8],
     payload: &[u8],
@@ -157,12 +164,12 @@ fn unpacked(
     let value = payload::restore(payload, verify, settings.rdb_keep_unknown_modules.get());
     let value = value.map_err(|error| {
         if error == RestoreError::BadData {
-            tell_of_damage(payload, "integrity check failed");
+            log_corruption(payload, "integrity check failed");
         }
         CommandError::Text(format!("ERR {error}"))
     })?;
     let refused = || {
-        tell_of_damage(payload, "integrity check failed");
+        log_corruption(payload, "integrity check failed");
         CommandError::text("ERR Bad data format")
     };
     let built = image::entry(key, value, expire_at, &Limits::of(settings));
@@ -172,18 +179,18 @@ fn unpacked(
         }
         refused()
     })?;
-    match built.mended {
-        None | Some(Mended::Producers) => {}
-        Some(mended) if cx.node.originates() => {
-            match mended {
-                Mended::Consumers => tracing::warn!("Duplicate stream consumer detected"),
-                Mended::Duplicates => tell_of_damage(payload, "with dup elements"),
-                _ => tell_of_damage(payload, "with odd content"),
+    match built.repaired {
+        None | Some(Repair::Producers) => {}
+        Some(repaired) if cx.node.originates() => {
+            match repaired {
+                Repair::Consumers => tracing::warn!("Duplicate stream consumer detected"),
+                Repair::Duplicates => log_corruption(payload, "with dup elements"),
+                _ => log_corruption(payload, "with odd content"),
             }
             return Err(refused());
         }
-        Some(mended) => {
-            tracing::warn!("The key \"{name}\" was restored in spite of {mended}");
+        Some(repaired) => {
+            tracing::warn!("The key \"{name}\" was restored in spite of {repaired}");
         }
     }
     Ok(built.entry)
@@ -196,7 +203,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
     }
     let expire_at = expiry(cx, ttl, options.absolute)?;
-    let entry = unpacked(cx, key, bytes, expire_at)?;
+    let entry = deserialize_entry(cx, key, bytes, expire_at)?;
     let db = cx.keys.db;
     if expire_at.is_some_and(|at| at <= cx.now) && cx.keys.expires() {
         if cx.delete(key) {
@@ -214,10 +221,10 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     cx.effects.changed(db, key, Event::Restore);
     if let Some(at) = expire_at.filter(|_| !options.absolute) {
-        let mut room = itoa::Buffer::new();
+        let mut digits = itoa::Buffer::new();
         let mut words: SmallVec<[&[u8]; 8]> = args.request().words();
         if let Some(word) = words.get_mut(2) {
-            *word = room.format(at.0).as_bytes();
+            *word = digits.format(at.0).as_bytes();
         }
         words.push(b"ABSTTL");
         cx.effects.log_instead(db, &words);
@@ -230,7 +237,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// What stock 7.0.15 gives for the string `v`.
+    /// The payload that Redis 7.0.15 produces for the string `v`.
     const STRING: &[u8] = b"\x00\x01v\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\xce";
 
     fn restore(server: &mut Server, head: &str, payload: &[u8], tail: &str) -> String {
@@ -250,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_is_dumped_as_stock_does() {
+    fn a_string_is_dumped_as_redis_does() {
         let mut server = Server::new();
         server.check("dump k", "$-1\r\n");
         server.line("append k v");
@@ -258,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn every_type_comes_back() {
+    fn every_type_round_trips() {
         let mut server = Server::new();
         for line in [
             "set string hello",
@@ -323,17 +330,17 @@ mod tests {
         assert_eq!(server.logged(), [""; 0]);
         restore(&mut server, "restore k 99999999999999", STRING, "absttl");
         server.check("pexpiretime k", ":99999999999999\r\n");
-        let logged = server.logged_words();
+        let logged = server.logged_args();
         assert_eq!(logged[0].len(), 5);
         restore(&mut server, "restore k 100000", STRING, "replace idletime 7");
-        let logged = server.logged_words();
+        let logged = server.logged_args();
         assert_eq!((logged[0].len(), &logged[0][7][..]), (8, &b"ABSTTL"[..]));
         let at = String::from_utf8_lossy(&logged[0][2]).parse::<u64>().unwrap();
         assert!(at > base::clock::unix().0);
         server.check("object idletime k", ":7\r\n");
     }
 
-    /// Stock's sum of clock and TTL wraps beyond the last millisecond, which makes it one that has passed.
+    /// In Redis, adding the TTL to the current time wraps around on overflow, which yields a time in the past.
     #[test]
     fn a_ttl_beyond_the_last_millisecond_has_passed() {
         let mut server = Server::new();

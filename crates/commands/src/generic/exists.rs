@@ -1,5 +1,4 @@
-//! EXISTS and TOUCH: how many of some keys are there. EXISTS leaves their access clocks alone, TOUCH
-//! is for nothing else.
+//! EXISTS and TOUCH: count how many of the given keys exist. TOUCH updates their access times; EXISTS does not.
 
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -10,12 +9,12 @@ pub const EXISTS: Command = Command {
         name: "exists",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Counts how many of the keys are there; a key named twice counts twice.",
+        summary: "Counts how many of the keys exist. A key given twice counts twice.",
         complexity: "O(N) in the keys.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key").multiple()],
-        reply: &[ReplyShape::Integer("How many are there.")],
+        reply: &[ReplyShape::Integer("The number of keys that exist.")],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
         history: &[("3.0.3", "Accepts multiple `key` arguments.")],
         ..CommandSpec::EMPTY
@@ -29,7 +28,7 @@ pub const TOUCH: Command = Command {
     spec: CommandSpec {
         name: "touch",
         since: "3.2.1",
-        summary: "Sets the time of last access of keys and counts those that are there.",
+        summary: "Updates the last access time of keys and counts those that exist.",
         history: &[],
         ..EXISTS.spec
     },

@@ -1,8 +1,8 @@
-//! EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT and PERSIST: when a key ends.
+//! EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT and PERSIST: set or remove the expiration time of a key.
 //!
-//! Whatever the unit, the log carries the absolute millisecond (PEXPIREAT); an instant that has passed
-//! deletes the key at once and is logged as that. A replica never deletes by itself: it stores the
-//! instant and waits for its primary's deletion.
+//! All variants are replicated as PEXPIREAT with the absolute time in milliseconds. A time in the past deletes the key
+//! immediately and is replicated as a deletion. A replica never expires keys itself: it stores the time and waits for
+//! the deletion from its primary.
 
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use base::Millis;
@@ -17,12 +17,12 @@ pub const EXPIRE: Command = Command {
         name: "expire",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Lets a key expire in so many seconds.",
+        summary: "Sets a key's time to live in seconds.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("seconds"), CONDITION],
         reply: &[ReplyShape::Integer(
-            "1 if it was set; 0 if there is no such key or the condition does not hold.",
+            "1 if the expiry was set; 0 if the key does not exist or the condition is not met.",
         )],
         history: &[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")],
         ..CommandSpec::EMPTY
@@ -36,7 +36,7 @@ pub const PEXPIRE: Command = Command {
     spec: CommandSpec {
         name: "pexpire",
         since: "2.6.0",
-        summary: "Lets a key expire in so many milliseconds.",
+        summary: "Sets a key's time to live in milliseconds.",
         args: &[Arg::key("key"), Arg::integer("milliseconds"), CONDITION],
         ..EXPIRE.spec
     },
@@ -49,7 +49,7 @@ pub const EXPIREAT: Command = Command {
     spec: CommandSpec {
         name: "expireat",
         since: "1.2.0",
-        summary: "Lets a key expire at a Unix time in seconds.",
+        summary: "Sets a key to expire at a Unix time in seconds.",
         args: &[Arg::key("key"), Arg::unix_time("unix-time-seconds"), CONDITION],
         ..EXPIRE.spec
     },
@@ -62,7 +62,7 @@ pub const PEXPIREAT: Command = Command {
     spec: CommandSpec {
         name: "pexpireat",
         since: "2.6.0",
-        summary: "Lets a key expire at a Unix time in milliseconds.",
+        summary: "Sets a key to expire at a Unix time in milliseconds.",
         args: &[Arg::key("key"), Arg::unix_time("unix-time-milliseconds"), CONDITION],
         ..EXPIRE.spec
     },
@@ -80,7 +80,9 @@ pub const PERSIST: Command = Command {
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("1 if it was removed; 0 if there is no such key or expiry.")],
+        reply: &[ReplyShape::Integer(
+            "1 if the expiry was removed; 0 if the key does not exist or has no expiry.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: persist,
@@ -93,9 +95,9 @@ pub(crate) const CONDITION: Arg = Arg::one_of(
 )
 .optional();
 
-/// Under which circumstances an expiry is set; several may be named.
+/// The NX, XX, GT and LT conditions for setting an expiry. Several may be given.
 #[derive(Clone, Copy, Debug, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a word of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "each field is a separate option")]
 pub(crate) struct Condition {
     absent: bool,
     present: bool,
@@ -125,7 +127,7 @@ impl Condition {
         Ok(condition)
     }
 
-    /// Takes the next word if it is a condition.
+    /// Consumes the next argument if it is a condition.
     pub(crate) fn take(&mut self, args: &mut Args<'_>) -> bool {
         let named = [
             ("NX", &mut self.absent),
@@ -137,13 +139,13 @@ impl Condition {
         found.map(|(_, held)| *held = true).is_some()
     }
 
-    /// Whether more than one is named.
+    /// Returns whether more than one condition is set.
     pub(crate) fn is_several(self) -> bool {
         let named = [self.absent, self.present, self.later, self.earlier];
         named.into_iter().filter(|&held| held).count() > 1
     }
 
-    /// Whether `instant` may replace `before`; no expiry counts as later than any.
+    /// Returns whether `instant` may replace `before`. No expiry counts as later than any time.
     pub(crate) fn holds(self, before: Option<Millis>, instant: i64) -> bool {
         match before.map(|at| i64::try_from(at.0).unwrap_or(i64::MAX)) {
             None => !self.present && !self.later,
@@ -170,7 +172,7 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
     Ok(())
 }
 
-/// Lets `key`, which is there, expire at `at`: deletes it if that has passed.
+/// Sets the existing `key` to expire at `at`, or deletes it if that time has passed.
 pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
     let db = cx.keys.db;
     if at <= cx.now && cx.keys.expires() {
@@ -185,11 +187,11 @@ pub(crate) fn expire_key(cx: &mut Context<'_>, key: &[u8], at: Millis) {
     }
     cx.keys.set_expire_at(key, Some(at));
     cx.effects.changed(db, key, Event::Expire);
-    let mut room = itoa::Buffer::new();
-    cx.effects.log_instead(db, &[b"PEXPIREAT", key, room.format(at.0).as_bytes()]);
+    let mut digits = itoa::Buffer::new();
+    cx.effects.log_instead(db, &[b"PEXPIREAT", key, digits.format(at.0).as_bytes()]);
 }
 
-/// Removes the expiry of `key`. Whether it had one.
+/// Removes the expiry of `key` and returns whether it had one.
 pub(crate) fn persist_key(cx: &mut Context<'_>, key: &[u8]) -> bool {
     let had = cx.keys.peek(key).and_then(Entry::expire_at).is_some();
     if had {
@@ -279,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_the_instant_or_the_deletion() {
+    fn the_log_records_the_absolute_time_or_the_deletion() {
         let mut server = Server::new();
         server.line("set k v");
         server.check_log("expireat k 99999999999", &["PEXPIREAT k 99999999999000"]);

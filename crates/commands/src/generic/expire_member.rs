@@ -1,14 +1,13 @@
-//! EXPIREMEMBER, PEXPIREMEMBER, EXPIREMEMBERAT and PEXPIREMEMBERAT of `KeyDB`: a member of a set or
-//! sorted set, or a field of a hash, expires by itself.
+//! The `KeyDB` commands EXPIREMEMBER, PEXPIREMEMBER, EXPIREMEMBERAT and PEXPIREMEMBERAT: expire a single set member,
+//! sorted set member or hash field.
 //!
-//! A field is as HEXPIRE leaves it. A member that has ended is taken out when somebody looks at the set,
-//! or within a tenth of a second, by the primary, whose log says SREM or ZREM; until then replicas show
-//! it. Another score leaves the expiry as it is, and so does another try to add it. The log carries the
-//! absolute millisecond, and an instant that has passed removes at once. A snapshot says it in `KeyDB`'s
-//! words, which stock passes over; DUMP does not say it.
+//! Hash fields behave as with HEXPIRE. The primary removes an expired member when the set is accessed, or within 100
+//! ms, and replicates an SREM or ZREM; until then, replicas still return it. Changing the score or adding the member
+//! again keeps the expiry. The commands are replicated with the absolute time in milliseconds, and a time in the past
+//! removes the member immediately. Snapshots store these expiries in the format of `KeyDB`, which Redis ignores; DUMP
+//! omits them.
 //!
-//! Source: `KeyDB` documentation, EXPIREMEMBER; that sorted sets are among them, its own tests of that
-//! (`tests/unit/expire.tcl`).
+//! Source: `KeyDB` documentation, EXPIREMEMBER; for sorted sets, its tests (`tests/unit/expire.tcl`).
 
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use crate::hash::expire::expire_field;
@@ -25,8 +24,9 @@ pub const EXPIREMEMBER: Command = Command {
         name: "expiremember",
         since: "0.1.0",
         group: Group::Generic,
-        summary: "Lets a member of a set or sorted set or a field of a hash expire in so many seconds, or milliseconds with the unit ms.",
-        complexity: "O(1), O(log N) in a sorted set; O(N) in a small collection, which becomes a table.",
+        summary: "Sets the time to live of a set member, sorted set member or hash field in seconds, or in \
+            milliseconds with the unit MS.",
+        complexity: "O(1), or O(log N) in a sorted set. O(N) to convert a small collection to a hash table.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[
@@ -36,7 +36,9 @@ pub const EXPIREMEMBER: Command = Command {
             Arg::one_of("unit", &[Arg::word("seconds", "S"), Arg::word("milliseconds", "MS")])
                 .optional(),
         ],
-        reply: &[ReplyShape::Integer("1 if it was set; 0 if there is no such key or member.")],
+        reply: &[ReplyShape::Integer(
+            "1 if the expiry was set; 0 if the key or member does not exist.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| expire_member(cx, args, EX),
@@ -47,7 +49,7 @@ pub const EXPIREMEMBER: Command = Command {
 pub const PEXPIREMEMBER: Command = Command {
     spec: CommandSpec {
         name: "pexpiremember",
-        summary: "Lets a member of a set or sorted set or a field of a hash expire in so many milliseconds.",
+        summary: "Sets the time to live of a set member, sorted set member or hash field in milliseconds.",
         args: &[Arg::key("key"), Arg::bytes("member"), Arg::integer("milliseconds")],
         ..EXPIREMEMBER.spec
     },
@@ -59,7 +61,7 @@ pub const PEXPIREMEMBER: Command = Command {
 pub const EXPIREMEMBERAT: Command = Command {
     spec: CommandSpec {
         name: "expirememberat",
-        summary: "Lets a member of a set or sorted set or a field of a hash expire at a Unix time in seconds.",
+        summary: "Sets a set member, sorted set member or hash field to expire at a Unix time in seconds.",
         args: &[Arg::key("key"), Arg::bytes("member"), Arg::unix_time("unix-time-seconds")],
         ..EXPIREMEMBER.spec
     },
@@ -71,7 +73,7 @@ pub const EXPIREMEMBERAT: Command = Command {
 pub const PEXPIREMEMBERAT: Command = Command {
     spec: CommandSpec {
         name: "pexpirememberat",
-        summary: "Lets a member of a set or sorted set or a field of a hash expire at a Unix time in milliseconds.",
+        summary: "Sets a set member, sorted set member or hash field to expire at a Unix time in milliseconds.",
         args: &[Arg::key("key"), Arg::bytes("member"), Arg::unix_time("unix-time-milliseconds")],
         ..EXPIREMEMBER.spec
     },
@@ -98,21 +100,21 @@ fn expire_member(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> Comma
     Ok(())
 }
 
-/// What is asked of sets and sorted sets alike.
-trait Members: Boxed {
-    /// The command that takes a member out.
+/// The operations that member expiry needs from sets and sorted sets.
+trait ExpiringMembers: Boxed {
+    /// The command that removes a member.
     const REMOVAL: &[u8];
-    /// The event of that.
+    /// The keyspace event for a removal.
     const REMOVED: Event;
-    /// Whether `member` is there.
+    /// Returns whether the set contains `member`.
     fn has(set: Self::Ref<'_>, member: &[u8]) -> bool;
-    /// Takes `member` out.
-    fn take_out(&mut self, member: &[u8]);
-    /// Lets `member` end at `at`.
-    fn end_at(&mut self, member: &[u8], at: Millis);
+    /// Removes `member`.
+    fn remove_member(&mut self, member: &[u8]);
+    /// Sets `member` to expire at `at`.
+    fn expire_member_at(&mut self, member: &[u8], at: Millis);
 }
 
-impl Members for Set {
+impl ExpiringMembers for Set {
     const REMOVAL: &[u8] = b"SREM";
     const REMOVED: Event = Event::SetRemove;
 
@@ -120,16 +122,16 @@ impl Members for Set {
         set.contains(member)
     }
 
-    fn take_out(&mut self, member: &[u8]) {
+    fn remove_member(&mut self, member: &[u8]) {
         self.remove(member);
     }
 
-    fn end_at(&mut self, member: &[u8], at: Millis) {
+    fn expire_member_at(&mut self, member: &[u8], at: Millis) {
         self.set_expire_at(member, Some(at));
     }
 }
 
-impl Members for SortedSet {
+impl ExpiringMembers for SortedSet {
     const REMOVAL: &[u8] = b"ZREM";
     const REMOVED: Event = Event::SortedSetRemove;
 
@@ -137,17 +139,17 @@ impl Members for SortedSet {
         set.score(member).is_some()
     }
 
-    fn take_out(&mut self, member: &[u8]) {
+    fn remove_member(&mut self, member: &[u8]) {
         self.remove(member);
     }
 
-    fn end_at(&mut self, member: &[u8], at: Millis) {
+    fn expire_member_at(&mut self, member: &[u8], at: Millis) {
         self.set_expire_at(member, Some(at));
     }
 }
 
-/// Lets a member of a set or sorted set end at `instant`. False if there is none.
-fn expire_in<C: Members>(
+/// Sets a member of a set or sorted set to expire at `instant`. Returns false if the member does not exist.
+fn expire_in<C: ExpiringMembers>(
     cx: &mut Context<'_>,
     key: &[u8],
     member: &[u8],
@@ -160,7 +162,7 @@ fn expire_in<C: Members>(
     let (db, at) = (cx.keys.db, millis(instant));
     if at <= cx.now && cx.keys.expires() {
         let edited = cx.keys.edit::<C, _>(key, |set| {
-            set.take_out(member);
+            set.remove_member(member);
             Ok(())
         })?;
         cx.changed(key, C::REMOVED, 1, edited.is_some_and(|edited| edited.removed));
@@ -168,12 +170,12 @@ fn expire_in<C: Members>(
         return Ok(true);
     }
     cx.keys.edit::<C, _>(key, |set| {
-        set.end_at(member, at);
+        set.expire_member_at(member, at);
         Ok(())
     })?;
     cx.effects.changed_silently();
-    let mut room = itoa::Buffer::new();
-    let words: [&[u8]; 4] = [b"PEXPIREMEMBERAT", key, member, room.format(at.0).as_bytes()];
+    let mut digits = itoa::Buffer::new();
+    let words: [&[u8]; 4] = [b"PEXPIREMEMBERAT", key, member, digits.format(at.0).as_bytes()];
     cx.effects.log_instead(db, &words);
     Ok(true)
 }

@@ -1,6 +1,6 @@
-//! KEYS pattern: all keys that match.
+//! KEYS pattern: returns all matching keys.
 //!
-//! It has the whole keyspace alone, so what it answers was there at one instant.
+//! It has exclusive access to the keyspace, so the reply reflects a single point in time.
 
 use base::glob;
 use engine::{Args, Command, CommandResult, Context};
@@ -12,12 +12,12 @@ pub const KEYS: Command = Command {
         name: "keys",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Answers all keys that match a glob pattern.",
+        summary: "Returns all keys that match a glob pattern.",
         complexity: "O(N) in the keys of the database.",
         flags: &[Flag::ReadOnly, Flag::WholeKeyspace],
         categories: &[Category::Dangerous],
         args: &[Arg::pattern("pattern")],
-        reply: &[ReplyShape::Array("The keys, in no order.")],
+        reply: &[ReplyShape::Array("The keys, in arbitrary order.")],
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -28,7 +28,7 @@ pub const KEYS: Command = Command {
 fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let pattern = args.bytes()?;
     let (db, now, reply) = (cx.keys.db, cx.now, &mut cx.reply);
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut found = 0;
     cx.keys.release();
     cx.node.keyspace.each_shard(|_, shard| {
@@ -40,7 +40,7 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             }
         }
     });
-    reply.finish_array(place, found);
+    reply.finish_array(header, found);
     Ok(())
 }
 

@@ -10,11 +10,11 @@ pub const TYPE: Command = Command {
         name: "type",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Answers the type of the value at a key.",
+        summary: "Returns the type of the value at a key.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Status("The type's name, `none` if there is no such key.")],
+        reply: &[ReplyShape::Status("The name of the type, or `none` if the key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: kind,

@@ -1,14 +1,14 @@
-//! MIGRATE: keys go to another server, and are deleted here once it has taken them.
+//! MIGRATE: transfers keys to another server and deletes them locally once the target has accepted them.
 //!
-//! It runs twice: first it packs the keys and lets its connection wait while they are sent, then it
-//! deletes what was taken (`engine/src/migration.rs`). What it has deleted is logged as one DEL.
+//! The handler runs twice. The first run serializes the keys and blocks the connection while they are sent. The second
+//! deletes the accepted keys (`engine/src/migration.rs`), which is replicated as a single DEL.
 //!
-//! Source: Redis documentation, "MIGRATE"; texts and order of errors observed with stock 7.0.15.
+//! Source: Redis documentation, "MIGRATE"; error messages and their order observed with Redis 7.0.15.
 
 use base::Millis;
 use engine::effects::Event;
 use engine::image;
-use engine::migration::{Delivery, Parcel, Target};
+use engine::migration::{Delivery, SerializedKey, Target};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use rdb::{Encoder, payload};
 use spec::{
@@ -16,11 +16,12 @@ use spec::{
     ReplyShape, Secrets,
 };
 
-/// The timeout if none, or a negative one, is asked for.
+/// The timeout used if the given one is zero or negative.
 const TIMEOUT_DEFAULT: Millis = Millis(1000);
 
-/// Where the list of keys begins.
-const OPENER: KeyWord = KeyWord { token: "KEYS", from: 6, options: &[("AUTH", 1), ("AUTH2", 2)] };
+/// The keyword that starts the list of keys.
+const KEYS_KEYWORD: KeyWord =
+    KeyWord { token: "KEYS", from: 6, options: &[("AUTH", 1), ("AUTH2", 2)] };
 
 /// MIGRATE.
 pub const MIGRATE: Command = Command {
@@ -29,16 +30,16 @@ pub const MIGRATE: Command = Command {
         since: "2.6.0",
         group: Group::Generic,
         summary: "Moves keys to another server.",
-        complexity: "As DUMP, DEL and, at the other server, RESTORE; O(N) in the bytes sent.",
+        complexity: "The cost of DUMP and DEL on this server and RESTORE on the target, plus O(N) in the bytes sent.",
         flags: &[Flag::Write, Flag::MovableKeys, Flag::SendsKeys],
         categories: &[Category::Dangerous],
         keys: &[
             KeySpec {
-                begin: BeginSearch::IndexUnless(3, OPENER),
+                begin: BeginSearch::IndexUnless(3, KEYS_KEYWORD),
                 ..KeySpec::one(3, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete])
             },
             KeySpec::new(
-                BeginSearch::Opened(OPENER),
+                BeginSearch::Opened(KEYS_KEYWORD),
                 FindKeys::Range { last: -1, step: 1, limit: 0 },
                 &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete, KeyFlag::Incomplete],
             ),
@@ -66,14 +67,11 @@ pub const MIGRATE: Command = Command {
             Arg::key("key").token("KEYS").optional().multiple(),
         ],
         secrets: &Secrets::Behind {
-            options: OPENER.options,
-            from: OPENER.from,
-            end: Some(OPENER.token),
+            options: KEYS_KEYWORD.options,
+            from: KEYS_KEYWORD.from,
+            end: Some(KEYS_KEYWORD.token),
         },
-        reply: &[
-            ReplyShape::Status("OK"),
-            ReplyShape::Status("NOKEY, if none of the keys is there"),
-        ],
+        reply: &[ReplyShape::Status("OK"), ReplyShape::Status("NOKEY, if none of the keys exists")],
         tips: &["nondeterministic_output"],
         history: &[
             ("3.0.0", "Added the `COPY` and `REPLACE` options."),
@@ -93,28 +91,28 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let (target, keys) = parse(args)?;
     let mut encoder = Encoder::new(cx.node.settings.rdbcompression.get());
-    let mut parcels = Vec::with_capacity(keys.len());
+    let mut serialized_keys = Vec::with_capacity(keys.len());
     for key in keys {
         let now = cx.now;
-        if let Some(entry) = cx.keys.find_whole(key) {
-            // Zero would be for ever.
+        if let Some(entry) = cx.keys.find_entire_value(key) {
+            // A TTL of 0 would mean no expiry.
             let ttl_ms = entry.expire_at().map_or(0, |at| at.since(now).0.max(1));
             let payload = payload::dump(&mut encoder, image::saved(entry));
-            parcels.push(Parcel { key: key.into(), ttl_ms, payload });
+            serialized_keys.push(SerializedKey { key: key.into(), ttl_ms, payload });
         }
     }
-    if parcels.is_empty() {
+    if serialized_keys.is_empty() {
         cx.reply.simple("NOKEY");
         return Ok(());
     }
     if !cx.may_block() {
         return Err(CommandError::text("ERR MIGRATE is not possible inside of a transaction"));
     }
-    cx.hand_off(args.request(), target, parcels);
+    cx.hand_off(args.request(), target, serialized_keys);
     Ok(())
 }
 
-/// The target and the keys, in stock's order of complaints.
+/// Parses the target and the keys, reporting errors in the same order as Redis.
 fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandError> {
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let (host, port) = (text(args.bytes()?), text(args.bytes()?));
@@ -132,7 +130,7 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandErro
         } else if is("AUTH2") {
             let user = args.bytes()?.to_vec();
             login = Some((Some(user), args.bytes()?.to_vec()));
-        } else if is(OPENER.token) {
+        } else if is(KEYS_KEYWORD.token) {
             if !key.is_empty() {
                 return Err(CommandError::text(
                     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty \
@@ -152,7 +150,7 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandErro
     Ok((Target { host, port, db, login, timeout, copy, replace }, keys))
 }
 
-/// Deletes what the target has taken, unless it is a copy that it got, and answers.
+/// Deletes the keys that the target accepted, unless COPY was given, and writes the reply.
 fn conclude(cx: &mut Context<'_>, args: &mut Args<'_>, delivery: Delivery) -> CommandResult {
     let (target, _) = parse(args)?;
     let mut words: Vec<&[u8]> = vec![b"DEL"];
@@ -179,7 +177,7 @@ mod tests {
     use engine::mailbox::{Answer, Message};
 
     #[test]
-    fn complaints() {
+    fn errors() {
         let mut server = Server::new();
         let integer = "-ERR value is not an integer or out of range\r\n";
         let syntax = "-ERR syntax error\r\n";
@@ -214,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn without_anybody_to_send_them_keys_stay() {
+    fn keys_stay_without_a_migration_service() {
         let mut server = Server::new();
         server.line("set k v");
         server.check("migrate h 1 k 0 1000", "");

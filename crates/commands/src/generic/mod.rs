@@ -1,4 +1,4 @@
-//! Keys of any type: whether they are there, how long, and under which name.
+//! Commands for keys of any type, such as existence checks, expiry and renaming.
 
 mod copy;
 mod del;

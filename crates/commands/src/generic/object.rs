@@ -1,4 +1,4 @@
-//! OBJECT ENCODING, FREQ, IDLETIME, REFCOUNT: how a value is kept and when it was used.
+//! OBJECT ENCODING, FREQ, IDLETIME and REFCOUNT: how a value is stored and when it was accessed.
 
 use conf::{MaxmemoryPolicy, Settings};
 use engine::image;
@@ -13,7 +13,7 @@ pub const OBJECT: Command = Command {
         name: "object",
         since: "2.2.3",
         group: Group::Generic,
-        summary: "Holds commands that look into values.",
+        summary: "Groups the subcommands that inspect values.",
         complexity: "Depends on subcommand.",
         reply: &[],
         ..CommandSpec::EMPTY
@@ -28,11 +28,11 @@ const ENCODING: Command = Command {
         name: "encoding",
         since: "2.2.3",
         group: Group::Generic,
-        summary: "Answers how the value at a key is kept.",
+        summary: "Returns the storage encoding of the value at a key.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Bulk("The encoding."), ReplyShape::Null("There is no such key.")],
+        reply: &[ReplyShape::Bulk("The encoding."), ReplyShape::Null("The key does not exist.")],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -45,8 +45,8 @@ const FREQ: Command = Command {
     spec: CommandSpec {
         name: "freq",
         since: "4.0.0",
-        summary: "Answers how often a key is used, on a logarithmic scale.",
-        reply: &[ReplyShape::Integer("The counter."), ReplyShape::Null("There is no such key.")],
+        summary: "Returns a key's access frequency on a logarithmic scale.",
+        reply: &[ReplyShape::Integer("The counter."), ReplyShape::Null("The key does not exist.")],
         ..ENCODING.spec
     },
     run: freq,
@@ -57,8 +57,11 @@ const FREQ: Command = Command {
 const IDLETIME: Command = Command {
     spec: CommandSpec {
         name: "idletime",
-        summary: "Answers for how many seconds a key has not been used.",
-        reply: &[ReplyShape::Integer("Seconds."), ReplyShape::Null("There is no such key.")],
+        summary: "Returns the number of seconds since a key was last accessed.",
+        reply: &[
+            ReplyShape::Integer("The idle time in seconds."),
+            ReplyShape::Null("The key does not exist."),
+        ],
         ..ENCODING.spec
     },
     run: idletime,
@@ -69,8 +72,11 @@ const IDLETIME: Command = Command {
 const REFCOUNT: Command = Command {
     spec: CommandSpec {
         name: "refcount",
-        summary: "Answers how many keys share the value.",
-        reply: &[ReplyShape::Integer("The number."), ReplyShape::Null("There is no such key.")],
+        summary: "Returns the number of references to the value at a key.",
+        reply: &[
+            ReplyShape::Integer("The reference count."),
+            ReplyShape::Null("The key does not exist."),
+        ],
         ..ENCODING.spec
     },
     run: refcount,
@@ -83,7 +89,7 @@ const HELP: Command = Command {
         name: "help",
         since: "6.2.0",
         group: Group::Generic,
-        summary: "Answers what the subcommands are.",
+        summary: "Describes the subcommands.",
         flags: &[Flag::Loading, Flag::Stale],
         reply: &[ReplyShape::Array("Lines of text.")],
         ..CommandSpec::EMPTY
@@ -110,9 +116,9 @@ const HELP_LINES: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Integers below this are one object to stock, shared by everybody.
+/// Redis shares a single object for each integer below this value.
 const SHARED_INTEGERS: i64 = 10_000;
-/// The reference count stock gives to what is shared.
+/// The reference count that Redis reports for shared objects.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
 fn encoding(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -128,8 +134,8 @@ fn is_lfu(cx: &Context<'_>) -> bool {
     cx.node.settings.maxmemory_policy.get().as_str().ends_with("lfu")
 }
 
-/// Answers a number about the entry at the key, null without one.
-fn answer(
+/// Replies with a number computed from the key's access clock, or null if the key does not exist.
+fn write_reply(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
     number: impl Fn(&Context<'_>, u32) -> Result<i64, CommandError>,
@@ -144,7 +150,7 @@ fn answer(
 }
 
 fn freq(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    answer(cx, args, |cx, access| {
+    write_reply(cx, args, |cx, access| {
         if is_lfu(cx) {
             return Ok(i64::from(cx.node.access_clock().frequency(access)));
         }
@@ -157,7 +163,7 @@ fn freq(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn idletime(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    answer(cx, args, |cx, access| {
+    write_reply(cx, args, |cx, access| {
         if is_lfu(cx) {
             return Err(CommandError::text(
                 "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that \
@@ -169,8 +175,8 @@ fn idletime(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     })
 }
 
-/// How many keys stock would let share the value: small integers, unless each must have an access clock
-/// of its own for eviction.
+/// Returns the reference count that Redis would report. Small integers are shared, unless the eviction policy needs an
+/// access clock per key.
 pub(crate) fn references(entry: &Entry, settings: &Settings) -> i64 {
     use MaxmemoryPolicy::{AllkeysLfu, AllkeysLru, VolatileLfu, VolatileLru};
     let policy = settings.maxmemory_policy.get();
@@ -257,9 +263,9 @@ mod tests {
         assert!(help.starts_with("*15\r\n+OBJECT <subcommand> "), "{help}");
     }
 
-    /// As the documentation of OBJECT has it of stock's shared integers.
+    /// Follows the description of shared integers in the Redis documentation of OBJECT.
     #[test]
-    fn small_integers_are_nobodys_own_unless_a_policy_needs_their_clocks() {
+    fn small_integers_are_shared_unless_eviction_needs_access_clocks() {
         use conf::MaxmemoryPolicy::{AllkeysLfu, AllkeysLru, AllkeysRandom, VolatileLru};
         let mut server = Server::new();
         server.check("set i 1", "+OK\r\n");

@@ -1,8 +1,8 @@
-//! RANDOMKEY: some key, all being about equally likely.
+//! RANDOMKEY: returns a key with approximately uniform probability.
 //!
-//! A shard is drawn by its number of keys, then a key in it. The counts are read one shard at a time
-//! and may be old when the draw is made; a draw that finds its shard empty is made again. So is one that
-//! finds a key which has expired; a primary takes that key out.
+//! It samples a shard, weighted by its key count, and then a key in that shard. The counts are read one shard at a time
+//! and may be stale, so sampling is retried if the shard is empty. It is also retried if the key has expired; a primary
+//! removes that key.
 
 use base::random::Random;
 use engine::expiry;
@@ -10,9 +10,9 @@ use engine::{Args, Command, CommandResult, Context};
 use keyspace::{Entry, SHARD_COUNT, Shard};
 use spec::{CommandSpec, Flag, Group, ReplyShape};
 
-/// Draws before the first key that has not expired is taken.
-const DRAWS_MAX: usize = 100;
-/// Buckets looked at before a shard is let go.
+/// The number of samples to try before falling back to the first unexpired key.
+const SAMPLES_MAX: usize = 100;
+/// The number of buckets examined before the shard lock is released.
 const BUCKETS_PER_LOCK: usize = 64;
 
 /// RANDOMKEY.
@@ -21,10 +21,10 @@ pub const RANDOMKEY: Command = Command {
         name: "randomkey",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Answers some key of the database.",
-        complexity: "O(1): the shards are counted, not the keys.",
+        summary: "Returns a randomly chosen key of the selected database.",
+        complexity: "O(1): reads a counter per shard.",
         flags: &[Flag::ReadOnly, Flag::EntersShards],
-        reply: &[ReplyShape::Bulk("The key."), ReplyShape::Null("There is none.")],
+        reply: &[ReplyShape::Bulk("The key."), ReplyShape::Null("The database is empty.")],
         tips: &["request_policy:all_shards", "nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -34,28 +34,28 @@ pub const RANDOMKEY: Command = Command {
 
 fn randomkey(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.keys.release();
-    match drawn(cx).or_else(|| first_live(cx)) {
+    match sample_key(cx).or_else(|| first_live(cx)) {
         Some(key) => cx.reply.bulk(key),
         None => cx.reply.null(),
     }
     Ok(())
 }
 
-/// A key, or that it has expired.
+/// Returns the entry's key, as `Err` if it has expired.
 fn key_of(cx: &Context<'_>, entry: &Entry) -> Result<Box<[u8]>, Box<[u8]>> {
     let is_live = entry.expire_at().is_none_or(|at| at > cx.now);
     if is_live { Ok(entry.key().into()) } else { Err(entry.key().into()) }
 }
 
-/// Takes expired keys out, if that is for this node to do.
-fn take_out(cx: &mut Context<'_>, shard: &mut Shard, expired: &[Box<[u8]>]) {
+/// Removes expired keys, if this node is responsible for expiry.
+fn remove_expired(cx: &mut Context<'_>, shard: &mut Shard, expired: &[Box<[u8]>]) {
     if cx.node.expires() {
         let at_once = !cx.session.executing;
-        expiry::take_out(cx.node, cx.effects, shard, cx.keys.db, expired, at_once);
+        expiry::remove_expired(cx.node, cx.effects, shard, cx.keys.db, expired, at_once);
     }
 }
 
-fn drawn(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
+fn sample_key(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     let (keyspace, db) = (&cx.node.keyspace, cx.keys.db);
     let mut ends = Vec::with_capacity(usize::from(SHARD_COUNT));
     let mut total = 0;
@@ -67,20 +67,20 @@ fn drawn(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
         return None;
     }
     let mut random = Random::from_system();
-    for _ in 0..DRAWS_MAX {
+    for _ in 0..SAMPLES_MAX {
         let target = random.below(total);
         let index = u16::try_from(ends.partition_point(|&end| end <= target)).ok()?;
         let mut shard = keyspace.lock(index);
         match shard.random(db, &mut random).map(|entry| key_of(cx, entry)) {
             Some(Ok(key)) => return Some(key),
-            Some(Err(expired)) => take_out(cx, &mut shard, &[expired]),
+            Some(Err(expired)) => remove_expired(cx, &mut shard, &[expired]),
             None => {}
         }
     }
     None
 }
 
-/// The first key that has not expired: where nearly all have, draws find none.
+/// Returns the first unexpired key. Sampling finds none if nearly all keys have expired.
 fn first_live(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
     let db = cx.keys.db;
     for index in 0..SHARD_COUNT {
@@ -97,7 +97,7 @@ fn first_live(cx: &mut Context<'_>) -> Option<Box<[u8]>> {
                     break;
                 }
             }
-            take_out(cx, &mut shard, &expired);
+            remove_expired(cx, &mut shard, &expired);
             if live.is_some() {
                 return live;
             }
@@ -115,7 +115,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn every_key_is_drawn_about_as_often() {
+    fn keys_are_sampled_uniformly() {
         let mut server = Server::new();
         server.check("randomkey", "$-1\r\n");
         server.check("mset {t}1 x {t}2 x {t}3 x {t}4 x {t}5 x {t}6 x lonely x", "+OK\r\n");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_keys_are_taken_out() {
+    fn expired_keys_are_removed() {
         let mut server = Server::new();
         for number in 0..300 {
             server.line(&format!("set gone{number} v"));

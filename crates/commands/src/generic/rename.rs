@@ -10,7 +10,7 @@ pub const RENAME: Command = Command {
         name: "rename",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Renames a key; what was at the new name goes.",
+        summary: "Renames a key, replacing any key with the new name.",
         flags: &[Flag::Write],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete]),
@@ -28,13 +28,15 @@ pub const RENAME: Command = Command {
 pub const RENAMENX: Command = Command {
     spec: CommandSpec {
         name: "renamenx",
-        summary: "Renames a key if there is none of the new name.",
+        summary: "Renames a key unless the new name already exists.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete]),
             KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Insert]),
         ],
-        reply: &[ReplyShape::Integer("1 if it was renamed, 0 if the new name was taken.")],
+        reply: &[ReplyShape::Integer(
+            "1 if the key was renamed, 0 if the new name already exists.",
+        )],
         history: &[(
             "3.2.0",
             "The command no longer returns an error when source and destination names are the same.",

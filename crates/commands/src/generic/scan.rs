@@ -1,12 +1,12 @@
-//! SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: the keys, a few at a time.
+//! SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: iterates over the keys incrementally.
 //!
-//! A cursor is `place in the shard * 1024 + shard`; shards are gone through in ascending order, each
-//! with its table's own cursor, which survives growth and shrinking. A key never changes its shard, so
-//! the table's guarantee is the whole's: what is there from the first call to the last is answered.
+//! A cursor is `position in the shard * 1024 + shard`. Shards are scanned in ascending order, each with its table's own
+//! cursor, which stays valid when the table grows or shrinks. A key never moves between shards, so the table's
+//! guarantee holds for the entire scan: a key that exists from the first call to the last is returned.
 //!
-//! SCAN declares no keys and so holds no shard when it runs; it takes them one at a time, a few
-//! buckets to a lock. That is right because a holder of a shard never waits for another, and because
-//! a page of keys promises nothing about one instant. Empty shards cost a look and nothing more.
+//! SCAN declares no keys, so it starts without shard locks. It locks one shard at a time, for a few buckets. This is
+//! safe because the holder of a shard lock never waits for another, and because a page of keys need not be a
+//! point-in-time view. An empty shard costs only one check.
 
 use crate::elements::Scan;
 use engine::expiry;
@@ -17,7 +17,7 @@ use resp::reply::Writer;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 use values::Kind;
 
-/// Buckets looked at before a shard is let go.
+/// The number of buckets examined before the shard lock is released.
 const BUCKETS_PER_LOCK: u64 = 64;
 
 /// SCAN.
@@ -26,8 +26,8 @@ pub const SCAN: Command = Command {
         name: "scan",
         since: "2.8.0",
         group: Group::Generic,
-        summary: "Goes through the keys of the database, some at each call.",
-        complexity: "O(1) for each call, O(N) in the keys for all of them.",
+        summary: "Iterates over the keys of the database, a batch per call.",
+        complexity: "O(1) per call, O(N) in the keys for a full iteration.",
         flags: &[Flag::ReadOnly, Flag::EntersShards],
         args: &[
             Arg::integer("cursor"),
@@ -35,7 +35,9 @@ pub const SCAN: Command = Command {
             Arg::integer("count").token("COUNT").optional(),
             Arg::bytes("type").token("TYPE").optional(),
         ],
-        reply: &[ReplyShape::Array("The next cursor, 0 at the end, and an array of keys.")],
+        reply: &[ReplyShape::Array(
+            "The next cursor (0 when the iteration is complete) and an array of keys.",
+        )],
         tips: &["nondeterministic_output", "request_policy:special"],
         history: &[("6.0.0", "Added the `TYPE` subcommand.")],
         ..CommandSpec::EMPTY
@@ -44,18 +46,18 @@ pub const SCAN: Command = Command {
     subcommands: &[],
 };
 
-/// Which keys are answered, and about how many are looked at.
+/// The options that select which keys are returned and about how many are examined.
 #[derive(Debug)]
 struct Options<'a> {
     scan: Scan<'a>,
-    kind: Option<Wanted>,
+    kind: Option<ScanTypeFilter>,
 }
 
 /// The type that a key must have.
 #[derive(Debug)]
-enum Wanted {
+enum ScanTypeFilter {
     Kind(Kind),
-    /// A module's, of that name.
+    /// A module type with this name.
     Module(String),
 }
 
@@ -69,33 +71,33 @@ impl<'a> Options<'a> {
             }
             Ok(taken)
         })?;
-        Ok(Options { scan, kind: kind.map(wanted).transpose()? })
+        Ok(Options { scan, kind: kind.map(parse_type_filter).transpose()? })
     }
 
     fn wants(&self, entry: &Entry) -> bool {
         let is_of_kind = match &self.kind {
             None => true,
-            Some(Wanted::Kind(kind)) => *kind == kind_of(entry),
-            Some(Wanted::Module(name)) => type_name(entry) == name.as_str(),
+            Some(ScanTypeFilter::Kind(kind)) => *kind == kind_of(entry),
+            Some(ScanTypeFilter::Module(name)) => type_name(entry) == name.as_str(),
         };
         is_of_kind && self.scan.wants(entry.key())
     }
 }
 
-/// The type of that name, in any case; a module's, whose name is not known, as it is.
-fn wanted(name: &[u8]) -> Result<Wanted, CommandError> {
+/// Parses a type name. Built-in names are case-insensitive; module type names are used as given.
+fn parse_type_filter(name: &[u8]) -> Result<ScanTypeFilter, CommandError> {
     let kind = [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash, Kind::Stream]
         .into_iter()
         .find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name));
     let text = String::from_utf8_lossy(name);
     match kind {
-        Some(kind) => Ok(Wanted::Kind(kind)),
-        None if values::OpaqueType::is_name(name) => Ok(Wanted::Module(text.into_owned())),
+        Some(kind) => Ok(ScanTypeFilter::Kind(kind)),
+        None if values::OpaqueType::is_name(name) => Ok(ScanTypeFilter::Module(text.into_owned())),
         None => Err(CommandError::Text(format!("ERR unknown type name '{text}'"))),
     }
 }
 
-/// A cursor's number. As stock's, it may have a sign and may be empty, which is zero.
+/// Parses a cursor. As in Redis, it may have a sign, and an empty cursor means 0.
 pub(crate) fn cursor_of(word: &[u8]) -> Result<u64, CommandError> {
     let invalid = || CommandError::text("ERR invalid cursor");
     let (negative, digits) = match word {
@@ -111,18 +113,18 @@ pub(crate) fn cursor_of(word: &[u8]) -> Result<u64, CommandError> {
     Ok(if negative { number.wrapping_neg() } else { number })
 }
 
-/// Where a scan stands.
+/// A decoded cursor.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ScanPosition {
     shard: u16,
     inner: u64,
 }
 
-impl Place {
-    fn of(cursor: u64) -> Place {
+impl ScanPosition {
+    fn of(cursor: u64) -> ScanPosition {
         let shards = u64::from(SHARD_COUNT);
         let shard = u16::try_from(cursor % shards).unwrap_or(0);
-        Place { shard, inner: cursor / shards }
+        ScanPosition { shard, inner: cursor / shards }
     }
 
     fn cursor(self) -> u64 {
@@ -134,69 +136,69 @@ impl Place {
     }
 
     fn next_shard(&mut self) {
-        *self = Place { shard: self.shard + 1, inner: 0 };
+        *self = ScanPosition { shard: self.shard + 1, inner: 0 };
     }
 }
 
 fn scan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let mut place = Place::of(cursor_of(args.bytes()?)?);
+    let mut position = ScanPosition::of(cursor_of(args.bytes()?)?);
     let options = Options::parse(args)?;
     let mut found = Vec::new();
-    let answered = gather(cx, &options, &mut place, &mut found);
+    let written = gather(cx, &options, &mut position, &mut found);
     cx.reply.array(2);
-    cx.reply.bulk(itoa::Buffer::new().format(place.cursor()));
-    cx.reply.array(answered);
+    cx.reply.bulk(itoa::Buffer::new().format(position.cursor()));
+    cx.reply.array(written);
     cx.reply.raw(&found);
     Ok(())
 }
 
-/// Moves `place` on, writing keys to `found`. How many were written.
+/// Advances `position`, writing keys to `found`. Returns the number of keys written.
 fn gather(
     cx: &mut Context<'_>,
     options: &Options<'_>,
-    place: &mut Place,
+    position: &mut ScanPosition,
     found: &mut Vec<u8>,
 ) -> usize {
     let (db, now) = (cx.keys.db, cx.now);
     let mut writer = Writer::new(found, cx.reply.protocol());
-    let (mut answered, mut looked, mut buckets) = (0, 0, 0);
+    let (mut written, mut examined, mut buckets) = (0, 0, 0);
     let (count, buckets_max) = (options.scan.count, options.scan.steps_max());
     let (expires, at_once) = (cx.node.expires(), !cx.session.executing);
-    let mut lapsed: Vec<Box<[u8]>> = Vec::new();
+    let mut expired: Vec<Box<[u8]>> = Vec::new();
     cx.keys.release();
-    while !place.is_end() {
-        let mut shard = cx.node.keyspace.lock(place.shard);
+    while !position.is_end() {
+        let mut shard = cx.node.keyspace.lock(position.shard);
         if shard.db(db).is_none_or(Db::is_empty) {
-            place.next_shard();
+            position.next_shard();
             continue;
         }
-        if looked >= count || buckets >= buckets_max {
+        if examined >= count || buckets >= buckets_max {
             break;
         }
         let pause = buckets + BUCKETS_PER_LOCK;
-        while buckets < pause && looked < count && buckets < buckets_max {
+        while buckets < pause && examined < count && buckets < buckets_max {
             buckets += 1;
-            place.inner = shard.scan(db, place.inner, |entry| {
-                looked += 1;
+            position.inner = shard.scan(db, position.inner, |entry| {
+                examined += 1;
                 if !options.wants(entry) {
                     return;
                 }
                 if entry.expire_at().is_none_or(|at| at > now) {
                     writer.bulk(entry.key());
-                    answered += 1;
+                    written += 1;
                 } else if expires {
-                    lapsed.push(entry.key().into());
+                    expired.push(entry.key().into());
                 }
             });
-            expiry::take_out(cx.node, cx.effects, &mut shard, db, &lapsed, at_once);
-            lapsed.clear();
-            if place.inner == 0 {
-                place.next_shard();
+            expiry::remove_expired(cx.node, cx.effects, &mut shard, db, &expired, at_once);
+            expired.clear();
+            if position.inner == 0 {
+                position.next_shard();
                 break;
             }
         }
     }
-    answered
+    written
 }
 
 #[cfg(test)]

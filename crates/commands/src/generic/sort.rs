@@ -1,15 +1,15 @@
-//! SORT and `SORT_RO`: the elements of a list, set or sorted set in an order, or what stands at keys
-//! whose names are made of them.
+//! SORT and `SORT_RO`: sort the elements of a list, set or sorted set, or return values from keys whose names are
+//! derived from the elements.
 //!
-//! Keys of BY and GET are known only when the elements are, so with these words (and STORE) the command
-//! has the whole keyspace; without them it locks its own key like any other (`KeySpec::unknown`).
+//! The keys that BY and GET access depend on the elements, so with these options (and STORE) the command has exclusive
+//! access to the keyspace. Otherwise it locks only its own key, like any other command (`KeySpec::unknown`).
 //!
-//! Where weights compare equal, elements do, byte by byte: so that replicas store the same list.
+//! Ties are broken by comparing the elements bytewise, so that replicas store the same list.
 
 use crate::hash::field_expiry::remove_expired;
 use engine::effects::Event;
-use engine::growth::Growth;
 use engine::keys::{Text, kind_of};
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Slot;
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -18,7 +18,7 @@ use values::list::End;
 use values::string::parse_double;
 use values::{Hash, Kind, List, Set, SortedSet};
 
-/// Words behind which there may be keys that nobody can name beforehand.
+/// The options that can access keys that cannot be determined in advance.
 const PATTERNS: KeySpec =
     KeySpec::unknown(&["BY", "GET"], false, &[KeyFlag::ReadOnly, KeyFlag::Access]);
 
@@ -28,8 +28,8 @@ pub const SORT: Command = Command {
         name: "sort",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Answers or stores the elements of a list, set or sorted set in order.",
-        complexity: "O(N+M*log(M)) for N elements of which M are answered; O(N) without sorting.",
+        summary: "Sorts the elements of a list, set or sorted set, and returns or stores them.",
+        complexity: "O(N+M*log(M)) for N elements of which M are returned; O(N) without sorting.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys, Flag::WholeKeyspace],
         categories: &[Category::Set, Category::SortedSet, Category::List, Category::Dangerous],
         ungrouped: true,
@@ -48,8 +48,8 @@ pub const SORT: Command = Command {
             Arg::key("destination").token("STORE").optional(),
         ],
         reply: &[
-            ReplyShape::Array("The elements, or what GET asks for."),
-            ReplyShape::Integer("With STORE: how many were stored."),
+            ReplyShape::Array("The elements, or the values selected by GET."),
+            ReplyShape::Integer("With STORE: the number of elements stored."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -62,7 +62,7 @@ pub const SORT_RO: Command = Command {
     spec: CommandSpec {
         name: "sort_ro",
         since: "7.0.0",
-        summary: "Answers the elements of a list, set or sorted set in order.",
+        summary: "Sorts the elements of a list, set or sorted set and returns them.",
         flags: &[Flag::ReadOnly, Flag::MovableKeys, Flag::WholeKeyspace],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access]), PATTERNS],
         args: &[
@@ -73,7 +73,7 @@ pub const SORT_RO: Command = Command {
             ORDER,
             Arg::word("sorting", "ALPHA").optional(),
         ],
-        reply: &[ReplyShape::Array("The elements, or what GET asks for.")],
+        reply: &[ReplyShape::Array("The elements, or the values selected by GET.")],
         ..SORT.spec
     },
     run: |cx, args| sort(cx, args, false),
@@ -86,11 +86,11 @@ const LIMIT: Arg = Arg::block("offset_count", &[Arg::integer("offset"), Arg::int
 const ORDER: Arg =
     Arg::one_of("order", &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")]).optional();
 
-/// What SORT is told.
+/// The parsed options of SORT.
 #[derive(Debug)]
 struct Options<'a> {
     by: Option<&'a [u8]>,
-    /// A BY without `*`: the elements stay as they come.
+    /// Set by a BY pattern without `*`: the elements keep their original order.
     unsorted: bool,
     offset: i64,
     count: i64,
@@ -151,7 +151,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Which of `len` elements LIMIT asks for.
+    /// Returns the range of `len` elements that LIMIT selects.
     fn range(&self, len: usize) -> std::ops::Range<usize> {
         let start = usize::try_from(self.offset).unwrap_or(0).min(len);
         let count = usize::try_from(self.count).unwrap_or(len);
@@ -159,7 +159,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Elements of the value at the key, and whether they are already those that LIMIT asks for.
+/// Returns the elements of the value at `key`. Forces sorting in `options` if a set needs a deterministic order.
 fn elements(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -178,9 +178,9 @@ fn elements(
         Kind::Set => {
             let Some(set) = cx.keys.peek_at::<Set>(key)? else { return Ok(found) };
             found.extend(set.iter().map(structures::listpack::Item::to_vec));
-            // The order of a set is nobody's: what is stored, or goes on in a script, must have one.
-            let goes_on = options.store.is_some() || cx.session.script_us.is_some();
-            if options.unsorted && goes_on {
+            // Sets are unordered, but a result that is stored or used by a script must be deterministic.
+            let needs_order = options.store.is_some() || cx.session.script_us.is_some();
+            if options.unsorted && needs_order {
                 (options.unsorted, options.alpha, options.by) = (false, true, None);
             }
             return Ok(found);
@@ -197,10 +197,10 @@ fn elements(
     Ok(found)
 }
 
-/// What `pattern` stands for with `element` in the place of its `*`: the string at that key, or with
-/// `->` a field of the hash there; `#` is the element itself.
-/// A field that has ended is taken out, so that the log tells it before a STORE that goes by it.
-fn looked_up(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
+/// Replaces the `*` in `pattern` with `element` and returns the string at that key or, with `->`, a field of the hash
+/// at that key. `#` returns the element itself. An expired field is removed, so that its deletion is replicated before
+/// a STORE that depends on it.
+fn lookup_pattern(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
     if pattern == b"#" {
         return Some(element.to_vec());
     }
@@ -227,10 +227,10 @@ fn looked_up(cx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec
     }
 }
 
-/// What an element is compared by.
+/// The sort key of an element.
 #[derive(Debug, PartialEq, PartialOrd)]
 enum Weight {
-    /// Its weight is missing, or it has none but itself.
+    /// The weight is missing, or the element itself is the sort key.
     None,
     Number(f64),
     Text(Vec<u8>),
@@ -242,7 +242,7 @@ impl Weight {
     }
 }
 
-/// The number that `text` spells, blanks before it left out.
+/// Parses `text` as a number, ignoring leading whitespace.
 fn number(text: &[u8]) -> Result<f64, CommandError> {
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     let start = text.iter().position(|byte| !is_blank(byte)).unwrap_or(text.len());
@@ -260,7 +260,7 @@ fn weights(
     elements: Vec<Vec<u8>>,
 ) -> Result<Vec<(Weight, Vec<u8>)>, CommandError> {
     let weigh = |element: Vec<u8>| {
-        let found = options.by.map(|by| looked_up(cx, by, &element));
+        let found = options.by.map(|by| lookup_pattern(cx, by, &element));
         let weight = match (found, options.alpha) {
             (None | Some(None), true) => Weight::None,
             (None, false) => Weight::Number(number(&element)?),
@@ -284,7 +284,7 @@ fn sorted(
         let order = a.0.cmp(&b.0).then_with(|| a.1.cmp(&b.1));
         if options.descending { order.reverse() } else { order }
     };
-    // What lies beyond the end that LIMIT asks for need not be in order.
+    // Elements past the end of the LIMIT range do not need to be sorted.
     if range.end > 0 && range.end < weighed.len() {
         weighed.select_nth_unstable_by(range.end - 1, compare);
         weighed.truncate(range.end);
@@ -293,20 +293,22 @@ fn sorted(
     Ok(weighed.drain(..).skip(range.start).take(range.len()).map(|(_, it)| it).collect())
 }
 
-/// Whether all keys that `pattern` may stand for are in the slot of `key`: what decides on it stands before its `*`.
+/// Returns whether every key that `pattern` can expand to is in the slot of `key`. The part that determines the slot
+/// must precede the `*`.
 fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
     let fixed = pattern.split(|&byte| byte == b'*').next().unwrap_or_default();
-    let behind = fixed.splitn(2, |&byte| byte == b'{').nth(1).unwrap_or_default();
-    let is_tagged = behind.iter().position(|&byte| byte == b'}').is_some_and(|len| len > 0);
+    let after_brace = fixed.splitn(2, |&byte| byte == b'{').nth(1).unwrap_or_default();
+    let is_tagged = after_brace.iter().position(|&byte| byte == b'}').is_some_and(|len| len > 0);
     (is_tagged || fixed == pattern) && Slot::of(fixed) == Slot::of(key)
 }
 
 fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResult {
     let login = &cx.session.info.login;
-    let may_read = login.may_read_all_keys(cx.command.wanted(args.request(), cx.node, cx.keys.db));
+    let may_read =
+        login.may_read_all_keys(cx.command.acl_request(args.request(), cx.node, cx.keys.db));
     let (node, session) = (cx.node, &*cx.session);
     let key = args.key()?;
-    // Why keys may not be read that only the elements tell.
+    // Returns the reason, if any, why the keys derived from a pattern cannot be read.
     let denied = |pattern: &[u8]| {
         let leaves_slot = pattern != b"#" && !stays_in_slot(pattern, key);
         if leaves_slot {
@@ -327,14 +329,14 @@ fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResul
         sorted(cx, &options, found)?
     };
     let Some(to) = options.store else {
-        return answer(cx, &options, &chosen);
+        return write_reply(cx, &options, &chosen);
     };
     store(cx, to, &options, &chosen);
     Ok(())
 }
 
-fn answer(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Vec<u8>]) -> CommandResult {
-    let mut growth = Growth::from(cx.reply.position());
+fn write_reply(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Vec<u8>]) -> CommandResult {
+    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(chosen.len() * options.get.len().max(1));
     for element in chosen {
         if options.get.is_empty() {
@@ -342,7 +344,7 @@ fn answer(cx: &mut Context<'_>, options: &Options<'_>, chosen: &[Vec<u8>]) -> Co
         }
         for pattern in &options.get {
             growth.check(cx.node, &cx.session.info, cx.reply.position())?;
-            match looked_up(cx, pattern, element) {
+            match lookup_pattern(cx, pattern, element) {
                 Some(text) => cx.reply.bulk(&text),
                 None => cx.reply.null(),
             }
@@ -364,7 +366,7 @@ fn store(cx: &mut Context<'_>, to: &[u8], options: &Options<'_>, chosen: &[Vec<u
             push(element);
         }
         for pattern in &options.get {
-            push(&looked_up(cx, pattern, element).unwrap_or_default());
+            push(&lookup_pattern(cx, pattern, element).unwrap_or_default());
         }
     }
     if len > 0 {

@@ -1,13 +1,13 @@
-//! TTL, PTTL, EXPIRETIME and PEXPIRETIME: how long a key lives, or until when.
+//! TTL, PTTL, EXPIRETIME and PEXPIRETIME: return a key's time to live or expiration time.
 
 use base::Millis;
 use engine::{Args, Command, CommandResult, Context};
 use keyspace::Entry;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
-/// The answer for a key that is not there.
+/// The reply for a missing key.
 const ABSENT: i64 = -2;
-/// The answer for a key that does not expire.
+/// The reply for a key without an expiry.
 const FOREVER: i64 = -1;
 
 /// TTL.
@@ -16,16 +16,18 @@ pub const TTL: Command = Command {
         name: "ttl",
         since: "1.0.0",
         group: Group::Generic,
-        summary: "Answers how many seconds a key will live.",
+        summary: "Returns a key's remaining time to live in seconds.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("The time; -1 if it does not expire, -2 if it is not there.")],
+        reply: &[ReplyShape::Integer(
+            "The time, -1 if the key has no expiry, or -2 if it does not exist.",
+        )],
         tips: &["nondeterministic_output"],
         history: &[("2.8.0", "Added the -2 reply.")],
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| answer(cx, args, |at, now| seconds(at.since(now))),
+    run: |cx, args| write_reply(cx, args, |at, now| seconds(at.since(now))),
     subcommands: &[],
 };
 
@@ -34,10 +36,10 @@ pub const PTTL: Command = Command {
     spec: CommandSpec {
         name: "pttl",
         since: "2.6.0",
-        summary: "Answers how many milliseconds a key will live.",
+        summary: "Returns a key's remaining time to live in milliseconds.",
         ..TTL.spec
     },
-    run: |cx, args| answer(cx, args, Millis::since),
+    run: |cx, args| write_reply(cx, args, Millis::since),
     subcommands: &[],
 };
 
@@ -46,12 +48,12 @@ pub const EXPIRETIME: Command = Command {
     spec: CommandSpec {
         name: "expiretime",
         since: "7.0.0",
-        summary: "Answers the Unix time, in seconds, at which a key expires.",
+        summary: "Returns the Unix time, in seconds, at which a key expires.",
         tips: &[],
         history: &[],
         ..TTL.spec
     },
-    run: |cx, args| answer(cx, args, |at, _| seconds(at)),
+    run: |cx, args| write_reply(cx, args, |at, _| seconds(at)),
     subcommands: &[],
 };
 
@@ -59,19 +61,19 @@ pub const EXPIRETIME: Command = Command {
 pub const PEXPIRETIME: Command = Command {
     spec: CommandSpec {
         name: "pexpiretime",
-        summary: "Answers the Unix time, in milliseconds, at which a key expires.",
+        summary: "Returns the Unix time, in milliseconds, at which a key expires.",
         ..EXPIRETIME.spec
     },
-    run: |cx, args| answer(cx, args, |at, _| at),
+    run: |cx, args| write_reply(cx, args, |at, _| at),
     subcommands: &[],
 };
 
-/// Seconds, rounded to the nearest as stock does.
+/// Converts to seconds, rounding to the nearest as Redis does.
 fn seconds(time: Millis) -> Millis {
     Millis(time.0.saturating_add(500) / 1000)
 }
 
-fn answer(
+fn write_reply(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
     shown: impl Fn(Millis, Millis) -> Millis,

@@ -1,8 +1,8 @@
-//! GEOADD key [NX | XX] [CH] longitude latitude member [...]: puts places into a sorted set.
+//! GEOADD key [NX | XX] [CH] longitude latitude member [...]: adds positions to a sorted set.
 //!
-//! It is a ZADD of geohashes, runs as such and is logged as such.
+//! It is executed and replicated as a ZADD of geohashes.
 
-use super::words::position;
+use super::coordinates::position;
 use engine::args::OwnedRequest;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -13,8 +13,8 @@ pub const GEOADD: Command = Command {
         name: "geoadd",
         since: "3.2.0",
         group: Group::Geo,
-        summary: "Adds members with their places; creates the key if it is absent.",
-        complexity: "O(log(N)) for each member, N being the members that are there.",
+        summary: "Adds members with their coordinates. Creates the key if it does not exist.",
+        complexity: "O(log(N)) per member added, where N is the size of the sorted set.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[
@@ -27,7 +27,7 @@ pub const GEOADD: Command = Command {
             )
             .multiple(),
         ],
-        reply: &[ReplyShape::Integer("How many members were added; with CH, added or moved.")],
+        reply: &[ReplyShape::Integer("The number of members added; with CH, added or moved.")],
         history: &[("6.2.0", "Added the `CH`, `NX` and `XX` options.")],
         ..CommandSpec::EMPTY
     },

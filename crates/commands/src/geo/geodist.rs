@@ -1,6 +1,6 @@
-//! GEODIST key member1 member2 [unit]: how far two members are from each other.
+//! GEODIST key member1 member2 [unit]: returns the distance between two members.
 
-use super::words::{UNIT, answer_distance, unit};
+use super::coordinates::{UNIT, unit, write_distance};
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::SortedSet;
@@ -12,14 +12,14 @@ pub const GEODIST: Command = Command {
         name: "geodist",
         since: "3.2.0",
         group: Group::Geo,
-        summary: "Answers the distance between two members.",
+        summary: "Computes the distance between two members.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("member1"), Arg::bytes("member2"), UNIT.optional()],
         reply: &[
-            ReplyShape::Bulk("The distance in the unit, or in metres."),
-            ReplyShape::Null("One of the members, or the key, is not there."),
+            ReplyShape::Bulk("The distance in the given unit, by default meters."),
+            ReplyShape::Null("The key or one of the members does not exist."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -30,15 +30,15 @@ pub const GEODIST: Command = Command {
 fn geodist(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, one, other) = (args.key()?, args.bytes()?, args.bytes()?);
     let word = args.next();
-    // A unit too much is found before one that is none.
+    // An extra argument is reported before an invalid unit.
     args.end()?;
     let metres = word.map_or(Ok(1.0), unit)?;
-    let places =
+    let scores =
         cx.keys.read::<SortedSet>(key)?.and_then(|set| set.score(one).zip(set.score(other)));
-    match places {
+    match scores {
         Some((one, other)) => {
             let distance = Position::of_score(one).distance(Position::of_score(other));
-            answer_distance(cx, distance / metres);
+            write_distance(cx, distance / metres);
         }
         None => cx.reply.null(),
     }
@@ -49,7 +49,7 @@ fn geodist(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// Distances are stock's.
+    /// The expected distances come from Redis.
     #[test]
     fn distances_in_every_unit() {
         let mut server = Server::new();

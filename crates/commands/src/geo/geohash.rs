@@ -11,12 +11,12 @@ pub const GEOHASH: Command = Command {
         name: "geohash",
         since: "3.2.0",
         group: Group::Geo,
-        summary: "Answers members' places as geohashes of eleven characters.",
+        summary: "Returns the positions of members as 11-character geohashes.",
         complexity: "O(1) for each member.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("member").optional().multiple()],
-        reply: &[ReplyShape::Array("A geohash for each member, null for one that is not there.")],
+        reply: &[ReplyShape::Array("One geohash per member, or null for a missing member.")],
         ..CommandSpec::EMPTY
     },
     run: geohash,
@@ -40,7 +40,7 @@ fn geohash(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// The first is Wikipedia's example, but for the character that 52 bits cannot say.
+    /// The first case is Wikipedia's example, except for the last character, which 52 bits cannot represent.
     #[test]
     fn texts() {
         let mut server = Server::new();

@@ -1,6 +1,6 @@
-//! GEOPOS key [member ...]: the places of members.
+//! GEOPOS key [member ...]: returns the coordinates of members.
 
-use super::words::answer_position;
+use super::coordinates::write_position;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::SortedSet;
@@ -12,12 +12,12 @@ pub const GEOPOS: Command = Command {
         name: "geopos",
         since: "3.2.0",
         group: Group::Geo,
-        summary: "Answers the longitudes and latitudes of members.",
+        summary: "Returns the coordinates of members as longitude and latitude.",
         complexity: "O(1) for each member.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("member").optional().multiple()],
-        reply: &[ReplyShape::Array("A pair for each member, null for one that is not there.")],
+        reply: &[ReplyShape::Array("One pair per member, or null for a missing member.")],
         ..CommandSpec::EMPTY
     },
     run: geopos,
@@ -27,15 +27,15 @@ pub const GEOPOS: Command = Command {
 fn geopos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let set = cx.keys.read::<SortedSet>(key)?;
-    let mut places = Vec::with_capacity(args.left());
+    let mut positions = Vec::with_capacity(args.left());
     while let Some(member) = args.next() {
         let score = set.as_ref().and_then(|set| set.score(member));
-        places.push(score.map(Position::of_score));
+        positions.push(score.map(Position::of_score));
     }
-    cx.reply.array(places.len());
-    for place in places {
-        match place {
-            Some(place) => answer_position(cx, place),
+    cx.reply.array(positions.len());
+    for point in positions {
+        match point {
+            Some(point) => write_position(cx, point),
             None => cx.reply.null_array(),
         }
     }
@@ -46,9 +46,9 @@ fn geopos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// Coordinates are stock's.
+    /// The expected coordinates come from Redis.
     #[test]
-    fn places_in_both_protocols() {
+    fn positions_in_both_protocols() {
         let mut server = Server::new();
         server.check("geoadd k 0 0 d 180 85.05112878 b", ":2\r\n");
         let zero = "0.00000268220901489";

@@ -1,8 +1,8 @@
 //! GEORADIUS and GEORADIUSBYMEMBER with their read-only variants: searches of circles, superseded by
 //! GEOSEARCH and GEOSEARCHSTORE.
 
-use super::search::{COUNT, Form, ORDER, WITHCOORD, WITHDIST, WITHHASH, run};
-use super::words::UNIT;
+use super::coordinates::UNIT;
+use super::search::{COUNT, ORDER, SearchCommand, WITHCOORD, WITHDIST, WITHHASH, run};
 use engine::Command;
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -12,10 +12,10 @@ pub const GEORADIUS: Command = Command {
         name: "georadius",
         since: "3.2.0",
         group: Group::Geo,
-        summary: "Finds members within a distance of a place.",
-        complexity: "O(N+log(M)) in the members in the box around the circle and all members.",
+        summary: "Finds members within a distance of a point.",
+        complexity: "O(N+log(M)) for N members in the circle's bounding box and M members in total.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
-        keys: &[SOURCE, behind("STORE", 6), behind("STOREDIST", 6)],
+        keys: &[SOURCE, key_after("STORE", 6), key_after("STOREDIST", 6)],
         args: &[
             Arg::key("key"),
             Arg::double("longitude"),
@@ -31,8 +31,8 @@ pub const GEORADIUS: Command = Command {
             Arg::key("key").token("STOREDIST").optional(),
         ],
         reply: &[
-            ReplyShape::Array("The members, each with what was asked for beside it."),
-            ReplyShape::Integer("How many were stored."),
+            ReplyShape::Array("The members, each with the requested details."),
+            ReplyShape::Integer("The number of members stored."),
         ],
         history: &[
             ("6.2.0", "Added the `ANY` option for `COUNT`."),
@@ -44,7 +44,7 @@ pub const GEORADIUS: Command = Command {
         )),
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| run(cx, args, Form::Radius { by_member: false, stores: true }),
+    run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: false, stores: true }),
     subcommands: &[],
 };
 
@@ -53,7 +53,7 @@ pub const GEORADIUS_RO: Command = Command {
     spec: CommandSpec {
         name: "georadius_ro",
         since: "3.2.10",
-        summary: "Finds members within a distance of a place, storing nothing.",
+        summary: "Finds members within a distance of a point, without storing the result.",
         flags: &[Flag::ReadOnly],
         keys: &[SOURCE],
         args: without_stores(GEORADIUS.spec.args),
@@ -62,7 +62,7 @@ pub const GEORADIUS_RO: Command = Command {
         deprecated: Some(("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")),
         ..GEORADIUS.spec
     },
-    run: |cx, args| run(cx, args, Form::Radius { by_member: false, stores: false }),
+    run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: false, stores: false }),
     subcommands: &[],
 };
 
@@ -71,7 +71,7 @@ pub const GEORADIUSBYMEMBER: Command = Command {
     spec: CommandSpec {
         name: "georadiusbymember",
         summary: "Finds members within a distance of a member.",
-        keys: &[SOURCE, behind("STORE", 5), behind("STOREDIST", 5)],
+        keys: &[SOURCE, key_after("STORE", 5), key_after("STOREDIST", 5)],
         args: &[
             Arg::key("key"),
             Arg::bytes("member"),
@@ -92,7 +92,7 @@ pub const GEORADIUSBYMEMBER: Command = Command {
         )),
         ..GEORADIUS.spec
     },
-    run: |cx, args| run(cx, args, Form::Radius { by_member: true, stores: true }),
+    run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: true, stores: true }),
     subcommands: &[],
 };
 
@@ -100,27 +100,26 @@ pub const GEORADIUSBYMEMBER: Command = Command {
 pub const GEORADIUSBYMEMBER_RO: Command = Command {
     spec: CommandSpec {
         name: "georadiusbymember_ro",
-        summary: "Finds members within a distance of a member, storing nothing.",
+        summary: "Finds members within a distance of a member, without storing the result.",
         args: without_stores(GEORADIUSBYMEMBER.spec.args),
         history: &[],
         deprecated: Some(("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")),
         ..GEORADIUS_RO.spec
     },
-    run: |cx, args| run(cx, args, Form::Radius { by_member: true, stores: false }),
+    run: |cx, args| run(cx, args, SearchCommand::Radius { by_member: true, stores: false }),
     subcommands: &[],
 };
 
 const SOURCE: KeySpec = KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access]);
-const FOUND: &[ReplyShape] =
-    &[ReplyShape::Array("The members, each with what was asked for beside it.")];
+const FOUND: &[ReplyShape] = &[ReplyShape::Array("The members, each with the requested details.")];
 
-/// The arguments of a variant that stores nothing: all but the last two.
+/// Returns the arguments of a read-only variant: all but the last two.
 const fn without_stores(args: &'static [Arg]) -> &'static [Arg] {
     args.split_at(args.len() - 2).0
 }
 
-/// The key behind a word, which is searched from word `from` on.
-const fn behind(word: &'static str, from: i64) -> KeySpec {
+/// Specifies the key that follows a keyword, which is searched for starting at argument `from`.
+const fn key_after(word: &'static str, from: i64) -> KeySpec {
     KeySpec::new(
         BeginSearch::Keyword(word, from),
         FindKeys::Range { last: 0, step: 1, limit: 0 },

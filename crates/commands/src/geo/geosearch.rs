@@ -1,7 +1,7 @@
-//! GEOSEARCH and GEOSEARCHSTORE: searches of circles and boxes around a place or a member.
+//! GEOSEARCH and GEOSEARCHSTORE: search a circle or box around a point or a member.
 
-use super::search::{COUNT, Form, ORDER, WITHCOORD, WITHDIST, WITHHASH, run};
-use super::words::UNIT;
+use super::coordinates::UNIT;
+use super::search::{COUNT, ORDER, SearchCommand, WITHCOORD, WITHDIST, WITHHASH, run};
 use engine::Command;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -12,15 +12,15 @@ pub const GEOSEARCH: Command = Command {
         since: "6.2.0",
         group: Group::Geo,
         summary: "Finds members within a circle or a box.",
-        complexity: "O(N+log(M)) in the members in the box around the shape and all members.",
+        complexity: "O(N+log(M)) for N members in the shape's bounding box and M members in total.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), FROM, BY, ORDER, COUNT, WITHCOORD, WITHDIST, WITHHASH],
-        reply: &[ReplyShape::Array("The members, each with what was asked for beside it.")],
+        reply: &[ReplyShape::Array("The members, each with the requested details.")],
         history: &[("7.0.0", "Added support for uppercase unit names.")],
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| run(cx, args, Form::Search { stores: false }),
+    run: |cx, args| run(cx, args, SearchCommand::Search { stores: false }),
     subcommands: &[],
 };
 
@@ -43,10 +43,10 @@ pub const GEOSEARCHSTORE: Command = Command {
             COUNT,
             Arg::word("storedist", "STOREDIST").optional(),
         ],
-        reply: &[ReplyShape::Integer("How many were stored.")],
+        reply: &[ReplyShape::Integer("The number of members stored.")],
         ..GEOSEARCH.spec
     },
-    run: |cx, args| run(cx, args, Form::Search { stores: true }),
+    run: |cx, args| run(cx, args, SearchCommand::Search { stores: true }),
     subcommands: &[],
 };
 

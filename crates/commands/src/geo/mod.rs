@@ -1,5 +1,6 @@
-//! Places: sorted sets whose scores are geohashes.
+//! Geospatial commands, which operate on sorted sets whose scores are geohashes.
 
+mod coordinates;
 mod geoadd;
 mod geodist;
 mod geohash;
@@ -8,7 +9,6 @@ mod georadius;
 mod geosearch;
 mod search;
 mod store;
-mod words;
 
 use engine::Command;
 

@@ -1,30 +1,30 @@
-//! What all searches share: their options, finding, ordering, answering and storing.
+//! Code shared by all geo searches: option parsing, searching, sorting, replying and storing.
 
+use super::coordinates::{circle, position, rectangle, write_distance, write_position};
 use super::store;
-use super::words::{answer_distance, answer_position, circle, position, rectangle};
 use engine::effects::Event;
 use engine::{Args, CommandError, CommandResult, Context};
 use spec::Arg;
 use values::geo::{Position, Search, Shape};
 use values::{SortedSet, SortedSetRef};
 
-/// ASC and DESC, in the documentation.
+/// The specification of ASC and DESC.
 pub(super) const ORDER: Arg =
     Arg::one_of("order", &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")]).optional();
-/// COUNT, in the documentation.
+/// The specification of COUNT.
 pub(super) const COUNT: Arg = Arg::block(
     "count",
     &[Arg::integer("count").token("COUNT"), Arg::word("any", "ANY").optional()],
 )
 .optional();
-/// What is answered beside members, in the documentation.
+/// The specifications of the options that add details to each member in the reply.
 pub(super) const WITHCOORD: Arg = Arg::word("withcoord", "WITHCOORD").optional();
 pub(super) const WITHDIST: Arg = Arg::word("withdist", "WITHDIST").optional();
 pub(super) const WITHHASH: Arg = Arg::word("withhash", "WITHHASH").optional();
 
-/// Which command searches.
+/// The search command being run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum SearchCommand {
     /// GEORADIUS or GEORADIUSBYMEMBER; their read-only variants do not store.
     Radius { by_member: bool, stores: bool },
     /// GEOSEARCH or GEOSEARCHSTORE.
@@ -37,7 +37,7 @@ enum Order {
     Farthest,
 }
 
-/// The result goes here.
+/// The destination for the result.
 #[derive(Clone, Copy, Debug)]
 struct Store<'a> {
     key: &'a [u8],
@@ -45,17 +45,17 @@ struct Store<'a> {
     distances: bool,
 }
 
-/// The centre: nothing if it is a member and there is no key.
+/// The center of a search. `None` if it is a member and the key does not exist.
 type Center = Option<Position>;
 
-/// A request, read.
+/// A parsed search request.
 #[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 struct Query<'a> {
     center: Option<Center>,
     shape: Option<(Shape, f64)>,
-    /// Longitude and latitude are the centre rather than a member.
-    at_place: bool,
+    /// Whether the center is given as longitude and latitude rather than as a member.
+    at_coordinates: bool,
     with_distance: bool,
     with_hash: bool,
     with_position: bool,
@@ -66,20 +66,20 @@ struct Query<'a> {
     stored: [bool; 2],
 }
 
-/// A member that was found.
+/// A member that matches the search.
 #[derive(Debug)]
-struct Found {
+struct GeoMatch {
     member: Vec<u8>,
     score: f64,
-    place: Position,
-    /// In the unit of the search.
+    point: Position,
+    /// The distance from the center, in the unit of the search.
     distance: f64,
 }
 
 /// Runs a search.
-pub(super) fn run(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
+pub(super) fn run(cx: &mut Context<'_>, args: &mut Args<'_>, form: SearchCommand) -> CommandResult {
     let destination =
-        if form == (Form::Search { stores: true }) { Some(args.key()?) } else { None };
+        if form == (SearchCommand::Search { stores: true }) { Some(args.key()?) } else { None };
     let source = args.key()?;
     let set = cx.keys.read::<SortedSet>(source)?;
     let store = destination.map(|key| Store { key, distances: false });
@@ -88,13 +88,13 @@ pub(super) fn run(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> Comm
     query.check(args, form)?;
     let found = set.map(|set| query.find(set)).unwrap_or_default();
     match query.store {
-        Some(store) => keep(cx, form, store, &found),
-        None => query.answer(cx, &found),
+        Some(store) => store_matches(cx, form, store, &found),
+        None => query.write_reply(cx, &found),
     }
     Ok(())
 }
 
-fn place_of(set: SortedSetRef<'_>, member: &[u8]) -> Result<Position, CommandError> {
+fn position_of(set: SortedSetRef<'_>, member: &[u8]) -> Result<Position, CommandError> {
     set.score(member)
         .map(Position::of_score)
         .ok_or_else(|| CommandError::text("ERR could not decode requested zset member"))
@@ -104,30 +104,30 @@ impl<'a> Query<'a> {
     fn parse(
         &mut self,
         args: &mut Args<'a>,
-        form: Form,
+        form: SearchCommand,
         set: Option<SortedSetRef<'_>>,
     ) -> CommandResult {
         match form {
-            Form::Radius { by_member: false, .. } => {
+            SearchCommand::Radius { by_member: false, .. } => {
                 self.center = Some(Some(position(args)?));
                 self.shape = Some(circle(args)?);
             }
-            Form::Radius { by_member: true, .. } => {
+            SearchCommand::Radius { by_member: true, .. } => {
                 let member = args.bytes()?;
-                self.center = Some(set.map(|set| place_of(set, member)).transpose()?);
+                self.center = Some(set.map(|set| position_of(set, member)).transpose()?);
                 if set.is_some() {
                     self.shape = Some(circle(args)?);
                 } else {
                     let (_radius, _unit) = (args.bytes()?, args.bytes()?);
                 }
             }
-            Form::Search { .. } => {}
+            SearchCommand::Search { .. } => {}
         }
         while args.left() > 0 {
             let taken = self.take_result_option(args)?
                 || match form {
-                    Form::Radius { stores, .. } => stores && self.take_store(args)?,
-                    Form::Search { stores } => self.take_area(args, set, stores)?,
+                    SearchCommand::Radius { stores, .. } => stores && self.take_store(args)?,
+                    SearchCommand::Search { stores } => self.take_area(args, set, stores)?,
                 };
             if !taken {
                 return Err(CommandError::Syntax);
@@ -136,7 +136,7 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// Takes an option that every search has.
+    /// Consumes an option common to all searches.
     fn take_result_option(&mut self, args: &mut Args<'a>) -> Result<bool, CommandError> {
         if args.take_token("WITHDIST") {
             self.with_distance = true;
@@ -160,8 +160,8 @@ impl<'a> Query<'a> {
         Ok(true)
     }
 
-    /// Takes where to store, of the older commands. Of both the last counts; the same twice is refused,
-    /// since only the first key of each is declared.
+    /// Consumes STORE or STOREDIST of the GEORADIUS commands. If both are given, the last one wins. Repeating one is an
+    /// error, because only the first key of each is declared.
     fn take_store(&mut self, args: &mut Args<'a>) -> Result<bool, CommandError> {
         let distances = if args.take_token("STORE") {
             false
@@ -177,21 +177,21 @@ impl<'a> Query<'a> {
         Ok(true)
     }
 
-    /// Takes what the newer commands say of centre, shape and storing.
+    /// Consumes a center, shape or STOREDIST option of the GEOSEARCH commands.
     fn take_area(
         &mut self,
         args: &mut Args<'a>,
         set: Option<SortedSetRef<'_>>,
         stores: bool,
     ) -> Result<bool, CommandError> {
-        let by_member = self.center.is_some() && !self.at_place;
+        let by_member = self.center.is_some() && !self.at_coordinates;
         let is_box = matches!(self.shape, Some((Shape::Box { .. }, _)));
-        if args.left() > 1 && !self.at_place && args.take_token("FROMMEMBER") {
+        if args.left() > 1 && !self.at_coordinates && args.take_token("FROMMEMBER") {
             let member = args.bytes()?;
-            self.center = Some(set.map(|set| place_of(set, member)).transpose()?);
+            self.center = Some(set.map(|set| position_of(set, member)).transpose()?);
         } else if args.left() > 2 && !by_member && args.take_token("FROMLONLAT") {
             self.center = Some(Some(position(args)?));
-            self.at_place = true;
+            self.at_coordinates = true;
         } else if args.left() > 2 && !is_box && args.take_token("BYRADIUS") {
             self.shape = Some(circle(args)?);
         } else if args.left() > 3 && (is_box || self.shape.is_none()) && args.take_token("BYBOX") {
@@ -204,20 +204,20 @@ impl<'a> Query<'a> {
         Ok(true)
     }
 
-    /// Refuses what does not go together.
-    fn check(&self, args: &Args<'_>, form: Form) -> CommandResult {
+    /// Rejects conflicting or missing options.
+    fn check(&self, args: &Args<'_>, form: SearchCommand) -> CommandResult {
         let refused = |text: String| Err(CommandError::text(text));
         if self.store.is_some() && (self.with_distance || self.with_hash || self.with_position) {
-            let who = match form {
-                Form::Radius { .. } => "STORE option in GEORADIUS",
-                Form::Search { .. } => "GEOSEARCHSTORE",
+            let subject = match form {
+                SearchCommand::Radius { .. } => "STORE option in GEORADIUS",
+                SearchCommand::Search { .. } => "GEOSEARCHSTORE",
             };
             return refused(format!(
-                "ERR {who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+                "ERR {subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             ));
         }
         let name = String::from_utf8_lossy(args.request().word(0));
-        let is_search = matches!(form, Form::Search { .. });
+        let is_search = matches!(form, SearchCommand::Search { .. });
         if is_search && self.center.is_none() {
             return refused(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
@@ -234,8 +234,8 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// What lies within, in the order in which it is answered.
-    fn find(&self, set: SortedSetRef<'_>) -> Vec<Found> {
+    /// Returns the members within the shape, in reply order.
+    fn find(&self, set: SortedSetRef<'_>) -> Vec<GeoMatch> {
         let (Some(Some(center)), Some((shape, unit))) = (self.center, self.shape) else {
             return Vec::new();
         };
@@ -244,10 +244,10 @@ impl<'a> Query<'a> {
         let mut found = Vec::new();
         for range in search.ranges() {
             store::each_in(set, range, |member, score| {
-                let place = Position::of_score(score);
-                if let Some(metres) = search.reach(place) {
+                let point = Position::of_score(score);
+                if let Some(metres) = search.reach(point) {
                     let distance = metres / unit;
-                    found.push(Found { member: member.to_vec(), score, place, distance });
+                    found.push(GeoMatch { member: member.to_vec(), score, point, distance });
                 }
                 found.len() < limit
             });
@@ -255,7 +255,7 @@ impl<'a> Query<'a> {
                 break;
             }
         }
-        // The first few of no order mean nothing, so they are the nearest unless any will do.
+        // COUNT without an order returns the nearest members, unless ANY is given.
         let nearest = (self.count.is_some() && !self.any).then_some(Order::Nearest);
         match self.order.or(nearest) {
             Some(Order::Nearest) => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
@@ -266,44 +266,44 @@ impl<'a> Query<'a> {
         found
     }
 
-    fn answer(&self, cx: &mut Context<'_>, found: &[Found]) {
-        let beside = [self.with_distance, self.with_hash, self.with_position];
-        let beside = beside.into_iter().filter(|wanted| *wanted).count();
+    fn write_reply(&self, cx: &mut Context<'_>, found: &[GeoMatch]) {
+        let details = [self.with_distance, self.with_hash, self.with_position];
+        let details = details.into_iter().filter(|requested| *requested).count();
         cx.reply.array(found.len());
         for one in found {
-            if beside > 0 {
-                cx.reply.array(beside + 1);
+            if details > 0 {
+                cx.reply.array(details + 1);
             }
             cx.reply.bulk(&one.member);
             if self.with_distance {
-                answer_distance(cx, one.distance);
+                write_distance(cx, one.distance);
             }
             if self.with_hash {
                 cx.reply.integer(hash_of(one.score));
             }
             if self.with_position {
-                answer_position(cx, one.place);
+                write_position(cx, one.point);
             }
         }
     }
 }
 
-#[allow(clippy::cast_possible_truncation, reason = "scores of places fit; casts saturate")]
+#[allow(clippy::cast_possible_truncation, reason = "geohash scores fit; casts saturate")]
 fn hash_of(score: f64) -> i64 {
     score as i64
 }
 
-/// Stores what was found, or deletes the destination if that is nothing.
-fn keep(cx: &mut Context<'_>, form: Form, store: Store<'_>, found: &[Found]) {
+/// Stores the matches, or deletes the destination if there are none.
+fn store_matches(cx: &mut Context<'_>, form: SearchCommand, store: Store<'_>, found: &[GeoMatch]) {
     let db = cx.keys.db;
     if found.is_empty() {
         cx.delete(store.key);
     } else {
-        let score = |one: &Found| if store.distances { one.distance } else { one.score };
+        let score = |one: &GeoMatch| if store.distances { one.distance } else { one.score };
         store::put(cx, store.key, found.iter().map(|one| (&one.member[..], score(one))));
         let event = match form {
-            Form::Radius { .. } => Event::GeoRadiusStore,
-            Form::Search { .. } => Event::GeoSearchStore,
+            SearchCommand::Radius { .. } => Event::GeoRadiusStore,
+            SearchCommand::Search { .. } => Event::GeoSearchStore,
         };
         cx.effects.changed(db, store.key, event);
         // Every member counts as a change.

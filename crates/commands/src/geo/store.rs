@@ -1,11 +1,11 @@
-//! What searches want of sorted sets.
+//! The sorted set operations that geo searches use.
 
 use engine::Context;
 use std::ops::Range;
 use values::{SortedSet, SortedSetRef};
 
-/// Goes through the members with these scores, in their order, until `visit` answers false.
-#[allow(clippy::cast_precision_loss, reason = "the scores that are kept were rounded likewise")]
+/// Visits the members with scores in the range, in order, until `visit` returns false.
+#[allow(clippy::cast_precision_loss, reason = "stored scores were rounded the same way")]
 pub(super) fn each_in(
     set: SortedSetRef<'_>,
     scores: Range<u64>,
@@ -21,7 +21,7 @@ pub(super) fn each_in(
     }
 }
 
-/// Puts a sorted set of these members at `key`, whatever was there.
+/// Stores a sorted set of these members at `key`, replacing any existing value.
 pub(super) fn put<'a>(
     cx: &mut Context<'_>,
     key: &[u8],

@@ -1,7 +1,7 @@
-//! When fields end: HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT, HPERSIST.
+//! Field expiry commands: HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT and HPERSIST, from Redis 7.4.
 //!
-//! As with keys, the log carries the absolute millisecond, and an instant that has passed removes the
-//! field at once. Commands of Redis 7.4.
+//! As with keys, they are replicated with the absolute time in milliseconds, and a time in the past removes the field
+//! immediately.
 
 use super::field_expiry::{
     FEW, fields_among, log_fields, log_removal, named_fields, remove_expired,
@@ -18,15 +18,15 @@ pub(super) const FIELDS: Arg =
     Arg::block("fields", &[Arg::integer("numfields"), Arg::bytes("field").multiple()])
         .token("FIELDS");
 
-/// There is no such field.
+/// The field does not exist.
 const NO_FIELD: i64 = -2;
-/// It has no expiry.
+/// The field has no expiry.
 const NO_EXPIRY: i64 = -1;
-/// The condition does not hold.
+/// The condition is not met.
 const UNMET: i64 = 0;
-/// It was done.
+/// The expiry was set or removed.
 const DONE: i64 = 1;
-/// The instant had passed, and the field was removed.
+/// The time is in the past, so the field was removed.
 const REMOVED: i64 = 2;
 
 /// HEXPIRE.
@@ -35,13 +35,13 @@ pub const HEXPIRE: Command = Command {
         name: "hexpire",
         since: "7.4.0",
         group: Group::Hash,
-        summary: "Lets fields expire in so many seconds.",
+        summary: "Sets the time to live of hash fields in seconds.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("seconds"), CONDITION, FIELDS],
         reply: &[ReplyShape::Array(
-            "For each field: -2 without it, 0 if the condition does not hold, 1 if it was set, 2 if \
+            "For each field: -2 if it does not exist, 0 if the condition is not met, 1 if the expiry was set, 2 if \
              the field was removed.",
         )],
         ..CommandSpec::EMPTY
@@ -54,7 +54,7 @@ pub const HEXPIRE: Command = Command {
 pub const HPEXPIRE: Command = Command {
     spec: CommandSpec {
         name: "hpexpire",
-        summary: "Lets fields expire in so many milliseconds.",
+        summary: "Sets the time to live of hash fields in milliseconds.",
         args: &[Arg::key("key"), Arg::integer("milliseconds"), CONDITION, FIELDS],
         ..HEXPIRE.spec
     },
@@ -66,7 +66,7 @@ pub const HPEXPIRE: Command = Command {
 pub const HEXPIREAT: Command = Command {
     spec: CommandSpec {
         name: "hexpireat",
-        summary: "Lets fields expire at a Unix time in seconds.",
+        summary: "Sets hash fields to expire at a Unix time in seconds.",
         args: &[Arg::key("key"), Arg::unix_time("unix-time-seconds"), CONDITION, FIELDS],
         ..HEXPIRE.spec
     },
@@ -78,7 +78,7 @@ pub const HEXPIREAT: Command = Command {
 pub const HPEXPIREAT: Command = Command {
     spec: CommandSpec {
         name: "hpexpireat",
-        summary: "Lets fields expire at a Unix time in milliseconds.",
+        summary: "Sets hash fields to expire at a Unix time in milliseconds.",
         args: &[Arg::key("key"), Arg::unix_time("unix-time-milliseconds"), CONDITION, FIELDS],
         ..HEXPIRE.spec
     },
@@ -94,7 +94,7 @@ pub const HPERSIST: Command = Command {
         flags: &[Flag::Write, Flag::Fast],
         args: &[Arg::key("key"), FIELDS],
         reply: &[ReplyShape::Array(
-            "For each field: -2 without it, -1 if it has no expiry, 1 if that was removed.",
+            "For each field: -2 if it does not exist, -1 if it has no expiry, 1 if the expiry was removed.",
         )],
         ..HEXPIRE.spec
     },
@@ -102,24 +102,24 @@ pub const HPERSIST: Command = Command {
     subcommands: &[],
 };
 
-/// The last millisecond at which a field may end, as in Redis 7.4.
+/// The latest expiration time of a field in milliseconds, as in Redis 7.4.
 const LAST: i64 = (1 << 46) - 1;
 
-/// `instant` if a field may end then. What the primary or a file says holds in any case.
+/// Checks that `instant` is a valid field expiration time. Times from a primary or a file are always accepted.
 ///
 /// # Errors
-/// `InvalidExpire` if it is too late.
+/// Returns `InvalidExpire` if the time is too far in the future.
 fn allowed(cx: &Context<'_>, instant: i64) -> Result<i64, CommandError> {
-    if instant > LAST && !cx.session.follows {
+    if instant > LAST && !cx.session.is_replaying {
         return Err(CommandError::InvalidExpire(cx.command.command.spec.name.into()));
     }
     Ok(instant)
 }
 
-/// The instant that `number` states.
+/// Converts `number` to an absolute expiration time.
 ///
 /// # Errors
-/// One for a number below zero or an instant at which no field may end.
+/// Returns an error if `number` is negative or the time is too far in the future.
 pub(super) fn instant(cx: &Context<'_>, number: i64, form: Form) -> Result<i64, CommandError> {
     if number < 0 {
         return Err(CommandError::text("ERR invalid expire time, must be >= 0"));
@@ -137,21 +137,21 @@ fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResul
         return Err(CommandError::text("ERR Multiple condition flags specified"));
     }
     let codes = expire_fields(cx, key, &fields, condition, instant)?;
-    answer(cx, &codes);
+    write_reply(cx, &codes);
     Ok(())
 }
 
-fn answer(cx: &mut Context<'_>, codes: &[i64]) {
+fn write_reply(cx: &mut Context<'_>, codes: &[i64]) {
     cx.reply.array(codes.len());
     for &code in codes {
         cx.reply.integer(code);
     }
 }
 
-/// Lets one field end at `instant`. False if there is none.
+/// Sets one field to expire at `instant`. Returns false if the field does not exist.
 ///
 /// # Errors
-/// `WrongType`, or `InvalidExpire` if no field may end then.
+/// Returns `WrongType`, or `InvalidExpire` if the time is too far in the future.
 pub(crate) fn expire_field(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -163,7 +163,7 @@ pub(crate) fn expire_field(
     Ok(codes.iter().any(|&code| code >= DONE))
 }
 
-/// Lets `fields` end at `instant`. What became of each.
+/// Sets `fields` to expire at `instant`. Returns a result code per field.
 pub(super) fn expire_fields(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -207,27 +207,27 @@ pub(super) fn expire_fields(
     } else {
         let done = of_code(fields, &edited.value, DONE);
         cx.changed(key, Event::HashExpire, done.len(), false);
-        let mut room = itoa::Buffer::new();
-        log_fields(cx, key, (b"HPEXPIREAT", &[room.format(at.0).as_bytes()]), &done);
+        let mut digits = itoa::Buffer::new();
+        log_fields(cx, key, (b"HPEXPIREAT", &[digits.format(at.0).as_bytes()]), &done);
     }
     Ok(edited.value)
 }
 
-/// Those of `fields` of which `wanted` came.
-fn of_code<'a>(fields: &[&'a [u8]], codes: &[i64], wanted: i64) -> Vec<&'a [u8]> {
+/// Returns the fields whose result code is `expected`.
+fn of_code<'a>(fields: &[&'a [u8]], codes: &[i64], expected: i64) -> Vec<&'a [u8]> {
     let pairs = fields.iter().zip(codes);
-    pairs.filter(|&(_, &code)| code == wanted).map(|(&field, _)| field).collect()
+    pairs.filter(|&(_, &code)| code == expected).map(|(&field, _)| field).collect()
 }
 
 fn hpersist(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let fields = named_fields(args, FEW)?;
     let codes = persist_fields(cx, key, &fields)?;
-    answer(cx, &codes);
+    write_reply(cx, &codes);
     Ok(())
 }
 
-/// Removes the expiry of `fields`. What became of each.
+/// Removes the expiry of `fields`. Returns a result code per field.
 pub(super) fn persist_fields(
     cx: &mut Context<'_>,
     key: &[u8],

@@ -1,8 +1,8 @@
-//! HGETEX, HSETEX and HGETDEL: values together with when they end, or with their removal. Commands of
-//! Redis 8.0; HSETEX's NX and XX, which look at the key, are those of Valkey.
+//! HGETEX, HSETEX and HGETDEL: read or write fields while setting their expiry or deleting them. The commands are from
+//! Redis 8.0; the NX and XX options of HSETEX, which test the key, are from Valkey.
 //!
-//! HSETEX is logged as HSET if its fields do not expire, which every replica knows, and as HDEL if they
-//! have ended already; HGETEX and HGETDEL as what they do.
+//! HSETEX is replicated as HSET, which every replica supports, if its fields have no expiry, and as HDEL if they have
+//! already expired. HGETEX and HGETDEL are replicated as their effects.
 
 use super::expire::{FIELDS, expire_fields, instant, persist_fields};
 use super::field_expiry::{FEW, fields_among, log_removal, named_fields, remove_expired};
@@ -11,7 +11,7 @@ use crate::expire_time::{EX, EXAT, Form, PX, PXAT, millis};
 use crate::generic::expire::Condition;
 use base::Millis;
 use engine::effects::Event;
-use engine::growth::Growth;
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::{Collection, Hash};
@@ -29,12 +29,12 @@ pub const HGETDEL: Command = Command {
         name: "hgetdel",
         since: "8.0.0",
         group: Group::Hash,
-        summary: "Answers the values of fields and removes these.",
+        summary: "Returns the values of hash fields and deletes the fields.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete])],
         args: &[Arg::key("key"), FIELDS],
-        reply: &[ReplyShape::Array("The values, null for each field that is not there.")],
+        reply: &[ReplyShape::Array("The values, with null for each missing field.")],
         ..CommandSpec::EMPTY
     },
     run: hgetdel,
@@ -45,7 +45,7 @@ pub const HGETDEL: Command = Command {
 pub const HGETEX: Command = Command {
     spec: CommandSpec {
         name: "hgetex",
-        summary: "Answers the values of fields after setting or removing their expiry.",
+        summary: "Returns the values of hash fields and sets or removes their expiry.",
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[
             Arg::key("key"),
@@ -108,19 +108,19 @@ pub const HSETEX: Command = Command {
     subcommands: &[],
 };
 
-/// What becomes of the expiries.
+/// The expiry option of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expiry {
-    /// It was not said.
-    Unsaid,
+    /// No option was given.
+    Unspecified,
     /// PERSIST or KEEPTTL.
-    Word,
-    /// An instant.
+    Keyword,
+    /// An absolute expiration time.
     At(i64),
 }
 
 impl Expiry {
-    /// Takes the next words if they are about the expiry, `word` standing for `Expiry::Word`.
+    /// Consumes the next arguments if they are an expiry option. The keyword `word` selects `Expiry::Keyword`.
     fn take(
         &mut self,
         cx: &Context<'_>,
@@ -129,28 +129,28 @@ impl Expiry {
     ) -> Result<bool, CommandError> {
         let forms: [(&str, Form); 4] = [("EX", EX), ("PX", PX), ("EXAT", EXAT), ("PXAT", PXAT)];
         let form = forms.into_iter().find(|(token, _)| args.take_token(token));
-        let said = match form {
-            None if args.take_token(word) => Expiry::Word,
+        let parsed = match form {
+            None if args.take_token(word) => Expiry::Keyword,
             None => return Ok(false),
             Some((_, form)) => {
                 let number = args.integer()?;
                 Expiry::At(instant(cx, number, form)?)
             }
         };
-        if *self != Expiry::Unsaid {
+        if *self != Expiry::Unspecified {
             return Err(CommandError::Text(format!(
                 "ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
             )));
         }
-        *self = said;
+        *self = parsed;
         Ok(true)
     }
 }
 
-/// The values of `fields`, ended ones taken out before.
+/// Removes any expired fields and returns the values of `fields`.
 ///
 /// # Errors
-/// Also when they would be too long a reply: a field may be named over and over.
+/// Returns `WrongType`, or an error if the reply would be too long, since a field can be requested many times.
 fn values(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -160,7 +160,8 @@ fn values(
     let now = cx.keys.fields_now();
     let hash = cx.keys.read::<Hash>(key)?;
     let mut position = cx.reply.position();
-    let (mut growth, mut values) = (Growth::from(position), Vec::with_capacity(fields.len()));
+    let (mut growth, mut values) =
+        (ReplySizeLimit::from(position), Vec::with_capacity(fields.len()));
     for field in fields {
         growth.check(cx.node, &cx.session.info, position)?;
         let value = hash.and_then(|hash| hash.get(field, now));
@@ -171,7 +172,7 @@ fn values(
     Ok(values)
 }
 
-fn answer(cx: &mut Context<'_>, values: &[Option<Vec<u8>>]) {
+fn write_reply(cx: &mut Context<'_>, values: &[Option<Vec<u8>>]) {
     cx.reply.array(values.len());
     for value in values {
         match value {
@@ -186,30 +187,30 @@ fn hgetdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let fields = named_fields(args, FEW)?;
     let mut values = values(cx, key, &fields)?;
     if values.iter().any(Option::is_some) {
-        remove(cx, key, &fields, |index, was_there| {
-            // A field that is named twice is there once.
-            if !was_there && let Some(value) = values.get_mut(index) {
+        remove(cx, key, &fields, |index, existed| {
+            // A field that is given twice is returned only once.
+            if !existed && let Some(value) = values.get_mut(index) {
                 *value = None;
             }
         })?;
     }
-    answer(cx, &values);
+    write_reply(cx, &values);
     Ok(())
 }
 
-/// Removes fields of a hash, telling of each by its index whether it was there.
+/// Removes fields from a hash, calling `report` with each field's index and whether it existed.
 fn remove(
     cx: &mut Context<'_>,
     key: &[u8],
     fields: &[&[u8]],
-    mut tell: impl FnMut(usize, bool),
+    mut report: impl FnMut(usize, bool),
 ) -> CommandResult {
     let edited = cx.keys.edit::<Hash, _>(key, |hash| {
         let mut removed = Vec::with_capacity(fields.len());
         for (index, &field) in fields.iter().enumerate() {
-            let was_there = hash.remove(field);
-            removed.extend(was_there.then_some(field));
-            tell(index, was_there);
+            let existed = hash.remove(field);
+            removed.extend(existed.then_some(field));
+            report(index, existed);
         }
         Ok(removed)
     })?;
@@ -221,41 +222,42 @@ fn remove(
 }
 
 fn hgetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, mut expiry) = (args.key()?, Expiry::Unsaid);
+    let (key, mut expiry) = (args.key()?, Expiry::Unspecified);
     let fields = fields_among(cx, args, (1, FEW), |args| expiry.take(cx, args, "PERSIST"))?;
     let values = values(cx, key, &fields)?;
     match expiry {
-        Expiry::Unsaid => {}
-        Expiry::Word => drop(persist_fields(cx, key, &fields)?),
+        Expiry::Unspecified => {}
+        Expiry::Keyword => drop(persist_fields(cx, key, &fields)?),
         Expiry::At(instant) => {
             expire_fields(cx, key, &fields, Condition::default(), instant)?;
         }
     }
-    answer(cx, &values);
+    write_reply(cx, &values);
     Ok(())
 }
 
-/// What HSETEX was told.
-struct Setting<'a> {
-    /// The key must be there (true) or absent (false).
+/// The parsed arguments of HSETEX.
+struct HsetexArgs<'a> {
+    /// Whether the key must exist (true) or must not exist (false).
     exists: Option<bool>,
-    /// All fields must be there (true) or absent (false).
+    /// Whether all fields must exist (true) or none may exist (false).
     present: Option<bool>,
     expiry: Expiry,
-    /// Fields and values in turn.
+    /// Alternating fields and values.
     data: Vec<&'a [u8]>,
 }
 
-impl<'a> Setting<'a> {
-    fn parse(cx: &Context<'_>, args: &mut Args<'a>) -> Result<Setting<'a>, CommandError> {
-        let (present, expiry, data) = (None, Expiry::Unsaid, Vec::new());
-        let mut setting = Setting { exists: None, present, expiry, data };
+impl<'a> HsetexArgs<'a> {
+    fn parse(cx: &Context<'_>, args: &mut Args<'a>) -> Result<HsetexArgs<'a>, CommandError> {
+        let (present, expiry, data) = (None, Expiry::Unspecified, Vec::new());
+        let mut parsed_args = HsetexArgs { exists: None, present, expiry, data };
         let few = "ERR invalid number of fields";
-        setting.data = fields_among(cx, args, (2, few), |args| setting.take_option(cx, args))?;
-        Ok(setting)
+        parsed_args.data =
+            fields_among(cx, args, (2, few), |args| parsed_args.take_option(cx, args))?;
+        Ok(parsed_args)
     }
 
-    /// Takes the next words if they are an option.
+    /// Consumes the next arguments if they are an option.
     fn take_option(&mut self, cx: &Context<'_>, args: &mut Args<'_>) -> Result<bool, CommandError> {
         let either = |args: &mut Args<'_>, absent: &str, present: &str| {
             if args.take_token(absent) {
@@ -264,14 +266,14 @@ impl<'a> Setting<'a> {
                 args.take_token(present).then_some(true)
             }
         };
-        if let Some(wanted) = either(args, "FNX", "FXX") {
-            if self.present.replace(wanted).is_some() {
+        if let Some(required) = either(args, "FNX", "FXX") {
+            if self.present.replace(required).is_some() {
                 return Err(CommandError::text(
                     "ERR Only one of FXX or FNX arguments can be specified",
                 ));
             }
-        } else if let Some(wanted) = either(args, "NX", "XX") {
-            if self.exists.replace(wanted).is_some() {
+        } else if let Some(required) = either(args, "NX", "XX") {
+            if self.exists.replace(required).is_some() {
                 return Err(CommandError::Syntax);
             }
         } else {
@@ -287,74 +289,77 @@ impl<'a> Setting<'a> {
 
 fn hsetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let setting = Setting::parse(cx, args)?;
-    remove_expired(cx, key, setting.fields())?;
+    let parsed_args = HsetexArgs::parse(cx, args)?;
+    remove_expired(cx, key, parsed_args.fields())?;
     let now = cx.keys.fields_now();
     let hash = cx.keys.peek_at::<Hash>(key)?;
     let has = |field: &[u8]| hash.is_some_and(|hash| hash.get(field, now).is_some());
-    let holds = setting.exists.is_none_or(|wanted| wanted == hash.is_some())
-        && setting.present.is_none_or(|wanted| setting.fields().all(|at| has(at) == wanted));
-    let (key_is_there, any) = (hash.is_some(), setting.fields().any(has));
+    let holds = parsed_args.exists.is_none_or(|required| required == hash.is_some())
+        && parsed_args
+            .present
+            .is_none_or(|required| parsed_args.fields().all(|at| has(at) == required));
+    let (key_exists, any) = (hash.is_some(), parsed_args.fields().any(has));
     if holds {
-        match setting.expiry {
+        match parsed_args.expiry {
             Expiry::At(at) if millis(at) <= cx.now && cx.keys.expires() => {
                 cx.effects.notify(cx.keys.db, key, Event::HashSet);
                 if any {
-                    let fields: Vec<&[u8]> = setting.fields().collect();
+                    let fields: Vec<&[u8]> = parsed_args.fields().collect();
                     remove(cx, key, &fields, |_, _| ())?;
                 } else {
-                    tell_of_removal(cx, key, key_is_there);
+                    notify_removal(cx, key, key_exists);
                 }
             }
-            _ => put(cx, key, &setting)?,
+            _ => put(cx, key, &parsed_args)?,
         }
     }
     cx.reply.integer(i64::from(holds));
     Ok(())
 }
 
-/// Tells that fields went which nobody saw, and with them the hash if they alone were to be in it.
-fn tell_of_removal(cx: &mut Context<'_>, key: &[u8], key_is_there: bool) {
+/// Emits the deletion events for fields that expired as they were set, and for the hash if it would have held only
+/// those fields.
+fn notify_removal(cx: &mut Context<'_>, key: &[u8], key_exists: bool) {
     cx.effects.notify(cx.keys.db, key, Event::HashDelete);
-    if !key_is_there {
+    if !key_exists {
         cx.effects.notify(cx.keys.db, key, Event::Delete);
     }
 }
 
 /// Sets the fields.
-fn put(cx: &mut Context<'_>, key: &[u8], setting: &Setting<'_>) -> CommandResult {
-    let (db, limits, expiry) = (cx.keys.db, limits(cx), setting.expiry);
+fn put(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -> CommandResult {
+    let (db, limits, expiry) = (cx.keys.db, limits(cx), parsed_args.expiry);
     cx.keys.edit_or_create::<Hash, _>(key, |hash| {
-        for pair in setting.data.chunks_exact(2) {
+        for pair in parsed_args.data.chunks_exact(2) {
             let at = match expiry {
-                Expiry::Unsaid => None,
-                Expiry::Word => hash.as_ref().expire_at(pair[0], Millis(0)).flatten(),
+                Expiry::Unspecified => None,
+                Expiry::Keyword => hash.as_ref().expire_at(pair[0], Millis(0)).flatten(),
                 Expiry::At(at) => Some(millis(at)),
             };
             hash.set(pair[0], pair[1], at, limits);
         }
         Ok(())
     })?;
-    cx.effects.changed_by(db, key, Event::HashSet, setting.data.len() / 2);
-    let mut room = itoa::Buffer::new();
+    cx.effects.changed_by(db, key, Event::HashSet, parsed_args.data.len() / 2);
+    let mut digits = itoa::Buffer::new();
     let middle: &[&[u8]] = match expiry {
-        Expiry::Unsaid => {
+        Expiry::Unspecified => {
             let mut words: Vec<&[u8]> = vec![b"HSET", key];
-            words.extend(&setting.data);
+            words.extend(&parsed_args.data);
             cx.effects.log_instead(db, &words);
             return Ok(());
         }
-        Expiry::Word => &[b"KEEPTTL"],
+        Expiry::Keyword => &[b"KEEPTTL"],
         Expiry::At(at) => {
             cx.effects.notify(db, key, Event::HashExpire);
-            &[b"PXAT", room.format(millis(at).0).as_bytes()]
+            &[b"PXAT", digits.format(millis(at).0).as_bytes()]
         }
     };
     let mut count = itoa::Buffer::new();
     let mut words: Vec<&[u8]> = vec![b"HSETEX", key];
     words.extend(middle);
-    words.extend([&b"FIELDS"[..], count.format(setting.data.len() / 2).as_bytes()]);
-    words.extend(&setting.data);
+    words.extend([&b"FIELDS"[..], count.format(parsed_args.data.len() / 2).as_bytes()]);
+    words.extend(&parsed_args.data);
     cx.effects.log_instead(db, &words);
     Ok(())
 }

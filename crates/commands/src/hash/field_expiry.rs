@@ -1,17 +1,16 @@
-//! What all commands that name fields share: the words `FIELDS numfields field ...`, which end a command
-//! or stand anywhere among its options (as in Redis 8.4), and ended fields, which are taken out when
-//! somebody asks for them.
+//! Code shared by the hash field commands: parsing `FIELDS numfields field ...`, which either ends a command or appears
+//! anywhere among its options (as in Redis 8.4), and removing expired fields on access.
 //!
-//! Only a primary takes out, and logs the HDEL in front of what the command itself does. Replicas hide
-//! what has ended until their primary's HDEL comes; to the primary's stream nothing has ended.
+//! Only a primary removes expired fields, and it replicates the HDEL before the command's own effects. Replicas hide
+//! expired fields from clients until that HDEL arrives; commands in the replication stream still see them.
 
 use engine::{Args, CommandError, Context};
 use values::{Hash, Kind};
 
-/// Takes those of `fields` out that have ended.
+/// Removes the given fields that have expired.
 ///
 /// # Errors
-/// `WrongType`.
+/// Returns `WrongType` if the key is not a hash.
 pub(crate) fn remove_expired<'a>(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -19,32 +18,32 @@ pub(crate) fn remove_expired<'a>(
 ) -> Result<(), CommandError> {
     let (now, expires) = (cx.keys.fields_now(), cx.keys.expires());
     let Some(hash) = cx.keys.peek_at::<Hash>(key)? else { return Ok(()) };
-    if !hash.may_have_ended(now) || !expires {
+    if !hash.may_have_expired(now) || !expires {
         return Ok(());
     }
-    let mut ended: Vec<Vec<u8>> =
-        fields.filter(|field| hash.has_ended(field, now)).map(<[u8]>::to_vec).collect();
-    ended.sort_unstable();
-    ended.dedup();
-    if ended.is_empty() {
+    let mut expired: Vec<Vec<u8>> =
+        fields.filter(|field| hash.has_expired(field, now)).map(<[u8]>::to_vec).collect();
+    expired.sort_unstable();
+    expired.dedup();
+    if expired.is_empty() {
         return Ok(());
     }
     let removed = cx.keys.edit::<Hash, _>(key, |hash| {
-        for field in &ended {
+        for field in &expired {
             hash.remove(field);
         }
         Ok(())
     })?;
     let emptied = removed.is_some_and(|edited| edited.removed);
-    let place = (cx.keys.db, key, Kind::Hash);
-    cx.effects.fields_expired(cx.node, place, &ended, emptied);
+    let location = (cx.keys.db, key, Kind::Hash);
+    cx.effects.fields_expired(cx.node, location, &expired, emptied);
     Ok(())
 }
 
-/// `FIELDS numfields field ...`, which ends a command; `few` is what is said to fewer than one.
+/// Parses a trailing `FIELDS numfields field ...`. `few` is the error message for a count below 1.
 ///
 /// # Errors
-/// What stock says to a wrong word or number.
+/// Returns the same errors as Redis for a missing keyword or an invalid count.
 pub(super) fn named_fields<'a>(
     args: &mut Args<'a>,
     few: &str,
@@ -69,11 +68,11 @@ fn number(args: &mut Args<'_>, few: &str) -> Result<usize, CommandError> {
     count.filter(|&count| count > 0).ok_or_else(|| CommandError::text(few))
 }
 
-/// The words left: options, each taken by `option` if it is one, and once among them
-/// `FIELDS numfields` with `width` words for each field, which are given; `few` is said to fewer than one.
+/// Parses the remaining arguments: options, which `option` consumes, and exactly one `FIELDS numfields` block with
+/// `width` arguments per field. Returns the arguments of that block. `few` is the error message for a count below 1.
 ///
 /// # Errors
-/// What Redis 8.4 says to a wrong word or number, or what `option` says.
+/// Returns the same errors as Redis 8.4 for an invalid argument or count, or the error from `option`.
 pub(super) fn fields_among<'a>(
     cx: &Context<'_>,
     args: &mut Args<'a>,
@@ -99,18 +98,18 @@ pub(super) fn fields_among<'a>(
     if fields.is_empty() { Err(missing()) } else { Ok(fields) }
 }
 
-/// Said to fewer fields than one.
+/// The error message for a field count below 1.
 pub(super) const FEW: &str = "ERR Number of fields must be a positive integer";
 
-/// Logs `verb` with `middle`, and `FIELDS numfields field ...` behind it, for fields of `key`.
+/// Replicates the command `verb key middle... FIELDS numfields field ...`.
 pub(super) fn log_fields(
     cx: &mut Context<'_>,
     key: &[u8],
     (verb, middle): (&[u8], &[&[u8]]),
     fields: &[&[u8]],
 ) {
-    let mut room = itoa::Buffer::new();
-    let count = room.format(fields.len()).as_bytes();
+    let mut digits = itoa::Buffer::new();
+    let count = digits.format(fields.len()).as_bytes();
     let mut words: Vec<&[u8]> = vec![verb, key];
     words.extend(middle);
     words.extend([&b"FIELDS"[..], count]);
@@ -118,7 +117,7 @@ pub(super) fn log_fields(
     cx.effects.log_instead(cx.keys.db, &words);
 }
 
-/// Logs the removal of fields of `key`.
+/// Replicates the removal of fields of `key`.
 pub(super) fn log_removal(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
     let mut words: Vec<&[u8]> = vec![b"HDEL", key];
     words.extend(fields);

@@ -5,7 +5,7 @@ use super::field_expiry::remove_expired;
 use super::limits;
 use crate::count::count;
 use engine::effects::Event;
-use engine::growth::Growth;
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::string::increment_float;
@@ -25,7 +25,7 @@ pub const HSET: Command = Command {
             Arg::key("key"),
             Arg::block("field_value", &[Arg::bytes("field"), Arg::bytes("value")]).multiple(),
         ],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of fields added.")],
         history: &[("4.0.0", "Accepts multiple `field` and `value` arguments.")],
         ..CommandSpec::EMPTY
     },
@@ -66,7 +66,7 @@ pub const HSETNX: Command = Command {
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("field"), Arg::bytes("value")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("1 if the field was set, 0 if it already exists.")],
 
         ..CommandSpec::EMPTY
     },
@@ -80,12 +80,15 @@ pub const HGET: Command = Command {
         name: "hget",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers the value of a field.",
+        summary: "Returns the value of one hash field.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("field")],
-        reply: &[ReplyShape::Bulk("The value."), ReplyShape::Null("There is no such field.")],
+        reply: &[
+            ReplyShape::Bulk("The value."),
+            ReplyShape::Null("The key or field does not exist."),
+        ],
         ..CommandSpec::EMPTY
     },
     run: hget,
@@ -98,12 +101,12 @@ pub const HMGET: Command = Command {
         name: "hmget",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers the values of fields.",
+        summary: "Returns the values of the given hash fields.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("field").multiple()],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("The values, with null for each missing field.")],
 
         ..CommandSpec::EMPTY
     },
@@ -117,7 +120,7 @@ pub const HGETALL: Command = Command {
         name: "hgetall",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers all fields and values.",
+        summary: "Returns every field of a hash with its value.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -136,12 +139,12 @@ pub const HKEYS: Command = Command {
         name: "hkeys",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers all fields.",
+        summary: "Returns the field names of a hash.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("The field names.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -155,12 +158,12 @@ pub const HVALS: Command = Command {
         name: "hvals",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers all values.",
+        summary: "Returns the field values of a hash.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("The values.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -174,12 +177,12 @@ pub const HLEN: Command = Command {
         name: "hlen",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Answers the number of fields.",
+        summary: "Counts the fields of a hash.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of fields.")],
 
         ..CommandSpec::EMPTY
     },
@@ -193,12 +196,12 @@ pub const HSTRLEN: Command = Command {
         name: "hstrlen",
         since: "3.2.0",
         group: Group::Hash,
-        summary: "Answers the length of the value of a field.",
+        summary: "Returns the length in bytes of a hash field's value.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key"), Arg::bytes("field")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The length, or 0 if the key or field does not exist.")],
 
         ..CommandSpec::EMPTY
     },
@@ -212,12 +215,12 @@ pub const HEXISTS: Command = Command {
         name: "hexists",
         since: "2.0.0",
         group: Group::Hash,
-        summary: "Tells whether a hash has a field.",
+        summary: "Checks whether a hash has a field.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key"), Arg::bytes("field")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("1 if the field exists, otherwise 0.")],
 
         ..CommandSpec::EMPTY
     },
@@ -236,7 +239,7 @@ pub const HDEL: Command = Command {
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("field").multiple()],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of fields removed.")],
         history: &[("2.4.0", "Accepts multiple `field` arguments.")],
         ..CommandSpec::EMPTY
     },
@@ -255,7 +258,7 @@ pub const HINCRBY: Command = Command {
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::bytes("field"), Arg::integer("increment")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The value after the increment.")],
 
         ..CommandSpec::EMPTY
     },
@@ -274,7 +277,7 @@ pub const HINCRBYFLOAT: Command = Command {
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::bytes("field"), Arg::double("increment")],
-        reply: &[ReplyShape::Bulk("The number afterwards.")],
+        reply: &[ReplyShape::Bulk("The value after the increment.")],
         ..CommandSpec::EMPTY
     },
     run: hincrbyfloat,
@@ -290,8 +293,8 @@ fn put_pairs(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<i64, CommandEr
     let edited = cx.keys.edit_or_create::<Hash, _>(key, |hash| {
         let mut added = 0;
         while let (Some(field), Some(value)) = (args.next(), args.next()) {
-            let had_ended = hash.as_ref().has_ended(field, now);
-            added += i64::from(hash.set(field, value, None, limits) || had_ended);
+            let had_expired = hash.as_ref().has_expired(field, now);
+            added += i64::from(hash.set(field, value, None, limits) || had_expired);
         }
         Ok(added)
     })?;
@@ -330,7 +333,7 @@ fn hget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if let Some(value) = hash.and_then(|hash| hash.get(field, now)) {
         cx.reply.bulk(value.bytes(&mut itoa::Buffer::new()));
     } else {
-        if hash.is_some_and(|hash| hash.may_have_ended(now)) {
+        if hash.is_some_and(|hash| hash.may_have_expired(now)) {
             remove_expired(cx, key, std::iter::once(field))?;
         }
         cx.reply.null();
@@ -342,8 +345,8 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let now = cx.keys.fields_now();
     let key = args.key()?;
     let hash = cx.keys.read::<Hash>(key)?;
-    let may_have_ended = hash.is_some_and(|hash| hash.may_have_ended(now));
-    let mut growth = Growth::from(cx.reply.position());
+    let may_have_expired = hash.is_some_and(|hash| hash.may_have_expired(now));
+    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(args.left());
     for field in args.words() {
         growth.check(cx.node, &cx.session.info, cx.reply.position())?;
@@ -352,7 +355,7 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             None => cx.reply.null(),
         }
     }
-    if may_have_ended {
+    if may_have_expired {
         remove_expired(cx, key, args.words())?;
     }
     Ok(())
@@ -361,25 +364,25 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn hgetall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let now = cx.keys.fields_now();
     let hash = cx.keys.read::<Hash>(args.key()?)?;
-    let (place, mut len, mut room) = (cx.reply.deferred(), 0, itoa::Buffer::new());
+    let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
-        cx.reply.bulk(field.bytes(&mut room));
-        cx.reply.bulk(value.bytes(&mut room));
+        cx.reply.bulk(field.bytes(&mut digits));
+        cx.reply.bulk(value.bytes(&mut digits));
         len += 1;
     }
-    cx.reply.finish_map(place, len);
+    cx.reply.finish_map(header, len);
     Ok(())
 }
 
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>, values: bool) -> CommandResult {
     let now = cx.keys.fields_now();
     let hash = cx.keys.read::<Hash>(args.key()?)?;
-    let (place, mut len, mut room) = (cx.reply.deferred(), 0, itoa::Buffer::new());
+    let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
-        cx.reply.bulk(if values { value } else { field }.bytes(&mut room));
+        cx.reply.bulk(if values { value } else { field }.bytes(&mut digits));
         len += 1;
     }
-    cx.reply.finish_array(place, len);
+    cx.reply.finish_array(header, len);
     Ok(())
 }
 
@@ -430,8 +433,8 @@ fn hdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let edited = cx
         .keys
         .edit::<Hash, _>(key, |hash| Ok(args.words().filter(|field| hash.remove(field)).count()))?;
-    let (removed, has_gone) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
-    cx.changed(key, Event::HashDelete, removed, has_gone);
+    let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
+    cx.changed(key, Event::HashDelete, removed, is_deleted);
     cx.reply.integer(count(removed));
     Ok(())
 }
@@ -441,7 +444,7 @@ fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (limits, now) = (limits(cx), cx.keys.fields_now());
     let (mut before, mut expiry) = (0, None);
     let hash = cx.keys.peek_at::<Hash>(key)?;
-    let may_have_ended = hash.is_some_and(|hash| hash.may_have_ended(now));
+    let may_have_expired = hash.is_some_and(|hash| hash.may_have_expired(now));
     if let Some(hash) = hash
         && let Some(value) = hash.get(field, now)
     {
@@ -450,11 +453,11 @@ fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         expiry = hash.expire_at(field, now).flatten();
     }
     let sum = before.checked_add(by).ok_or(CommandError::Overflow)?;
-    if may_have_ended {
+    if may_have_expired {
         remove_expired(cx, key, std::iter::once(field))?;
     }
-    let mut room = itoa::Buffer::new();
-    let text = room.format(sum).as_bytes();
+    let mut digits = itoa::Buffer::new();
+    let text = digits.format(sum).as_bytes();
     cx.keys.edit_or_create::<Hash, _>(key, |hash| Ok(hash.set(field, text, expiry, limits)))?;
     cx.effects.changed(cx.keys.db, key, Event::HashIncrementBy);
     cx.reply.integer(sum);
@@ -485,8 +488,8 @@ fn hincrbyfloat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.effects.changed(db, key, Event::HashIncrementByFloat);
     cx.effects.log_instead(db, &[b"HSET", key, field, &sum]);
     if let Some(at) = expiry {
-        let mut room = itoa::Buffer::new();
-        let at = room.format(at.0).as_bytes();
+        let mut digits = itoa::Buffer::new();
+        let at = digits.format(at.0).as_bytes();
         cx.effects.log_instead(db, &[b"HPEXPIREAT", key, at, b"FIELDS", b"1", field]);
     }
     cx.reply.bulk(&sum);
@@ -498,7 +501,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn fields_come_and_go() {
+    fn fields_are_added_and_removed() {
         let mut server = Server::new();
         for (line, expected) in [
             ("hset h a 1 b x", ":2\r\n"),

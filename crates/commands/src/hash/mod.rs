@@ -1,4 +1,4 @@
-//! Commands of hashes.
+//! Hash commands.
 
 pub(crate) mod expire;
 mod expiring;
@@ -12,7 +12,7 @@ use engine::image::Limits;
 use engine::{Command, Context};
 use values::HashLimits;
 
-/// The group.
+/// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &fields::HDEL,
     &fields::HEXISTS,
@@ -44,7 +44,7 @@ pub const COMMANDS: &[&Command] = &[
     &fields::HVALS,
 ];
 
-/// How large a packed hash may be.
+/// Returns the size limits of a listpack-encoded hash.
 fn limits(cx: &Context<'_>) -> HashLimits {
     Limits::of(&cx.node.settings).hash
 }

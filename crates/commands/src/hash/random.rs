@@ -1,6 +1,6 @@
-//! HRANDFIELD key [count [WITHVALUES]]: fields by chance.
+//! HRANDFIELD key [count [WITHVALUES]]: returns random fields.
 
-use crate::chance::{Pool, Question};
+use crate::sampling::{Pool, SampleRequest};
 use base::Millis;
 use base::random::Random;
 use engine::{Args, Command, CommandResult, Context};
@@ -8,8 +8,8 @@ use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use structures::listpack::Item;
 use values::{Hash, HashRef};
 
-/// Draws before a field that has not ended is looked for otherwise.
-const DRAWS_MAX: usize = 100;
+/// The number of samples to try before falling back to the first unexpired field.
+const SAMPLES_MAX: usize = 100;
 
 /// HRANDFIELD.
 pub const HRANDFIELD: Command = Command {
@@ -17,8 +17,8 @@ pub const HRANDFIELD: Command = Command {
         name: "hrandfield",
         since: "6.2.0",
         group: Group::Hash,
-        summary: "Answers fields that are chosen by chance.",
-        complexity: "O(N) in the fields answered.",
+        summary: "Returns randomly chosen fields of a hash.",
+        complexity: "O(N) in the fields returned.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -30,9 +30,9 @@ pub const HRANDFIELD: Command = Command {
             .optional(),
         ],
         reply: &[
-            ReplyShape::Bulk("The field, without a count."),
-            ReplyShape::Null("There is none."),
-            ReplyShape::Array("The fields, with their values if asked for."),
+            ReplyShape::Bulk("The field, if no count is given."),
+            ReplyShape::Null("The key does not exist."),
+            ReplyShape::Array("The fields, with their values if requested."),
         ],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
@@ -43,18 +43,18 @@ pub const HRANDFIELD: Command = Command {
 
 type Pair<'a> = (Item<'a>, Item<'a>);
 
-/// The fields of a hash that have not ended by `now`.
-struct Living<'a> {
+/// The fields of a hash that have not expired at `now`.
+struct LiveFields<'a> {
     hash: HashRef<'a>,
     now: Millis,
 }
 
-impl<'a> Pool for Living<'a> {
+impl<'a> Pool for LiveFields<'a> {
     type Element = Pair<'a>;
 
     fn len(&self) -> usize {
-        // Those that have ended are held, but not drawn.
-        if self.hash.may_have_ended(self.now) { 0 } else { self.hash.len() }
+        // Expired fields are still stored, but must not be sampled.
+        if self.hash.may_have_expired(self.now) { 0 } else { self.hash.len() }
     }
 
     fn all(&self) -> Vec<Pair<'a>> {
@@ -62,10 +62,10 @@ impl<'a> Pool for Living<'a> {
     }
 
     fn one(&self, random: &mut Random) -> Option<Pair<'a>> {
-        let mut room = itoa::Buffer::new();
-        for _ in 0..DRAWS_MAX {
+        let mut digits = itoa::Buffer::new();
+        for _ in 0..SAMPLES_MAX {
             let pair = self.hash.random(random)?;
-            if !self.hash.has_ended(pair.0.bytes(&mut room), self.now) {
+            if !self.hash.has_expired(pair.0.bytes(&mut digits), self.now) {
                 return Some(pair);
             }
         }
@@ -75,11 +75,11 @@ impl<'a> Pool for Living<'a> {
 
 fn hrandfield(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, now) = (args.key()?, cx.keys.fields_now());
-    let question = Question::parse(cx, args, "WITHVALUES")?;
+    let request = SampleRequest::parse(cx, args, "WITHVALUES")?;
     let hash = cx.keys.read::<Hash>(key)?;
-    // One whose fields have all ended is as good as none.
+    // A hash whose fields have all expired is treated as missing.
     let hash = hash.filter(|hash| hash.iter(now).next().is_some());
-    question.answer(hash.map(|hash| Living { hash, now }), &mut cx.reply)
+    request.write_reply(hash.map(|hash| LiveFields { hash, now }), &mut cx.reply)
 }
 
 #[cfg(test)]
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_without_end_is_given_up() {
+    fn an_unbounded_reply_is_aborted() {
         let mut server = Server::new();
         for line in ["hset h a 1", "sadd s a", "zadd z 1 a"] {
             server.line(line);

@@ -11,8 +11,8 @@ pub const HSCAN: Command = Command {
         name: "hscan",
         since: "2.8.0",
         group: Group::Hash,
-        summary: "Goes through the fields of a hash, some at each call.",
-        complexity: "O(1) for each call, O(N) in the fields for all of them.",
+        summary: "Iterates over the fields of a hash, a batch per call.",
+        complexity: "O(1) per call, O(N) in the fields for a full iteration.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -22,7 +22,9 @@ pub const HSCAN: Command = Command {
             Arg::integer("count").token("COUNT").optional(),
             Arg::word("novalues", "NOVALUES").optional(),
         ],
-        reply: &[ReplyShape::Array("The next cursor, 0 at the end, and fields with their values.")],
+        reply: &[ReplyShape::Array(
+            "The next cursor (0 when the iteration is complete) and fields with their values.",
+        )],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -39,9 +41,9 @@ fn hscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let scan = Scan::parse(args, Some("NOVALUES"))?;
     let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut looked, mut written) = (0, 0);
+        let (mut examined, mut written) = (0, 0);
         let next = hash.scan(cursor, now, |field, value| {
-            looked += 1;
+            examined += 1;
             let field = field.bytes(&mut name);
             if scan.wants(field) {
                 out.bulk(field);
@@ -52,7 +54,7 @@ fn hscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 }
             }
         });
-        (looked, written, next)
+        (examined, written, next)
     });
     Ok(())
 }
@@ -62,7 +64,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn fields_are_gone_through() {
+    fn fields_are_scanned() {
         let mut server = Server::new();
         for (line, expected) in [
             ("hscan none 0", "*2\r\n$1\r\n0\r\n*0\r\n"),

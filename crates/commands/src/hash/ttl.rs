@@ -1,4 +1,4 @@
-//! HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME: when fields end. Commands of Redis 7.4.
+//! HTTL, HPTTL, HEXPIRETIME and HPEXPIRETIME, from Redis 7.4: return the time to live or expiration time of fields.
 
 use super::expire::FIELDS;
 use super::field_expiry::{FEW, named_fields, remove_expired};
@@ -13,13 +13,13 @@ pub const HTTL: Command = Command {
         name: "httl",
         since: "7.4.0",
         group: Group::Hash,
-        summary: "Answers in how many seconds fields expire.",
+        summary: "Returns the remaining time to live of hash fields in seconds.",
         complexity: "O(N) in the fields.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), FIELDS],
         reply: &[ReplyShape::Array(
-            "For each field: -2 without it, -1 if it has no expiry, otherwise the time.",
+            "For each field: -2 if it does not exist, -1 if it has no expiry, otherwise the time.",
         )],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
@@ -32,7 +32,7 @@ pub const HTTL: Command = Command {
 pub const HPTTL: Command = Command {
     spec: CommandSpec {
         name: "hpttl",
-        summary: "Answers in how many milliseconds fields expire.",
+        summary: "Returns the remaining time to live of hash fields in milliseconds.",
         ..HTTL.spec
     },
     run: |cx, args| times(cx, args, u64::saturating_sub),
@@ -43,7 +43,7 @@ pub const HPTTL: Command = Command {
 pub const HEXPIRETIME: Command = Command {
     spec: CommandSpec {
         name: "hexpiretime",
-        summary: "Answers the Unix time in seconds at which fields expire.",
+        summary: "Returns the Unix time in seconds at which fields expire.",
         tips: &[],
         ..HTTL.spec
     },
@@ -55,7 +55,7 @@ pub const HEXPIRETIME: Command = Command {
 pub const HPEXPIRETIME: Command = Command {
     spec: CommandSpec {
         name: "hpexpiretime",
-        summary: "Answers the Unix time in milliseconds at which fields expire.",
+        summary: "Returns the Unix time in milliseconds at which fields expire.",
         tips: &[],
         ..HTTL.spec
     },
@@ -63,7 +63,7 @@ pub const HPEXPIRETIME: Command = Command {
     subcommands: &[],
 };
 
-/// Milliseconds as the seconds that have begun.
+/// Converts milliseconds to seconds, rounding up.
 fn seconds(millis: u64) -> u64 {
     millis.div_ceil(1000)
 }

@@ -1,4 +1,4 @@
-//! `HyperLogLog`: strings that estimate how many different elements were added.
+//! `HyperLogLog` commands: strings that estimate the number of distinct elements added.
 
 mod pfadd;
 mod pfcount;
@@ -21,10 +21,10 @@ fn refused(error: HyperLogLogError) -> CommandError {
     CommandError::text(error.to_string())
 }
 
-/// The bytes of a string whose header is a `HyperLogLog`'s.
+/// Returns the bytes of a string after checking its `HyperLogLog` header.
 ///
 /// # Errors
-/// If the header is of something else.
+/// Returns an error if the header is invalid.
 fn checked<'a>(text: &Text<'a>) -> Result<&'a [u8], CommandError> {
     let bytes = match text {
         Text::Bytes(bytes) => *bytes,
@@ -34,7 +34,7 @@ fn checked<'a>(text: &Text<'a>) -> Result<&'a [u8], CommandError> {
     Ok(bytes)
 }
 
-/// Puts changed bytes at `key`, which keeps its expiry, as a string that is changed in place.
+/// Replaces the string at `key` in place, which preserves its expiry.
 fn store(cx: &mut Context<'_>, key: &[u8], bytes: Vec<u8>) -> CommandResult {
     *cx.keys.write_string(key)?.at_least(0, ANYWHERE)? = bytes;
     Ok(())

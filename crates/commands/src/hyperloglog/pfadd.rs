@@ -1,13 +1,13 @@
 //! PFADD key [element ...]: adds elements to a `HyperLogLog`.
 //!
-//! A dense one is changed in place, once something new was seen; a sparse one, whose bytes may turn out
-//! to be corrupt halfway, is changed beside the key.
+//! A dense value is modified in place, and only if a register changes. A sparse value is modified in a copy, because
+//! its bytes may turn out to be corrupt partway through.
 
 use super::{ANYWHERE, checked, refused, store};
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use values::hyperloglog::{Encoding, Sighting, add, empty, encoding, is_news, set_stale};
+use values::hyperloglog::{Encoding, Observation, add, empty, encoding, set_stale, would_change};
 
 /// PFADD.
 pub const PFADD: Command = Command {
@@ -15,7 +15,7 @@ pub const PFADD: Command = Command {
         name: "pfadd",
         since: "2.8.9",
         group: Group::HyperLogLog,
-        summary: "Adds elements to a HyperLogLog; creates the key if it is absent.",
+        summary: "Adds elements to a HyperLogLog, creating the key if necessary.",
         complexity: "O(1) for each element.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
@@ -33,7 +33,7 @@ fn pfadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let sparse_bytes_max = usize::try_from(sparse_bytes_max).unwrap_or(usize::MAX);
     let mut seen = Vec::with_capacity(args.left());
     while let Some(element) = args.next() {
-        seen.push(Sighting::of(element));
+        seen.push(Observation::of(element));
     }
     let held = cx.keys.peek_string(key)?;
     let held = held.as_ref().map(checked).transpose()?;
@@ -41,7 +41,7 @@ fn pfadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     match held {
         Some(bytes) if encoding(bytes).map_err(refused)? == Encoding::Dense => {
             for &seen in &seen {
-                changed |= is_news(bytes, seen).map_err(refused)?;
+                changed |= would_change(bytes, seen).map_err(refused)?;
             }
             if changed {
                 let mut change = cx.keys.write_string(key)?;
@@ -57,7 +57,7 @@ fn pfadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 changed |= add(&mut bytes, seen, sparse_bytes_max).map_err(refused)?;
             }
             if changed {
-                // A new one has counted nothing yet.
+                // A new value has no cached cardinality yet.
                 set_stale(&mut bytes);
                 store(cx, key, bytes)?;
             }
@@ -74,11 +74,11 @@ fn pfadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// From stock: PFADD of "a", "b" and "c", then GET.
-    const STOCK_ABC: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80`\xf3\x80P\xb1\x84K\xfb\x80BZ";
+    /// The result of GET in Redis after PFADD of "a", "b" and "c".
+    const REDIS_ABC: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80`\xf3\x80P\xb1\x84K\xfb\x80BZ";
 
     #[test]
-    fn bytes_are_stocks() {
+    fn bytes_match_redis() {
         let mut server = Server::new();
         for (line, expected) in [
             ("pfadd k", ":1\r\n"),
@@ -96,7 +96,7 @@ mod tests {
         ] {
             server.check(line, expected);
         }
-        let reply = [b"$27\r\n", STOCK_ABC, b"\r\n"].concat();
+        let reply = [b"$27\r\n", REDIS_ABC, b"\r\n"].concat();
         assert_eq!(server.run(&[b"get", b"k"]).0, reply);
     }
 
@@ -113,9 +113,9 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_bytes_leave_the_key_alone() {
+    fn corrupt_bytes_leave_the_key_unchanged() {
         let mut server = Server::new();
-        // One register of value 1, and then nothing.
+        // One register with value 1, then truncated.
         let short = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x80";
         server.run(&[b"set", b"k", short]);
         let elements: Vec<String> = (0..50).map(|number| number.to_string()).collect();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_setting_says_when_it_becomes_dense() {
+    fn the_setting_controls_conversion_to_dense() {
         let mut server = Server::new();
         server.line("pfadd k a b c d e f g h i j");
         server.check("pfdebug encoding k", "+sparse\r\n");

@@ -1,13 +1,13 @@
-//! PFCOUNT key [key ...]: how many different elements were added.
+//! PFCOUNT key [key ...]: estimates the number of distinct elements added.
 //!
-//! Counted for one key, the number is remembered in the value's header, which is a change of its bytes
-//! and logged as such: this command only reads by what it means. A replica logs nothing, so that its bytes may
-//! differ from its primary's until that is asked for the same number.
+//! With a single key, the result is cached in the value's header. This changes the value's bytes and is replicated,
+//! although the command is logically read-only. A replica replicates nothing, so its bytes may differ from the
+//! primary's until the primary runs PFCOUNT on the same key.
 
 use super::{ANYWHERE, checked, refused};
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
-use values::hyperloglog::{Union, estimate, remember, remembered};
+use values::hyperloglog::{Union, cache_cardinality, cached_cardinality, estimate};
 
 /// PFCOUNT.
 pub const PFCOUNT: Command = Command {
@@ -15,7 +15,7 @@ pub const PFCOUNT: Command = Command {
         name: "pfcount",
         since: "2.8.9",
         group: Group::HyperLogLog,
-        summary: "Estimates how many different elements HyperLogLogs have seen together.",
+        summary: "Estimates the number of distinct elements in the union of HyperLogLogs.",
         complexity: "O(1) for one key; O(N) in the keys, with a large constant, for several.",
         flags: &[Flag::ReadOnly, Flag::MayReplicate],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::ReadWrite, KeyFlag::Access])],
@@ -49,11 +49,11 @@ fn pfcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn count_one(cx: &mut Context<'_>, key: &[u8]) -> Result<u64, engine::CommandError> {
     let Some(text) = cx.keys.peek_string(key)? else { return Ok(0) };
     let bytes = checked(&text)?;
-    if let Some(cardinality) = remembered(bytes) {
+    if let Some(cardinality) = cached_cardinality(bytes) {
         return Ok(cardinality);
     }
     let cardinality = estimate(bytes).map_err(refused)?;
-    remember(cx.keys.write_string(key)?.at_least(0, ANYWHERE)?, cardinality);
+    cache_cardinality(cx.keys.write_string(key)?.at_least(0, ANYWHERE)?, cardinality);
     cx.effects.changed_silently();
     Ok(cardinality)
 }
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_remembers_is_logged() {
+    fn caching_the_cardinality_is_logged() {
         let mut server = Server::new();
         server.line("pfadd k a b c");
         server.check("getrange k 15 15", "$1\r\n\u{fffd}\r\n");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_remembers_it_and_tells_nobody() {
+    fn a_replica_caches_the_cardinality_without_logging() {
         let mut server = Server::new();
         server.line("pfadd k a b c d");
         server.follow("127.0.0.1", 1);

@@ -1,4 +1,4 @@
-//! PFDEBUG subcommand key, and PFSELFTEST: for who tests `HyperLogLogs`.
+//! PFDEBUG subcommand key, and PFSELFTEST: commands for testing `HyperLogLogs`.
 
 use super::{checked, refused, store};
 use base::random::Random;
@@ -12,7 +12,7 @@ pub const PFDEBUG: Command = Command {
         name: "pfdebug",
         since: "2.8.9",
         group: Group::HyperLogLog,
-        summary: "Looks into a HyperLogLog: ENCODING, DECODE, GETREG, or makes it dense: TODENSE.",
+        summary: "Inspects a HyperLogLog (ENCODING, DECODE, GETREG) or converts it to the dense encoding (TODENSE).",
         complexity: "N/A",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Admin],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Access])],
@@ -74,7 +74,7 @@ fn pfdebug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Makes the one at `key` dense; false if it was, or is gone.
+/// Converts the value at `key` to the dense encoding. Returns false if it is already dense or missing.
 fn make_dense(cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
     let Some(text) = cx.keys.peek_string(key)? else { return Ok(false) };
     let mut bytes = checked(&text)?.to_vec();
@@ -97,7 +97,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn looks_into_it() {
+    fn inspects_a_hyperloglog() {
         let mut server = Server::new();
         for (line, expected) in [
             ("pfadd h a b", ":1\r\n"),

@@ -1,4 +1,4 @@
-//! PFMERGE destkey [sourcekey ...]: makes the destination know all that it and the sources have seen.
+//! PFMERGE destkey [sourcekey ...]: stores the union of the destination and the sources in the destination.
 
 use super::{checked, refused, store};
 use engine::effects::Event;
@@ -12,7 +12,7 @@ pub const PFMERGE: Command = Command {
         name: "pfmerge",
         since: "2.8.9",
         group: Group::HyperLogLog,
-        summary: "Merges HyperLogLogs into one, which is created if it is absent.",
+        summary: "Merges HyperLogLogs into the destination, creating it if necessary.",
         complexity: "O(N) in the HyperLogLogs, with a large constant.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
@@ -44,7 +44,7 @@ fn pfmerge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if any_dense {
         become_dense(&mut merged).map_err(refused)?;
     }
-    for seen in union.sightings() {
+    for seen in union.observations() {
         add(&mut merged, seen, sparse_bytes_max).map_err(refused)?;
     }
     set_stale(&mut merged);

@@ -1,13 +1,13 @@
-//! BLPOP, BRPOP and BLMPOP, BLMOVE and BRPOPLPUSH: what waits until there is a list.
+//! BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH: list commands that block until an element is available.
 //!
-//! Each is logged as its kin that does not wait. Inside a transaction none waits.
+//! Each is replicated as its non-blocking equivalent. They never block inside a transaction.
 
 use super::lmove::{LMOVE, SOURCE_AND_DESTINATION, try_move};
 use super::lmpop::{KEY_FLAGS, LMPOP, pop_first};
 use super::{ENDS, end_of, pop_name, take, write_from};
 use crate::numkeys::PopMany;
 use crate::waiting::{wait, wait_time};
-use engine::blocking::Nothing;
+use engine::blocking::TimeoutReply;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeySpec, ReplyShape};
 use values::list::End;
@@ -19,14 +19,14 @@ pub const BLPOP: Command = Command {
         name: "blpop",
         since: "2.0.0",
         group: Group::List,
-        summary: "Takes the first element of the first of some lists that there is, or waits for one.",
+        summary: "Pops the first element of the first non-empty list, or blocks until one is available.",
         complexity: "O(N) in the keys.",
         flags: &[Flag::Write, Flag::NoScript, Flag::Blocking],
         keys: &[KeySpec::range(1, -2, 1, KEY_FLAGS)],
         args: &[Arg::key("key").multiple(), Arg::double("timeout")],
         reply: &[
             ReplyShape::Array("The key and the element."),
-            ReplyShape::Null("The time was over."),
+            ReplyShape::Null("The timeout expired."),
         ],
         history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
         ..CommandSpec::EMPTY
@@ -39,7 +39,7 @@ pub const BLPOP: Command = Command {
 pub const BRPOP: Command = Command {
     spec: CommandSpec {
         name: "brpop",
-        summary: "Takes the last element of the first of some lists that there is, or waits for one.",
+        summary: "Pops the last element of the first non-empty list, or blocks until one is available.",
         ..BLPOP.spec
     },
     run: |cx, args| blocking_pop(cx, args, End::Right),
@@ -50,7 +50,7 @@ pub const BRPOP: Command = Command {
 pub const BLMPOP: Command = Command {
     spec: CommandSpec {
         name: "blmpop",
-        summary: "Takes elements of the first of some lists that there is, or waits for one.",
+        summary: "Pops elements from the first non-empty list, or blocks until one is available.",
         flags: &[Flag::Write, Flag::Blocking, Flag::MovableKeys],
         keys: &[KeySpec::counted(2, KEY_FLAGS)],
         args: &[
@@ -62,7 +62,7 @@ pub const BLMPOP: Command = Command {
         ],
         reply: &[
             ReplyShape::Array("The key and its elements."),
-            ReplyShape::Null("The time was over."),
+            ReplyShape::Null("The timeout expired."),
         ],
         ..LMPOP.spec
     },
@@ -74,7 +74,7 @@ pub const BLMPOP: Command = Command {
 pub const BLMOVE: Command = Command {
     spec: CommandSpec {
         name: "blmove",
-        summary: "Moves an element from an end of a list to an end of another, or waits for one.",
+        summary: "Moves an element from one end of a list to one end of another, or blocks until one is available.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking],
         args: &[
             Arg::key("source"),
@@ -83,7 +83,7 @@ pub const BLMOVE: Command = Command {
             Arg::one_of("whereto", ENDS),
             Arg::double("timeout"),
         ],
-        reply: &[ReplyShape::Bulk("The element."), ReplyShape::Null("The time was over.")],
+        reply: &[ReplyShape::Bulk("The element."), ReplyShape::Null("The timeout expired.")],
         ..LMOVE.spec
     },
     run: blmove,
@@ -95,7 +95,7 @@ pub const BRPOPLPUSH: Command = Command {
     spec: CommandSpec {
         name: "brpoplpush",
         since: "2.2.0",
-        summary: "Moves the last element of a list to the beginning of another, or waits for one.",
+        summary: "Moves the last element of a list to the head of another, or blocks until one is available.",
         keys: SOURCE_AND_DESTINATION,
         args: &[Arg::key("source"), Arg::key("destination"), Arg::double("timeout")],
         history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
@@ -120,18 +120,18 @@ fn blocking_pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandR
         cx.effects.log_instead(cx.keys.db, &[pop_name(end), key]);
         return Ok(());
     }
-    wait(cx, request, (Kind::List, keys), timeout, Nothing::NullArray);
+    wait(cx, request, (Kind::List, keys), timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
 fn blmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let timeout = args.bytes()?;
-    let wanted = PopMany::parse(args, end_of)?;
+    let pop_args = PopMany::parse(args, end_of)?;
     let timeout = wait_time(timeout, cx.now)?;
-    if pop_first(cx, &wanted)? {
+    if pop_first(cx, &pop_args)? {
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &wanted.keys), timeout, Nothing::NullArray);
+    wait(cx, args.request(), (Kind::List, &pop_args.keys), timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
@@ -144,7 +144,7 @@ fn blmove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[b"LMOVE", source, destination, from, to]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &[source]), timeout, Nothing::Null);
+    wait(cx, args.request(), (Kind::List, &[source]), timeout, TimeoutReply::Null);
     Ok(())
 }
 
@@ -155,7 +155,7 @@ fn brpoplpush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[b"RPOPLPUSH", source, destination]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &[source]), timeout, Nothing::Null);
+    wait(cx, args.request(), (Kind::List, &[source]), timeout, TimeoutReply::Null);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! LSET and LREM: changing and removing elements in a list.
 
-use super::{limits, place};
+use super::{limits, resolve_index};
 use crate::count::count;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -13,7 +13,7 @@ pub const LSET: Command = Command {
         name: "lset",
         since: "1.0.0",
         group: Group::List,
-        summary: "Makes an element another; negative numbers count from the end.",
+        summary: "Replaces the list element at an index. Negative indexes count from the end.",
         complexity: "O(N) in the nodes of the list between the element and the nearer end.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
@@ -29,12 +29,12 @@ pub const LSET: Command = Command {
 pub const LREM: Command = Command {
     spec: CommandSpec {
         name: "lrem",
-        summary: "Removes the first elements that are equal to one, or the last ones, or all.",
+        summary: "Removes the first N, the last N or all occurrences of an element from a list.",
         complexity: "O(N) in the elements of the list.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::integer("count"), Arg::bytes("element")],
-        reply: &[ReplyShape::Integer("How many were removed.")],
+        reply: &[ReplyShape::Integer("The number of elements removed.")],
         ..LSET.spec
     },
     run: lrem,
@@ -44,8 +44,8 @@ pub const LREM: Command = Command {
 fn lset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let Some(list) = cx.keys.peek_at::<List>(key)? else { return Err(CommandError::NoSuchKey) };
-    // Looked at behind the key, as in stock.
-    let index = place(args.integer()?, list.len())
+    // The index is parsed after the key lookup, as in Redis.
+    let index = resolve_index(args.integer()?, list.len())
         .ok_or_else(|| CommandError::text("ERR index out of range"))?;
     let (element, limits) = (args.bytes()?, limits(cx));
     cx.keys.edit::<List, bool>(key, |list| Ok(list.set(index, element, limits)))?;
@@ -55,11 +55,11 @@ fn lset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn lrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, wanted, element) = (args.key()?, args.integer()?, args.bytes()?);
-    let backwards = wanted < 0;
-    let count_max = match wanted.unsigned_abs() {
+    let (key, requested, element) = (args.key()?, args.integer()?, args.bytes()?);
+    let backwards = requested < 0;
+    let count_max = match requested.unsigned_abs() {
         0 => usize::MAX,
-        wanted => usize::try_from(wanted).unwrap_or(usize::MAX),
+        requested => usize::try_from(requested).unwrap_or(usize::MAX),
     };
     let mut is_there = false;
     if let Some(list) = cx.keys.peek_at::<List>(key)? {

@@ -1,6 +1,6 @@
-//! LLEN and LINDEX: questions about one list.
+//! LLEN and LINDEX: return the length of a list or one of its elements.
 
-use super::place;
+use super::resolve_index;
 use crate::count::count;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -12,11 +12,11 @@ pub const LLEN: Command = Command {
         name: "llen",
         since: "1.0.0",
         group: Group::List,
-        summary: "Answers the number of elements.",
+        summary: "Counts the elements of a list.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("The number, 0 without such a key.")],
+        reply: &[ReplyShape::Integer("The length, or 0 if the key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: llen,
@@ -27,14 +27,14 @@ pub const LLEN: Command = Command {
 pub const LINDEX: Command = Command {
     spec: CommandSpec {
         name: "lindex",
-        summary: "Answers an element; negative numbers count from the end.",
+        summary: "Returns the list element at an index. Negative indexes count from the end.",
         complexity: "O(N) in the nodes of the list between the element and the nearer end.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::integer("index")],
         reply: &[
             ReplyShape::Bulk("The element."),
-            ReplyShape::Null("There is no such key or element."),
+            ReplyShape::Null("The key does not exist or the index is out of range."),
         ],
         ..LLEN.spec
     },
@@ -54,8 +54,8 @@ fn lindex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    // Looked at behind the key, as in stock.
-    let Some(index) = place(args.integer()?, list.len()) else {
+    // The index is parsed after the key lookup, as in Redis.
+    let Some(index) = resolve_index(args.integer()?, list.len()) else {
         cx.reply.null();
         return Ok(());
     };

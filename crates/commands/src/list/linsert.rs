@@ -13,8 +13,8 @@ pub const LINSERT: Command = Command {
         name: "linsert",
         since: "2.2.0",
         group: Group::List,
-        summary: "Adds an element before or behind the first that is equal to one.",
-        complexity: "O(N) in the elements before it.",
+        summary: "Inserts an element before or after the first occurrence of the pivot.",
+        complexity: "O(N) in the elements before the pivot.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[
@@ -24,7 +24,7 @@ pub const LINSERT: Command = Command {
             Arg::bytes("element"),
         ],
         reply: &[ReplyShape::Integer(
-            "The length of the list afterwards; 0 without such a key, -1 without such an element.",
+            "The new length of the list, 0 if the key does not exist, or -1 if the pivot is not found.",
         )],
         ..CommandSpec::EMPTY
     },
@@ -57,11 +57,11 @@ fn linsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The number of the first element that is equal to `wanted`.
-fn find(list: ListRef<'_>, wanted: &[u8]) -> Option<usize> {
+/// Returns the index of the first element equal to `target`.
+fn find(list: ListRef<'_>, target: &[u8]) -> Option<usize> {
     let (mut at, mut is_found) = (0, false);
     list.walk(0, |item| {
-        is_found = item.is(wanted);
+        is_found = item.is(target);
         at += usize::from(!is_found);
         !is_found
     });
@@ -73,7 +73,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn beside_the_first_that_is_equal() {
+    fn inserts_next_to_the_first_match() {
         let mut server = Server::new();
         let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
         for (line, expected) in [

@@ -1,4 +1,4 @@
-//! LMOVE and RPOPLPUSH: an element moves from one list to another, or around in one.
+//! LMOVE and RPOPLPUSH: move an element from one list to another, or rotate a list.
 
 use super::{ENDS, end_of, limits, popped, pushed};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -18,7 +18,7 @@ pub const LMOVE: Command = Command {
         name: "lmove",
         since: "6.2.0",
         group: Group::List,
-        summary: "Takes an element at an end of a list and adds it at an end of another.",
+        summary: "Moves an element from one end of a list to one end of another.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: SOURCE_AND_DESTINATION,
         args: &[
@@ -27,7 +27,7 @@ pub const LMOVE: Command = Command {
             Arg::one_of("wherefrom", ENDS),
             Arg::one_of("whereto", ENDS),
         ],
-        reply: &[ReplyShape::Bulk("The element."), ReplyShape::Null("There is no such key.")],
+        reply: &[ReplyShape::Bulk("The element."), ReplyShape::Null("The key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: lmove,
@@ -39,7 +39,7 @@ pub const RPOPLPUSH: Command = Command {
     spec: CommandSpec {
         name: "rpoplpush",
         since: "1.2.0",
-        summary: "Takes the last element of a list and adds it at the beginning of another.",
+        summary: "Moves the last element of a list to the head of another.",
         args: &[Arg::key("source"), Arg::key("destination")],
         deprecated: Some(("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")),
         ..LMOVE.spec
@@ -59,7 +59,7 @@ fn rpoplpush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     move_element(cx, source, destination, End::Right, End::Left)
 }
 
-/// Moves an element and answers it, or null.
+/// Moves an element and replies with it, or with null if the source does not exist.
 fn move_element(
     cx: &mut Context<'_>,
     source: &[u8],
@@ -73,7 +73,7 @@ fn move_element(
     Ok(())
 }
 
-/// Moves an element and answers it; without a source nothing happens, and the answer is false.
+/// Moves an element and replies with it. Returns false, without replying, if the source does not exist.
 pub(super) fn try_move(
     cx: &mut Context<'_>,
     source: &[u8],
@@ -104,7 +104,7 @@ pub(super) fn try_move(
         removed = edited.is_some_and(|edited| edited.removed);
     }
     cx.changed(destination, pushed(to), 1, false);
-    // One change, of two keys.
+    // This counts as one change, although it affects two keys.
     cx.changed(source, popped(from), 0, removed);
     cx.reply.bulk(element);
     Ok(true)

@@ -1,6 +1,6 @@
-//! LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]: takes elements of the first list there is.
+//! LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]: pops elements from the first non-empty list.
 //!
-//! Logged as LPOP or RPOP of that list.
+//! It is replicated as LPOP or RPOP of that list.
 
 use super::{ENDS, end_of, pop_name, take, write_from};
 use crate::numkeys::PopMany;
@@ -9,7 +9,7 @@ use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::List;
 use values::list::End;
 
-/// What is done to the keys.
+/// The access flags of the keys.
 pub(super) const KEY_FLAGS: &[KeyFlag] = &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete];
 
 /// LMPOP.
@@ -18,8 +18,8 @@ pub const LMPOP: Command = Command {
         name: "lmpop",
         since: "7.0.0",
         group: Group::List,
-        summary: "Takes elements at an end of the first of some lists that there is.",
-        complexity: "O(N+M) in the keys and the elements taken.",
+        summary: "Pops elements from one end of the first non-empty list.",
+        complexity: "O(N+M) in the keys and the elements popped.",
         flags: &[Flag::Write, Flag::MovableKeys],
         keys: &[KeySpec::counted(1, KEY_FLAGS)],
         args: &[
@@ -30,7 +30,7 @@ pub const LMPOP: Command = Command {
         ],
         reply: &[
             ReplyShape::Array("The key and its elements."),
-            ReplyShape::Null("There is none of the keys."),
+            ReplyShape::Null("None of the keys exists."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -39,30 +39,30 @@ pub const LMPOP: Command = Command {
 };
 
 fn lmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let wanted = PopMany::parse(args, end_of)?;
-    if !pop_first(cx, &wanted)? {
+    let pop_args = PopMany::parse(args, end_of)?;
+    if !pop_first(cx, &pop_args)? {
         cx.reply.null_array();
     }
     Ok(())
 }
 
-/// Takes elements of the first list there is and answers them; without any nothing happens, and the
-/// answer is false.
+/// Pops elements from the first non-empty list and replies with them. Returns false, without replying, if there is no
+/// such list.
 pub(super) fn pop_first(
     cx: &mut Context<'_>,
-    wanted: &PopMany<'_, End>,
+    pop_args: &PopMany<'_, End>,
 ) -> Result<bool, CommandError> {
-    for &key in &wanted.keys {
+    for &key in &pop_args.keys {
         let Some(list) = cx.keys.peek_at::<List>(key)? else { continue };
-        let taken = wanted.count.min(list.len());
+        let taken = pop_args.count.min(list.len());
         cx.reply.array(2);
         cx.reply.bulk(key);
         cx.reply.array(taken);
-        write_from(&mut cx.reply, list, wanted.end, taken);
-        take(cx, key, wanted.end, taken)?;
-        let mut room = itoa::Buffer::new();
-        let taken = room.format(taken).as_bytes();
-        cx.effects.log_instead(cx.keys.db, &[pop_name(wanted.end), key, taken]);
+        write_from(&mut cx.reply, list, pop_args.end, taken);
+        take(cx, key, pop_args.end, taken)?;
+        let mut digits = itoa::Buffer::new();
+        let taken = digits.format(taken).as_bytes();
+        cx.effects.log_instead(cx.keys.db, &[pop_name(pop_args.end), key, taken]);
         return Ok(true);
     }
     Ok(false)
@@ -73,7 +73,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn the_first_list_there_is() {
+    fn pops_from_the_first_existing_list() {
         let mut server = Server::new();
         let keys = "-ERR numkeys should be greater than 0\r\n";
         let count = "-ERR count should be greater than 0\r\n";

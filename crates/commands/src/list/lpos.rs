@@ -1,4 +1,4 @@
-//! LPOS key element [RANK rank] [COUNT count] [MAXLEN len]: where elements are.
+//! LPOS key element [RANK rank] [COUNT count] [MAXLEN len]: finds the indexes of an element.
 
 use crate::count::count;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -11,7 +11,7 @@ pub const LPOS: Command = Command {
         name: "lpos",
         since: "6.0.6",
         group: Group::List,
-        summary: "Answers the numbers of the elements that are equal to one.",
+        summary: "Finds the indexes at which an element occurs in a list.",
         complexity: "O(N) in the elements compared.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -23,9 +23,9 @@ pub const LPOS: Command = Command {
             Arg::integer("len").token("MAXLEN").optional(),
         ],
         reply: &[
-            ReplyShape::Integer("The number."),
-            ReplyShape::Array("The numbers, with COUNT."),
-            ReplyShape::Null("There is no such element."),
+            ReplyShape::Integer("The index."),
+            ReplyShape::Array("The indexes, if COUNT is given."),
+            ReplyShape::Null("The element was not found."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -35,18 +35,18 @@ pub const LPOS: Command = Command {
 
 #[derive(Debug)]
 struct Options {
-    /// Which match is the first that counts, from 1 on.
+    /// The 1-based rank of the first match to return.
     rank: u64,
     backwards: bool,
-    /// How many matches are wanted at most; 0 is all.
-    wanted: Option<usize>,
-    /// How many elements are compared at most; 0 is all.
+    /// The maximum number of matches to return; 0 means all.
+    requested: Option<usize>,
+    /// The maximum number of elements to compare; 0 means all.
     len_max: usize,
 }
 
 impl Options {
     fn parse(args: &mut Args<'_>) -> Result<Options, CommandError> {
-        let mut options = Options { rank: 1, backwards: false, wanted: None, len_max: 0 };
+        let mut options = Options { rank: 1, backwards: false, requested: None, len_max: 0 };
         while args.left() > 1 {
             if args.take_token("RANK") {
                 let rank = args.integer()?;
@@ -64,7 +64,7 @@ impl Options {
                 }
                 (options.rank, options.backwards) = (rank.unsigned_abs(), rank < 0);
             } else if args.take_token("COUNT") {
-                options.wanted = Some(size(args, "ERR COUNT can't be negative")?);
+                options.requested = Some(size(args, "ERR COUNT can't be negative")?);
             } else if args.take_token("MAXLEN") {
                 options.len_max = size(args, "ERR MAXLEN can't be negative")?;
             } else {
@@ -85,14 +85,14 @@ fn lpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, element) = (args.key()?, args.bytes()?);
     let options = Options::parse(args)?;
     let list = cx.keys.read::<List>(key)?;
-    let places = list.map_or_else(Vec::new, |list| find(list, element, &options));
-    if options.wanted.is_some() {
-        cx.reply.array(places.len());
-        for at in places {
+    let indexes = list.map_or_else(Vec::new, |list| find(list, element, &options));
+    if options.requested.is_some() {
+        cx.reply.array(indexes.len());
+        for at in indexes {
             cx.reply.integer(count(at));
         }
     } else {
-        match places.first() {
+        match indexes.first() {
             Some(&at) => cx.reply.integer(count(at)),
             None => cx.reply.null(),
         }
@@ -101,29 +101,29 @@ fn lpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn find(list: ListRef<'_>, element: &[u8], options: &Options) -> Vec<usize> {
-    let wanted = match options.wanted {
+    let requested = match options.requested {
         None => 1,
         Some(0) => usize::MAX,
-        Some(wanted) => wanted,
+        Some(requested) => requested,
     };
     let Some(last) = list.len().checked_sub(1) else { return Vec::new() };
-    let (mut places, mut compared, mut matches) = (Vec::new(), 0, 0);
+    let (mut indexes, mut compared, mut matches) = (Vec::new(), 0, 0);
     let visit = |item: structures::listpack::Item<'_>| {
         if item.is(element) {
             matches += 1;
             if matches >= options.rank {
-                places.push(if options.backwards { last - compared } else { compared });
+                indexes.push(if options.backwards { last - compared } else { compared });
             }
         }
         compared += 1;
-        places.len() < wanted && compared != options.len_max
+        indexes.len() < requested && compared != options.len_max
     };
     if options.backwards {
         list.walk_back(last, visit);
     } else {
         list.walk(0, visit);
     }
-    places
+    indexes
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Commands of lists.
+//! List commands.
 
 mod blocking;
 mod change;
@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use values::list::End;
 use values::{List, ListLimits, ListRef};
 
-/// The group.
+/// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &blocking::BLMOVE,
     &blocking::BLMPOP,
@@ -47,10 +47,10 @@ pub const COMMANDS: &[&Command] = &[
     &push::RPUSHX,
 ];
 
-/// The words for the ends of a list.
+/// The keywords for the ends of a list.
 const ENDS: &[Arg] = &[Arg::word("left", "LEFT"), Arg::word("right", "RIGHT")];
 
-/// The end that a word names.
+/// Parses LEFT or RIGHT.
 fn end_of(word: &[u8]) -> Result<End, CommandError> {
     if word.eq_ignore_ascii_case(b"left") {
         Ok(End::Left)
@@ -75,7 +75,7 @@ const fn popped(end: End) -> Event {
     }
 }
 
-/// The command that takes elements at an end.
+/// Returns the name of the command that pops from `end`.
 const fn pop_name(end: End) -> &'static [u8] {
     match end {
         End::Left => b"LPOP",
@@ -83,7 +83,7 @@ const fn pop_name(end: End) -> &'static [u8] {
     }
 }
 
-/// How large the parts of lists may be.
+/// Returns the size limits of list nodes.
 pub(crate) fn limits(cx: &Context<'_>) -> ListLimits {
     ListLimits {
         long_bytes_min: cx.node.list_long_bytes_min.load(Ordering::Relaxed),
@@ -91,15 +91,13 @@ pub(crate) fn limits(cx: &Context<'_>) -> ListLimits {
     }
 }
 
-/// The number of the element that `index` means, negative ones counting from the end, if the list is
-/// as long.
-fn place(index: i64, len: usize) -> Option<usize> {
+/// Resolves `index`, which counts from the end if negative. Returns `None` if it is out of range.
+fn resolve_index(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index.checked_add(count(len))? } else { index };
     usize::try_from(index).ok().filter(|&index| index < len)
 }
 
-/// The numbers of the elements from `start` to `stop`, both included and negative ones counting from
-/// the end.
+/// Resolves the inclusive range from `start` to `stop`. Negative indexes count from the end.
 fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
     let from_end = |at: i64| if at < 0 { at.saturating_add(count(len)) } else { at };
     let start = usize::try_from(from_end(start)).unwrap_or(0).min(len);
@@ -107,14 +105,14 @@ fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
     start..end.max(start)
 }
 
-/// Writes `wanted` elements from an end inwards, each as a reply.
-fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, wanted: usize) {
-    if wanted == 0 || list.is_empty() {
+/// Writes `requested` elements to the reply, starting at `end`.
+fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, requested: usize) {
+    if requested == 0 || list.is_empty() {
         return;
     }
-    let (mut room, mut left) = (itoa::Buffer::new(), wanted);
+    let (mut digits, mut left) = (itoa::Buffer::new(), requested);
     let visit = |item: structures::listpack::Item<'_>| {
-        reply.bulk(item.bytes(&mut room));
+        reply.bulk(item.bytes(&mut digits));
         left -= 1;
         left > 0
     };
@@ -124,13 +122,13 @@ fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, wanted: usize
     }
 }
 
-/// Takes `wanted` elements, of which there are some, at an end of the list at `key`.
-fn take(cx: &mut Context<'_>, key: &[u8], end: End, wanted: usize) -> CommandResult {
+/// Removes `requested` elements from one end of the non-empty list at `key`.
+fn take(cx: &mut Context<'_>, key: &[u8], end: End, requested: usize) -> CommandResult {
     let limits = limits(cx);
     let edited = cx.keys.edit::<List, ()>(key, |list| {
-        list.remove_at(end, wanted, limits);
+        list.remove_at(end, requested, limits);
         Ok(())
     })?;
-    cx.changed(key, popped(end), wanted, edited.is_some_and(|edited| edited.removed));
+    cx.changed(key, popped(end), requested, edited.is_some_and(|edited| edited.removed));
     Ok(())
 }

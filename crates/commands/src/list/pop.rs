@@ -1,4 +1,4 @@
-//! LPOP and RPOP key [count]: takes elements at an end.
+//! LPOP and RPOP key [count]: pop elements from one end of a list.
 
 use super::{take, write_from};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -12,15 +12,15 @@ pub const LPOP: Command = Command {
         name: "lpop",
         since: "1.0.0",
         group: Group::List,
-        summary: "Takes the first elements of a list; the key goes with the last one.",
-        complexity: "O(N) in the elements taken.",
+        summary: "Pops elements from the head of a list. Deletes the key if the list becomes empty.",
+        complexity: "O(N) in the elements popped.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::integer("count").optional()],
         reply: &[
             ReplyShape::Bulk("The element."),
-            ReplyShape::Array("The elements, with a count."),
-            ReplyShape::Null("There is no such key."),
+            ReplyShape::Array("The elements, if a count is given."),
+            ReplyShape::Null("The key does not exist."),
         ],
         history: &[("6.2.0", "Added the `count` argument.")],
         ..CommandSpec::EMPTY
@@ -33,7 +33,7 @@ pub const LPOP: Command = Command {
 pub const RPOP: Command = Command {
     spec: CommandSpec {
         name: "rpop",
-        summary: "Takes the last elements of a list; the key goes with the last one.",
+        summary: "Pops elements from the tail of a list. Deletes the key if the list becomes empty.",
         ..LPOP.spec
     },
     run: |cx, args| pop(cx, args, End::Right),
@@ -41,11 +41,11 @@ pub const RPOP: Command = Command {
 };
 
 fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
-    let (key, wanted) = (args.key()?, args.next());
+    let (key, requested) = (args.key()?, args.next());
     if args.left() > 0 {
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }
-    let wanted = match wanted.map(values::string::parse_i64) {
+    let requested = match requested.map(values::string::parse_i64) {
         None => None,
         Some(number) => {
             let number = number.and_then(|number| usize::try_from(number).ok());
@@ -53,14 +53,14 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
         }
     };
     let Some(list) = cx.keys.peek_at::<List>(key)? else {
-        match wanted {
+        match requested {
             Some(_) => cx.reply.null_array(),
             None => cx.reply.null(),
         }
         return Ok(());
     };
-    let taken = wanted.unwrap_or(1).min(list.len());
-    if wanted.is_some() {
+    let taken = requested.unwrap_or(1).min(list.len());
+    if requested.is_some() {
         cx.reply.array(taken);
     }
     write_from(&mut cx.reply, list, end, taken);
@@ -75,7 +75,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn elements_go_at_either_end() {
+    fn elements_are_popped_from_either_end() {
         let mut server = Server::new();
         let positive = "-ERR value is out of range, must be positive\r\n";
         let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";

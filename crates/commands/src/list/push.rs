@@ -13,12 +13,12 @@ pub const LPUSH: Command = Command {
         name: "lpush",
         since: "1.0.0",
         group: Group::List,
-        summary: "Adds elements at the beginning of a list, each before the one before.",
+        summary: "Pushes elements onto the head of a list, one after another.",
         complexity: "O(N) in the elements added.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("element").multiple()],
-        reply: &[ReplyShape::Integer("The length of the list afterwards.")],
+        reply: &[ReplyShape::Integer("The new length of the list.")],
         history: &[("2.4.0", "Accepts multiple `element` arguments.")],
         ..CommandSpec::EMPTY
     },
@@ -30,7 +30,7 @@ pub const LPUSH: Command = Command {
 pub const RPUSH: Command = Command {
     spec: CommandSpec {
         name: "rpush",
-        summary: "Adds elements at the end of a list.",
+        summary: "Pushes elements onto the tail of a list.",
         ..LPUSH.spec
     },
     run: |cx, args| push(cx, args, End::Right, true),
@@ -42,8 +42,10 @@ pub const LPUSHX: Command = Command {
     spec: CommandSpec {
         name: "lpushx",
         since: "2.2.0",
-        summary: "Adds elements at the beginning of a list if there is one.",
-        reply: &[ReplyShape::Integer("The length of the list afterwards, 0 without one.")],
+        summary: "Pushes elements onto the head of a list, only if the list exists.",
+        reply: &[ReplyShape::Integer(
+            "The new length of the list, or 0 if the key does not exist.",
+        )],
         history: &[("4.0.0", "Accepts multiple `element` arguments.")],
         ..LPUSH.spec
     },
@@ -55,7 +57,7 @@ pub const LPUSHX: Command = Command {
 pub const RPUSHX: Command = Command {
     spec: CommandSpec {
         name: "rpushx",
-        summary: "Adds elements at the end of a list if there is one.",
+        summary: "Pushes elements onto the tail of a list, only if the list exists.",
         ..LPUSHX.spec
     },
     run: |cx, args| push(cx, args, End::Right, false),

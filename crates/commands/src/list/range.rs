@@ -1,4 +1,4 @@
-//! LRANGE and LTRIM: a part of a list, answered or kept.
+//! LRANGE and LTRIM: return a range of a list, or trim the list to a range.
 
 use super::{limits, span};
 use engine::effects::Event;
@@ -12,8 +12,8 @@ pub const LRANGE: Command = Command {
         name: "lrange",
         since: "1.0.0",
         group: Group::List,
-        summary: "Answers a part of a list.",
-        complexity: "O(S+N): S nodes between the part and the nearer end, N elements in it.",
+        summary: "Returns the list elements between two indexes.",
+        complexity: "O(S+N) for S nodes between the range and the nearer end, and N elements in the range.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::integer("start"), Arg::integer("stop")],
@@ -28,7 +28,7 @@ pub const LRANGE: Command = Command {
 pub const LTRIM: Command = Command {
     spec: CommandSpec {
         name: "ltrim",
-        summary: "Removes all elements but a part; without any left, the key.",
+        summary: "Trims a list to a range. Deletes the key if the list becomes empty.",
         complexity: "O(N) in the elements removed.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
@@ -45,9 +45,9 @@ fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let range = span(start, stop, list.map_or(0, ListRef::len));
     cx.reply.array(range.len());
     if let Some(list) = list.filter(|_| !range.is_empty()) {
-        let (mut room, mut left) = (itoa::Buffer::new(), range.len());
+        let (mut digits, mut left) = (itoa::Buffer::new(), range.len());
         list.walk(range.start, |item| {
-            cx.reply.bulk(item.bytes(&mut room));
+            cx.reply.bulk(item.bytes(&mut digits));
             left -= 1;
             left > 0
         });

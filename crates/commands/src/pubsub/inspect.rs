@@ -1,4 +1,4 @@
-//! PUBSUB: who subscribes to what.
+//! PUBSUB: inspects channels and subscriptions.
 
 use crate::help;
 use engine::pubsub::Kind;
@@ -13,7 +13,7 @@ pub const PUBSUB: Command = Command {
         name: "pubsub",
         since: "2.8.0",
         group: Group::PubSub,
-        summary: "Commands about subscriptions.",
+        summary: "Groups the subcommands that inspect subscriptions.",
         complexity: "Depends on the subcommand.",
         ungrouped: true,
         ..CommandSpec::EMPTY
@@ -27,11 +27,11 @@ const CHANNELS: Command = Command {
         name: "channels",
         since: "2.8.0",
         group: Group::PubSub,
-        summary: "Answers the channels that anybody subscribes to.",
+        summary: "Lists the channels that have subscribers.",
         complexity: "O(N) in the channels.",
         flags: FLAGS,
         args: &[Arg::pattern("pattern").optional()],
-        reply: &[ReplyShape::Array("The channels, in no order.")],
+        reply: &[ReplyShape::Array("The channels, in arbitrary order.")],
         ..CommandSpec::EMPTY
     },
     run: channels,
@@ -45,9 +45,9 @@ const NUMPAT: Command = Command {
         name: "numpat",
         since: "2.8.0",
         group: Group::PubSub,
-        summary: "Answers how many patterns anybody subscribes to.",
+        summary: "Counts the patterns that have subscribers.",
         flags: FLAGS,
-        reply: &[ReplyShape::Integer("The number of different patterns.")],
+        reply: &[ReplyShape::Integer("The number of distinct patterns.")],
         ..CommandSpec::EMPTY
     },
     run: numpat,
@@ -59,11 +59,11 @@ const NUMSUB: Command = Command {
         name: "numsub",
         since: "2.8.0",
         group: Group::PubSub,
-        summary: "Answers how many connections subscribe to each channel, patterns left out.",
+        summary: "Counts the subscribers of each channel, excluding pattern subscribers.",
         complexity: "O(N) in the channels named.",
         flags: FLAGS,
         args: &[Arg::bytes("channel").optional().multiple()],
-        reply: &[ReplyShape::Array("Each channel and its number.")],
+        reply: &[ReplyShape::Array("Each channel and its subscriber count.")],
         ..CommandSpec::EMPTY
     },
     run: numsub,
@@ -75,11 +75,11 @@ const SHARDCHANNELS: Command = Command {
         name: "shardchannels",
         since: "7.0.0",
         group: Group::PubSub,
-        summary: "Answers the shard channels that anybody subscribes to.",
+        summary: "Lists the shard channels that have subscribers.",
         complexity: "O(N) in the shard channels.",
         flags: FLAGS,
         args: &[Arg::pattern("pattern").optional()],
-        reply: &[ReplyShape::Array("The shard channels, in no order.")],
+        reply: &[ReplyShape::Array("The shard channels, in arbitrary order.")],
         ..CommandSpec::EMPTY
     },
     run: shard_channels,
@@ -91,11 +91,11 @@ const SHARDNUMSUB: Command = Command {
         name: "shardnumsub",
         since: "7.0.0",
         group: Group::PubSub,
-        summary: "Answers how many connections subscribe to each shard channel.",
+        summary: "Counts the subscribers of each shard channel.",
         complexity: "O(N) in the shard channels named.",
         flags: FLAGS,
         args: &[Arg::bytes("shardchannel").optional().multiple()],
-        reply: &[ReplyShape::Array("Each shard channel and its number.")],
+        reply: &[ReplyShape::Array("Each shard channel and its subscriber count.")],
         ..CommandSpec::EMPTY
     },
     run: shard_numsub,
@@ -113,7 +113,7 @@ fn shard_channels(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>, kind: Kind) -> CommandResult {
     let pattern = args.next();
     if args.left() > 0 {
-        return Err(help::wrong_words(args));
+        return Err(help::subcommand_arity_error(args));
     }
     let channels = cx.node.pubsub.channels(kind, pattern);
     cx.reply.array(channels.len());
@@ -153,7 +153,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn tells_who_subscribes() {
+    fn reports_subscriptions() {
         let mut server = Server::new();
         server.line("hello 3");
         server.line("subscribe news");

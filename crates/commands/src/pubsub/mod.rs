@@ -1,4 +1,4 @@
-//! Channels: subscribing, publishing, asking who subscribes.
+//! Pub/Sub commands: subscribing, publishing and inspecting subscriptions.
 
 mod inspect;
 mod publish;
@@ -24,7 +24,7 @@ mod tests {
     use crate::harness::Server;
     use engine::mailbox::{Message, Via};
 
-    /// The events that the loop is to deliver, as `event key`.
+    /// Returns the events queued for the event loop, as `event key`.
     fn events(server: &Server) -> Vec<String> {
         let mail = server.node().mailboxes()[0].take();
         let pushes = mail.into_iter().filter_map(|message| match message {
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_missed_and_made_have_events_before_the_commands_own() {
+    fn keymiss_and_new_events_precede_the_command_event() {
         let mut server = Server::new();
         server.node().settings.notify_keyspace_events.set(b"AEmn"[..].into());
         server.node().refresh();

@@ -1,5 +1,5 @@
-//! PUBLISH channel message: a message to all who subscribe to the channel, here and at replicas.
-//! SPUBLISH shardchannel message: the same for channels that belong to a slot, as keys do.
+//! PUBLISH channel message: sends a message to the channel's subscribers on this node and its replicas. SPUBLISH
+//! shardchannel message does the same for channels that are assigned to slots, like keys.
 
 use base::HELLO_CHANNEL;
 use cluster::wire::Publication;
@@ -13,11 +13,13 @@ pub const PUBLISH: Command = Command {
         since: "2.0.0",
         group: Group::PubSub,
         summary: "Sends a message to a channel.",
-        complexity: "O(N+M): N receivers, M patterns that anybody subscribes to.",
+        complexity: "O(N+M) for N receivers and M subscribed patterns.",
         flags: &[Flag::PubSub, Flag::Loading, Flag::Stale, Flag::Fast, Flag::MayReplicate],
         channels: Channels::First,
         args: &[Arg::bytes("channel"), Arg::bytes("message")],
-        reply: &[ReplyShape::Integer("How many connections of this server received it.")],
+        reply: &[ReplyShape::Integer(
+            "The number of connections to this server that received the message.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: publish,
@@ -36,7 +38,9 @@ pub const SPUBLISH: Command = Command {
         keys: &[KeySpec::one(1, &[KeyFlag::NotKey])],
         channels: Channels::First,
         args: &[Arg::bytes("shardchannel"), Arg::bytes("message")],
-        reply: &[ReplyShape::Integer("How many connections of this server received it.")],
+        reply: &[ReplyShape::Integer(
+            "The number of connections to this server that received the message.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: publish_to_shard,
@@ -46,9 +50,10 @@ pub const SPUBLISH: Command = Command {
 fn publish(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
     let receivers = cx.node.pubsub.publish(&cx.node.loops, channel, message);
-    // So the log of a primary that was replaced in its sleep has nothing that its successor's lacks.
+    // Sentinel hellos are not replicated, so a primary that was replaced while paused logs nothing that its successor
+    // does not have.
     if channel != HELLO_CHANNEL.as_bytes() {
-        tell_others(cx, args, false);
+        propagate(cx, args, false);
     }
     cx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
     Ok(())
@@ -57,13 +62,14 @@ fn publish(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn publish_to_shard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
     let receivers = cx.node.publish_to_shard(channel, message);
-    tell_others(cx, args, true);
+    propagate(cx, args, true);
     cx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
     Ok(())
 }
 
-/// Passes a message on: to replicas with the log, or to all nodes of a cluster, replicas or not, by its bus.
-fn tell_others(cx: &mut Context<'_>, args: &Args<'_>, is_sharded: bool) {
+/// Propagates a message to replicas through the replication log or, in a cluster, to primaries and replicas over the
+/// cluster bus.
+fn propagate(cx: &mut Context<'_>, args: &Args<'_>, is_sharded: bool) {
     let request = args.request();
     if !cx.node.settings.cluster_enabled.get() {
         cx.effects.log_anyway(cx.keys.db, request);
@@ -78,14 +84,14 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn receivers_are_counted_and_replicas_told() {
+    fn receivers_are_counted_and_messages_are_replicated() {
         let mut server = Server::new();
         let before = server.node().log.end();
         server.check("publish a hi", ":0\r\n");
         let after = server.node().log.end();
         assert!(after > before, "replicas get it too");
         server.check("publish __sentinel__:hello hi", ":0\r\n");
-        assert_eq!(server.node().log.end(), after, "sentinels tell each server");
+        assert_eq!(server.node().log.end(), after, "sentinels publish to each server directly");
         let mut other = server.other_session();
         std::mem::swap(&mut server.session, &mut other);
         server.line("subscribe a");

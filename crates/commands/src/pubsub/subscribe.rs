@@ -1,8 +1,8 @@
 //! SUBSCRIBE, UNSUBSCRIBE, PSUBSCRIBE, PUNSUBSCRIBE, SSUBSCRIBE, SUNSUBSCRIBE.
 //!
-//! Each name is confirmed by a message of its own: the verb, the name, and how many channels and
-//! patterns the connection now subscribes to; shard channels are counted apart. Unsubscribing from everything when there is nothing
-//! confirms a null.
+//! Each name is confirmed by a separate message with the command, the name, and the number of channels and patterns
+//! that the connection now subscribes to. Shard channels are counted separately. Unsubscribing from everything without
+//! any subscriptions is confirmed with a null name.
 
 use engine::pubsub::{Kind, confirm};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -14,10 +14,10 @@ const FLAGS: &[Flag] = &[
     Flag::Loading,
     Flag::Stale,
     Flag::ForSubscribers,
-    Flag::AnswersByPush,
+    Flag::RepliesByPush,
 ];
 const REPLY: &[ReplyShape] =
-    &[ReplyShape::Array("For each name: the verb, the name, how many subscriptions there are.")];
+    &[ReplyShape::Array("For each name: the command, the name and the number of subscriptions.")];
 
 const ROW: CommandSpec = CommandSpec {
     since: "2.0.0",
@@ -45,7 +45,7 @@ pub const SUBSCRIBE: Command = Command {
 pub const UNSUBSCRIBE: Command = Command {
     spec: CommandSpec {
         name: "unsubscribe",
-        summary: "Ends subscriptions to channels, to all without a name.",
+        summary: "Unsubscribes from the given channels, or from all if none is given.",
         args: &[Arg::bytes("channel").optional().multiple()],
         ..ROW
     },
@@ -70,7 +70,7 @@ pub const PSUBSCRIBE: Command = Command {
 pub const PUNSUBSCRIBE: Command = Command {
     spec: CommandSpec {
         name: "punsubscribe",
-        summary: "Ends subscriptions to patterns, to all without a pattern.",
+        summary: "Unsubscribes from the given patterns, or from all if none is given.",
         args: &[Arg::pattern("pattern").optional().multiple()],
         ..ROW
     },
@@ -100,7 +100,7 @@ pub const SUNSUBSCRIBE: Command = Command {
     spec: CommandSpec {
         name: "sunsubscribe",
         since: "7.0.0",
-        summary: "Ends subscriptions to shard channels, to all without a name.",
+        summary: "Unsubscribes from the given shard channels, or from all if none is given.",
         keys: SHARD_CHANNELS,
         args: &[Arg::bytes("shardchannel").optional().multiple()],
         ..ROW

@@ -1,11 +1,12 @@
-//! FAILOVER: hands the role of the primary to a replica that has everything.
+//! FAILOVER: switches the primary role over to a fully caught-up replica.
 //!
-//! The command checks and answers; the machine in `psync` decides the rest, while writes stand still.
+//! The handler validates the request and replies. The state machine in `psync` performs the switchover while writes are
+//! paused.
 
 use base::Millis;
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context};
-use psync::failover::{Order, Refused};
+use psync::failover::{FailoverError, FailoverRequest};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 const TARGET: &[Arg] =
@@ -17,7 +18,7 @@ pub const FAILOVER: Command = Command {
         name: "failover",
         since: "6.2.0",
         group: Group::Server,
-        summary: "Hands the role of the primary to a replica without losing a write.",
+        summary: "Switches the primary role over to a replica without losing writes.",
         complexity: "O(1)",
         flags: &[Flag::Admin, Flag::NoScript, Flag::Stale, Flag::WholeKeyspace, Flag::ChangesRole],
         args: &[
@@ -25,7 +26,7 @@ pub const FAILOVER: Command = Command {
             Arg::word("abort", "ABORT").optional(),
             Arg::integer("milliseconds").token("TIMEOUT").optional(),
         ],
-        reply: &[ReplyShape::Status("OK: it has begun, or is aborted.")],
+        reply: &[ReplyShape::Status("OK, once the failover has been started or aborted.")],
         ..CommandSpec::EMPTY
     },
     run: failover,
@@ -41,20 +42,20 @@ fn failover(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = args.request();
     let aborts = request.len() == 2 && request.word(1).eq_ignore_ascii_case(b"abort");
     let order = if aborts { None } else { Some(order(args)?) };
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     cx.effects.carry_out(cx.node);
     let done = match order {
         Some(order) => engine::failover::begin(cx.node, alone, order),
         None => engine::failover::abort(cx.node, alone),
     };
-    done.map_err(|refused: Refused| CommandError::Text(format!("ERR {refused}")))?;
+    done.map_err(|refused: FailoverError| CommandError::Text(format!("ERR {refused}")))?;
     cx.reply.ok();
     Ok(())
 }
 
-fn order(args: &mut Args<'_>) -> Result<Order, CommandError> {
-    let mut order = Order::default();
+fn order(args: &mut Args<'_>) -> Result<FailoverRequest, CommandError> {
+    let mut order = FailoverRequest::default();
     while let Some(word) = args.next() {
         if word.eq_ignore_ascii_case(b"timeout") && args.left() > 0 && order.timeout.is_none() {
             let timeout = u64::try_from(args.integer()?).unwrap_or(0);
@@ -86,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let force = "-ERR FAILOVER with force option requires both a timeout and target HOST and \
                      IP.\r\n";
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_stand_still_until_it_is_aborted() {
+    fn writes_are_paused_until_the_failover_is_aborted() {
         let mut server = Server::new();
         server.check("append k v", ":1\r\n");
         let rows = vec![row(1, "online", Offset(0))];
@@ -133,7 +134,7 @@ mod tests {
         server.check("psync ? -1", "-NOMASTERLINK Can't SYNC while failing over\r\n");
         server.check("client unpause", "+OK\r\n");
         let now = base::clock::monotonic();
-        assert!(server.node().pause.is_running(now), "nobody but FAILOVER ends its pause");
+        assert!(server.node().pause.is_running(now), "only FAILOVER can end its pause");
         server.check("get k", "$1\r\nv\r\n");
         server.check("failover abort", "+OK\r\n");
         assert_eq!(state(&mut server), "no-failover");

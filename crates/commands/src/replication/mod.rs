@@ -1,4 +1,4 @@
-//! Replication: following a primary, becoming a replica's source, waiting for acknowledgements.
+//! Replication commands: replicating from a primary, serving replicas and waiting for acknowledgements.
 
 mod failover;
 mod psync;

@@ -1,6 +1,6 @@
-//! PSYNC replid offset and SYNC: the connection asks to be a replica, and leaves its loop.
+//! PSYNC replid offset and SYNC: turn the connection into a replication link and detach it from its event loop.
 //!
-//! The words are kept in the session; the replication driver that adopts the connection answers.
+//! The arguments are stored in the session. The replication driver that adopts the connection sends the reply.
 
 use engine::context::Outcome;
 use engine::error::CommandError;
@@ -13,15 +13,9 @@ pub const PSYNC: Command = Command {
         name: "psync",
         since: "2.8.0",
         group: Group::Server,
-        summary: "Internal: asks for the stream from an offset, or for everything.",
+        summary: "Internal: requests the replication stream from an offset, or a full sync.",
         complexity: "O(1)",
-        flags: &[
-            Flag::Admin,
-            Flag::NoScript,
-            Flag::NoAsyncLoading,
-            Flag::NoMulti,
-            Flag::EndsWindow,
-        ],
+        flags: &[Flag::Admin, Flag::NoScript, Flag::NoAsyncLoading, Flag::NoMulti, Flag::EndsBatch],
         args: &[
             Arg::bytes("replicationid"),
             Arg::integer("offset"),
@@ -40,15 +34,9 @@ pub const SYNC: Command = Command {
         name: "sync",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Internal: asks for everything, in the form from before PSYNC.",
+        summary: "Internal: requests a full sync with the protocol that predates PSYNC.",
         complexity: "O(1)",
-        flags: &[
-            Flag::Admin,
-            Flag::NoScript,
-            Flag::NoAsyncLoading,
-            Flag::NoMulti,
-            Flag::EndsWindow,
-        ],
+        flags: &[Flag::Admin, Flag::NoScript, Flag::NoAsyncLoading, Flag::NoMulti, Flag::EndsBatch],
         reply: &[ReplyShape::Bulk("A snapshot, then the stream.")],
         ..CommandSpec::EMPTY
     },
@@ -58,13 +46,13 @@ pub const SYNC: Command = Command {
 
 fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = args.request();
-    let asks_to_take_over = request.len() > 3 && request.word(3).eq_ignore_ascii_case(b"failover");
+    let requests_takeover = request.len() > 3 && request.word(3).eq_ignore_ascii_case(b"failover");
     if cx.node.pause.is_failing_over() {
         return Err(CommandError::text("NOMASTERLINK Can't SYNC while failing over"));
     }
-    // Who becomes the primary needs no link to one.
-    let is_deaf = cx.node.replication.is_replica() && !cx.node.replication.is_link_up();
-    if is_deaf && !asks_to_take_over {
+    // A replica that is being promoted does not need a link to a primary.
+    let is_link_down = cx.node.replication.is_replica() && !cx.node.replication.is_link_up();
+    if is_link_down && !requests_takeover {
         return Err(CommandError::text(
             "NOMASTERLINK Can't SYNC while not connected with my master",
         ));
@@ -75,12 +63,12 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::NotInteger);
     }
     let replica = cx.session.replica.get_or_insert_default();
-    let said = |name: &[u8], value: Option<&[u8]>| {
-        replica.options.iter().any(|(option, said)| {
-            option == name && value.is_none_or(|value| said.eq_ignore_ascii_case(value))
+    let has_option = |name: &[u8], value: Option<&[u8]>| {
+        replica.options.iter().any(|(option, given)| {
+            option == name && value.is_none_or(|value| given.eq_ignore_ascii_case(value))
         })
     };
-    if said(b"rdb-filter-only", None) && !said(b"capa", Some(b"eof")) {
+    if has_option(b"rdb-filter-only", None) && !has_option(b"capa", Some(b"eof")) {
         return Err(CommandError::text("ERR Filtered replica requires EOF capability"));
     }
     replica.request = request.words().iter().map(|word| word.to_vec()).collect();
@@ -95,7 +83,7 @@ mod tests {
     use engine::replication::{Link, LinkState};
 
     #[test]
-    fn the_connection_is_handed_over_with_its_words() {
+    fn the_connection_is_detached_with_its_arguments() {
         let mut server = Server::new();
         server.check("psync a b", "-ERR value is not an integer or out of range\r\n");
         let (reply, outcome) = server.run(&[b"PSYNC", b"?", b"-1"]);
@@ -106,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_without_a_link_has_nothing_to_give() {
+    fn a_replica_without_a_link_refuses_to_sync() {
         let mut server = Server::new();
         server.check("replicaof 127.0.0.1 7000", "+OK\r\n");
         let refusal = "-NOMASTERLINK Can't SYNC while not connected with my master\r\n";
@@ -118,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_data_is_sent_only_by_mark() {
+    fn a_filtered_sync_requires_the_eof_capability() {
         let mut server = Server::new();
         server.check("replconf rdb-filter-only functions", "+OK\r\n");
         server.check("sync", "-ERR Filtered replica requires EOF capability\r\n");

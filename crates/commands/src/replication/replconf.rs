@@ -1,18 +1,18 @@
-//! REPLCONF option value ...: what a connection says of itself before it asks to be a replica.
+//! REPLCONF option value ...: the options that a replica sends before it requests a sync.
 //!
-//! Options are gathered in the session; the machine that adopts the connection reads them. Redoubt
-//! nodes add options that begin with `redoubt-` (see crate `psync`), which stock refuses and both
-//! sides then do without.
+//! Options are collected in the session, and the state machine that adopts the connection reads them. Redoubt nodes add
+//! options that start with `redoubt-` (see the `psync` crate). Redis rejects those, and both sides then continue
+//! without them.
 
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context};
 use psync::primary::Content;
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
-/// The longest announced address.
+/// The maximum length of an announced address.
 const IP_BYTES_MAX: usize = 255;
 
-/// Options that one connection may gather.
+/// The maximum number of options per connection.
 const OPTIONS_MAX: usize = 64;
 
 /// REPLCONF.
@@ -42,25 +42,25 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut options = Vec::new();
     while let Some(name) = args.next() {
         let (name, value) = (name.to_ascii_lowercase(), args.bytes()?);
-        // Acknowledgements belong to links; from a client they are not even answered.
+        // Acknowledgements are valid only on replication links; from a client they get no reply.
         if matches!(&name[..], b"ack" | b"getack") {
             return Ok(());
         }
         check(&name, value)?;
         options.push((name, value.to_vec()));
     }
-    let asks_identity = options
-        .iter()
-        .any(|(name, _)| std::str::from_utf8(name).is_ok_and(psync::PeerIdentity::knows));
+    let requests_identity = options.iter().any(|(name, _)| {
+        std::str::from_utf8(name).is_ok_and(psync::PeerIdentity::is_identity_option)
+    });
     let replica = cx.session.replica.get_or_insert_default();
     if replica.options.len() + options.len() > OPTIONS_MAX {
         return Err(CommandError::text("ERR too many REPLCONF options"));
     }
     replica.options.extend(options);
-    if asks_identity {
+    if requests_identity {
         let history = cx.node.replication.state().history;
-        let led = (!cx.node.replication.is_replica()).then_some(&history);
-        cx.reply.simple(cx.node.identity().answer(led));
+        let primary_history = (!cx.node.replication.is_replica()).then_some(&history);
+        cx.reply.simple(cx.node.identity().replconf_reply(primary_history));
     } else {
         cx.reply.ok();
     }
@@ -80,7 +80,7 @@ fn check(name: &[u8], value: &[u8]) -> CommandResult {
         }
         b"rdb-filter-only" => Content::parse(value).map(drop).map_err(CommandError::Text),
         b"ip-address" | b"capa" | b"version" | b"rdb-only" | b"rdb-channel" => Ok(()),
-        // Only a replica that was told to take its snapshot over another connection has one, and it has left its loop.
+        // Only a replica in a dual-channel sync has an RDB client ID, and it has already left its event loop.
         b"set-rdb-client-id" => {
             Err(CommandError::Text(format!("ERR Unrecognized RDB client id {}", integer()?)))
         }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_who_it_is_is_told_who_we_are() {
+    fn nodes_exchange_their_identities() {
         let mut server = Server::new();
         let id = "a".repeat(40);
         let reply = server.line(&format!("replconf redoubt-group-id {id} redoubt-epoch 3"));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let rows = [
             ("replconf", "+OK\r\n"),

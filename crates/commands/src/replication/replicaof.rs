@@ -1,7 +1,7 @@
-//! REPLICAOF host port | NO ONE, and SLAVEOF, its older name: changes the node's role.
+//! REPLICAOF host port | NO ONE, and its older name SLAVEOF: change the node's role.
 //!
-//! The role changes with the whole keyspace alone, so that no command runs half under the old role;
-//! inside MULTI too, where sentinels send it.
+//! The role changes with exclusive access to the keyspace, so that no command runs partly under the old role. This also
+//! works inside MULTI, where sentinels send it.
 
 use base::HostPort;
 use engine::error::CommandError;
@@ -21,7 +21,7 @@ const ROW: CommandSpec = CommandSpec {
     name: "replicaof",
     since: "5.0.0",
     group: Group::Server,
-    summary: "Makes the server a replica of another, or a primary.",
+    summary: "Makes the server a replica of another server, or promotes it to primary.",
     complexity: "O(1)",
     flags: &[
         Flag::Admin,
@@ -44,7 +44,7 @@ pub const SLAVEOF: Command = Command {
     spec: CommandSpec {
         name: "slaveof",
         since: "1.0.0",
-        summary: "Makes the server a replica of another, or a primary.",
+        summary: "Makes the server a replica of another server, or promotes it to primary.",
         deprecated: Some(("5.0.0", "`REPLICAOF`")),
         ..ROW
     },
@@ -67,8 +67,8 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let port = port.ok_or_else(|| CommandError::text("ERR Invalid master port"))?;
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
-    if primary.is_none() && cx.node.failure.is_there() {
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
+    if primary.is_none() && cx.node.failure.has_failed() {
         refuse_incomplete_promotion(cx.node)?;
     }
     let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
@@ -77,7 +77,7 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let prepared = cx.node.prepare_promotion(alone);
         prepared.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
-    if primary.is_none() && cx.node.failure.is_there() {
+    if primary.is_none() && cx.node.failure.has_failed() {
         engine::recovery::accept(cx.node, alone);
     }
     let present = cx.node.replication.state().primary.clone();
@@ -99,12 +99,16 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.effects.carry_out(cx.node);
     // Sentinel sends this in a transaction with CLIENT KILL, so that Redis never delivers the error.
     let reports_demotion = !cx.session.executing;
-    cx.node.take_order(alone, primary, RoleChange { is_meant: !by_sentinel, reports_demotion });
+    cx.node.change_role_with(
+        alone,
+        primary,
+        RoleChange { is_meant: !by_sentinel, reports_demotion },
+    );
     cx.reply.ok();
     Ok(())
 }
 
-/// Refuses to promote a failed replica, which lacks all writes from the failed command on.
+/// Refuses to promote a failed replica, which is missing all writes from the failed command onward.
 fn refuse_incomplete_promotion(node: &Node) -> CommandResult {
     if !node.replication.is_replica() || node.settings.replica_allow_incomplete_promotion.get() {
         return Ok(());
@@ -121,7 +125,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn changes_the_role_and_says_what_stock_says() {
+    fn changes_the_role_and_replies_as_redis_does() {
         let mut server = Server::new();
         server.check("replicaof no one", "+OK\r\n");
         for port in ["b", "70000", "-1", "017911", ""] {
@@ -180,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_meant_unless_a_sentinel_gives_it() {
+    fn a_role_change_is_deliberate_unless_a_sentinel_sends_it() {
         for (name, is_meant) in [("", true), ("sentinel-0123abcd-cmd", false), ("my-tool", true)] {
             let mut server = Server::new();
             server.check(&format!("client setname \"{name}\""), "+OK\r\n");

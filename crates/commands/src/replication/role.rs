@@ -1,4 +1,4 @@
-//! ROLE: the node's place in replication, for sentinels and clients.
+//! ROLE: reports the node's replication role to sentinels and clients.
 
 use engine::replication::LinkState;
 use engine::{Args, Command, CommandResult, Context};
@@ -10,16 +10,16 @@ pub const ROLE: Command = Command {
         name: "role",
         since: "2.8.12",
         group: Group::Server,
-        summary: "Answers the server's role in replication.",
+        summary: "Returns the server's replication role and state.",
         complexity: "O(N) in the replicas.",
         flags: &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast],
         categories: &[Category::Admin, Category::Dangerous],
         reply: &[
             ReplyShape::Array(
-                "A primary: `master`, offset, and each replica's address and offset.",
+                "On a primary: `master`, the offset, and each replica's address and offset.",
             ),
             ReplyShape::Array(
-                "A replica: `slave`, the primary's address, the link and the offset.",
+                "On a replica: `slave`, the primary's address, the link state and the offset.",
             ),
         ],
         ..CommandSpec::EMPTY
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_tells_its_link() {
+    fn a_replica_reports_its_link_state() {
         let mut server = Server::new();
         server.check("replicaof 127.0.0.1 7000", "+OK\r\n");
         let states = [

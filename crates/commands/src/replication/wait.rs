@@ -1,7 +1,7 @@
 //! WAIT numreplicas timeout: waits until replicas have acknowledged the connection's last write.
 //!
-//! The reply comes when enough have, or when the time is over; the loop gives it then. Inside a
-//! transaction nothing waits.
+//! The event loop sends the reply when enough replicas have acknowledged or the timeout expires. WAIT does not block
+//! inside a transaction.
 
 use base::Millis;
 use engine::context::Outcome;
@@ -23,7 +23,7 @@ pub const WAIT: Command = Command {
         categories: &[Category::Connection],
         ungrouped: true,
         args: &[Arg::integer("numreplicas"), Arg::integer("timeout")],
-        reply: &[ReplyShape::Integer("How many replicas have acknowledged.")],
+        reply: &[ReplyShape::Integer("The number of replicas that have acknowledged the writes.")],
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         ..CommandSpec::EMPTY
     },
@@ -39,18 +39,18 @@ fn wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
              replicas are just local and are not propagated.",
         ));
     }
-    let wanted = usize::try_from(args.integer()?).unwrap_or(0);
+    let required = usize::try_from(args.integer()?).unwrap_or(0);
     let timeout = args.bytes()?;
-    wait_for(cx, Copies::Held(wanted), timeout, |_| Ok(()))
+    wait_for(cx, Copies::Held(required), timeout, |_| Ok(()))
 }
 
-/// Answers how many copies there are of the connection's last write, or has it wait for them. `may` is
-/// asked once all arguments are known to be sound.
+/// Replies with the number of copies of the connection's last write, or blocks until there are enough. `precondition` is called
+/// after all arguments have been validated.
 pub(super) fn wait_for(
     cx: &mut Context<'_>,
     copies: Copies,
     timeout: &[u8],
-    may: impl FnOnce(&Context<'_>) -> CommandResult,
+    precondition: impl FnOnce(&Context<'_>) -> CommandResult,
 ) -> CommandResult {
     let timeout = values::string::parse_i64(timeout)
         .ok_or_else(|| CommandError::text("ERR timeout is not an integer or out of range"))?;
@@ -59,7 +59,7 @@ pub(super) fn wait_for(
     if timeout > i64::MAX.unsigned_abs().saturating_sub(cx.now.0) {
         return Err(CommandError::text("ERR timeout is out of range"));
     }
-    may(cx)?;
+    precondition(cx)?;
     let offset = cx.session.last_write;
     let (replication, file) = (&cx.node.replication, &cx.node.append_only);
     if cx.session.executing || copies.are_there(replication, file, offset) {
@@ -81,7 +81,7 @@ mod tests {
     use engine::session::Blocked;
 
     #[test]
-    fn answers_at_once_or_waits() {
+    fn replies_immediately_or_blocks() {
         let mut server = Server::new();
         server.check("wait 0 0", ":0\r\n");
         server.check("wait -1 0", ":0\r\n");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let timeout = "-ERR timeout is not an integer or out of range\r\n";
         let rows = [

@@ -1,9 +1,9 @@
-//! WAITAOF numlocal numreplicas timeout: waits until the connection's last write is durable in the
-//! append-only files, the own and those of replicas.
+//! WAITAOF numlocal numreplicas timeout: waits until the connection's last write is durable in the local append-only
+//! file and in those of replicas.
 //!
-//! As WAIT, it answers when enough are, or when the time is over, and inside a transaction at once.
-//! Replicas say how far their files are durable behind their acknowledgements (`FACK`); those before
-//! Redis 7.2 do not, and never count.
+//! Like WAIT, it replies when there are enough copies or the timeout expires, and immediately inside a transaction.
+//! Replicas append the durable offset of their file to their acknowledgements (`FACK`). Replicas older than Redis 7.2
+//! do not, and are never counted.
 //!
 //! Source: Redis documentation, "WAITAOF".
 
@@ -26,7 +26,7 @@ pub const WAITAOF: Command = Command {
         ungrouped: true,
         args: &[Arg::integer("numlocal"), Arg::integer("numreplicas"), Arg::integer("timeout")],
         reply: &[ReplyShape::Array(
-            "Whether the own file is durable so far, 0 or 1, and at how many replicas one is.",
+            "Whether the writes are durable locally (0 or 1), and the number of replicas on which they are durable.",
         )],
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         ..CommandSpec::EMPTY
@@ -71,25 +71,25 @@ mod tests {
     use persist::append_only;
 
     #[test]
-    fn answers_at_once_or_waits() {
+    fn replies_immediately_or_blocks() {
         let mut server = Server::new();
         server.check("waitaof 0 0 0", "*2\r\n:0\r\n:0\r\n");
         server.check("append k v", ":1\r\n");
         let end = server.node().log.end();
         assert!(matches!(server.run(&[b"waitaof", b"0", b"1", b"0"]).1, Outcome::Blocked));
         let blocked = server.session.blocked.take();
-        let wanted = Copies::Durable { local: false, replicas: 1 };
+        let required = Copies::Durable { local: false, replicas: 1 };
         let Some(Blocked::Replicas { copies, offset, deadline: None }) = blocked else {
             panic!("{blocked:?}")
         };
-        assert_eq!((copies, offset), (wanted, end));
+        assert_eq!((copies, offset), (required, end));
         let (replication, file) = (&server.node().replication, &server.node().append_only);
-        // One holds it and has told nothing of a file, another's file lacks it.
+        // One replica has the write but reports no file; the other's file does not contain it yet.
         replication.publish_replicas(vec![], vec![end, end], vec![Offset(0)], 2);
-        assert!(!wanted.are_there(replication, file, end));
+        assert!(!required.are_there(replication, file, end));
         server.check("wait 2 0", ":2\r\n");
         replication.publish_replicas(vec![], vec![end, end], vec![end], 2);
-        assert!(wanted.are_there(replication, file, end));
+        assert!(required.are_there(replication, file, end));
         server.check("waitaof 0 1 0", "*2\r\n:0\r\n:1\r\n");
         server.check("multi", "+OK\r\n");
         server.check("waitaof 0 2 0", "+QUEUED\r\n");
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_file_counts_when_it_is_durable() {
+    fn the_local_file_counts_when_it_is_durable() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::new();
         let node = server.node();
@@ -113,7 +113,7 @@ mod tests {
         server.session.blocked = None;
         append_only::flush(node).expect("durable");
         server.check("waitaof 1 0 0", "*2\r\n:1\r\n:0\r\n");
-        // Another history: nothing of it is in the file yet, whatever the offsets.
+        // After the replication history changes, none of it is in the file yet, regardless of offsets.
         node.log.reset(Offset(1));
         node.append_only.history_replaced(&node.barrier);
         assert!(!node.append_only.is_durable(Offset(1)));

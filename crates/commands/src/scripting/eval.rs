@@ -1,10 +1,10 @@
-//! EVAL script numkeys [key ...] [arg ...], and EVALSHA for a script that is known by its SHA-1. FCALL runs a function
-//! of a library. `EVAL_RO`, `EVALSHA_RO` and `FCALL_RO` are for what only reads.
+//! EVAL script numkeys [key ...] [arg ...] runs a script, EVALSHA runs a cached script by its SHA-1, and FCALL runs a
+//! library function. `EVAL_RO`, `EVALSHA_RO` and `FCALL_RO` are the read-only variants.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
-/// The flags of a command that runs a program, which `from` says more of.
+/// Returns the flags of a command that runs a script. `from` specifies where the code comes from.
 const fn flags(from: Flag) -> [Flag; 9] {
     [
         Flag::NoScript,
@@ -19,14 +19,14 @@ const fn flags(from: Flag) -> [Flag; 9] {
     ]
 }
 
-/// The same of one whose programs only read.
+/// Returns the flags of a command that runs a read-only script.
 const fn flags_ro(from: Flag) -> [Flag; 9] {
     let mut flags = flags(from);
     flags[3] = Flag::ReadOnly;
     flags
 }
 
-/// Without the last: nothing more is to be said of a script that is kept here.
+/// Drops the last flag, since a cached script needs no flag for its source.
 const fn all_but_last(flags: &[Flag]) -> &[Flag] {
     flags.split_at(flags.len() - 1).0
 }
@@ -50,8 +50,8 @@ const BY_NAME: &[Arg] = &args("function");
 
 const ROW: CommandSpec = CommandSpec {
     group: Group::Scripting,
-    complexity: "That of the script.",
-    reply: &[ReplyShape::Any("What the script returns.")],
+    complexity: "The cost of the script.",
+    reply: &[ReplyShape::Any("The return value of the script.")],
     ..CommandSpec::EMPTY
 };
 
@@ -64,7 +64,7 @@ pub const EVAL: Command = command(CommandSpec {
     name: "eval",
     since: "2.6.0",
     summary: "Runs a Lua script.",
-    flags: &flags(Flag::BringsScript),
+    flags: &flags(Flag::IncludesScript),
     keys: KEYS,
     args: BY_TEXT,
     ..ROW
@@ -74,8 +74,8 @@ pub const EVAL: Command = command(CommandSpec {
 pub const EVALSHA: Command = command(CommandSpec {
     name: "evalsha",
     since: "2.6.0",
-    summary: "Runs a Lua script that the server knows.",
-    flags: all_but_last(&flags(Flag::BringsScript)),
+    summary: "Runs a cached Lua script by its SHA-1.",
+    flags: all_but_last(&flags(Flag::IncludesScript)),
     keys: KEYS,
     args: BY_SHA,
     ..ROW
@@ -85,8 +85,8 @@ pub const EVALSHA: Command = command(CommandSpec {
 pub const EVAL_RO: Command = command(CommandSpec {
     name: "eval_ro",
     since: "7.0.0",
-    summary: "Runs a Lua script that only reads.",
-    flags: &flags_ro(Flag::BringsScript),
+    summary: "Runs a read-only Lua script.",
+    flags: &flags_ro(Flag::IncludesScript),
     keys: KEYS_RO,
     args: BY_TEXT,
     ..ROW
@@ -96,8 +96,8 @@ pub const EVAL_RO: Command = command(CommandSpec {
 pub const EVALSHA_RO: Command = command(CommandSpec {
     name: "evalsha_ro",
     since: "7.0.0",
-    summary: "Runs a Lua script that the server knows and that only reads.",
-    flags: all_but_last(&flags_ro(Flag::BringsScript)),
+    summary: "Runs a cached read-only Lua script by its SHA-1.",
+    flags: all_but_last(&flags_ro(Flag::IncludesScript)),
     keys: KEYS_RO,
     args: BY_SHA,
     ..ROW
@@ -108,7 +108,7 @@ pub const FCALL: Command = command(CommandSpec {
     name: "fcall",
     since: "7.0.0",
     summary: "Runs a function.",
-    complexity: "That of the function.",
+    complexity: "The cost of the function.",
     flags: &flags(Flag::CallsFunction),
     keys: KEYS,
     args: BY_NAME,
@@ -119,15 +119,15 @@ pub const FCALL: Command = command(CommandSpec {
 pub const FCALL_RO: Command = command(CommandSpec {
     name: "fcall_ro",
     since: "7.0.0",
-    summary: "Runs a function that only reads.",
-    complexity: "That of the function.",
+    summary: "Runs a read-only function.",
+    complexity: "The cost of the function.",
     flags: &flags_ro(Flag::CallsFunction),
     keys: KEYS_RO,
     args: BY_NAME,
     ..ROW
 });
 
-/// The pipeline runs scripts: their commands want more than a handler has.
+/// Never called. The pipeline runs scripts itself, because their commands need more than a handler can access.
 fn never(_cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     Err(CommandError::Internal)
 }

@@ -1,4 +1,5 @@
-//! FUNCTION: the libraries whose functions FCALL runs. They are data: what changes them is logged and saved.
+//! FUNCTION: manages the libraries whose functions FCALL runs. Libraries are part of the dataset, so changes are
+//! replicated and persisted.
 
 use crate::help;
 use base::glob;
@@ -13,7 +14,7 @@ pub const FUNCTION: Command = Command {
         name: "function",
         since: "7.0.0",
         group: Group::Scripting,
-        summary: "Commands about function libraries.",
+        summary: "Groups the subcommands that manage function libraries.",
         complexity: "Depends on the subcommand.",
         ungrouped: true,
         ..CommandSpec::EMPTY
@@ -24,7 +25,7 @@ pub const FUNCTION: Command = Command {
 
 const ROW: CommandSpec =
     CommandSpec { since: "7.0.0", group: Group::Scripting, ..CommandSpec::EMPTY };
-/// One change at a time, in the order of the log.
+/// Changes are exclusive, so they are applied in the order of the replication log.
 const CHANGES: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::WholeKeyspace];
 const ADDS: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::WholeKeyspace];
 const CHANGE_TIPS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
@@ -49,7 +50,7 @@ const DELETE: Command = command(
 const DUMP: Command = command(
     CommandSpec {
         name: "dump",
-        summary: "Answers all libraries as bytes that FUNCTION RESTORE takes.",
+        summary: "Serializes all libraries in the format that FUNCTION RESTORE accepts.",
         complexity: "O(N) in the length of the libraries.",
         flags: &[Flag::NoScript],
         reply: &[ReplyShape::Bulk("The libraries.")],
@@ -83,7 +84,7 @@ const HELP: Command = help::help(CommandSpec {
 const KILL: Command = command(
     CommandSpec {
         name: "kill",
-        summary: "Ends the function that runs, unless it has written.",
+        summary: "Stops the running function, unless it has already written data.",
         flags: &[Flag::NoScript, Flag::AllowBusy],
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
@@ -102,7 +103,9 @@ const LIST: Command = command(
             Arg::bytes("library-name-pattern").token("LIBRARYNAME").optional(),
             Arg::word("withcode", "WITHCODE").optional(),
         ],
-        reply: &[ReplyShape::Array("For each its name, engine, functions and, if wanted, code.")],
+        reply: &[ReplyShape::Array(
+            "For each library: its name, engine, functions and, if requested, code.",
+        )],
         tips: &["nondeterministic_output_order"],
         ..ROW
     },
@@ -126,7 +129,7 @@ const LOAD: Command = command(
 const RESTORE: Command = command(
     CommandSpec {
         name: "restore",
-        summary: "Adds the libraries that FUNCTION DUMP has given.",
+        summary: "Loads libraries from a payload produced by FUNCTION DUMP.",
         complexity: "O(N) in the length of all libraries.",
         flags: ADDS,
         args: &[
@@ -151,11 +154,11 @@ const RESTORE: Command = command(
 const STATS: Command = command(
     CommandSpec {
         name: "stats",
-        summary: "Answers which function runs, and how many libraries and functions there are.",
+        summary: "Reports the running function and the number of libraries and functions.",
         complexity: "O(N) in the length of the libraries.",
         flags: &[Flag::NoScript, Flag::AllowBusy],
         reply: &[ReplyShape::Map(
-            "The function that runs, if one has for a moment, and the engines.",
+            "The running function, if it has been running for some time, and the engines.",
         )],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         ..ROW
@@ -163,7 +166,7 @@ const STATS: Command = command(
     stats,
 );
 
-/// Changes the libraries as the request says, and lets it be logged as it came.
+/// Applies the request to the libraries and replicates it verbatim.
 fn apply(cx: &mut Context<'_>, args: &Args<'_>) -> CommandResult {
     cx.node.functions.apply(args.request())?;
     cx.effects.changed_silently();
@@ -183,7 +186,7 @@ fn dump(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 fn flush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 1 {
-        return Err(help::wrong_words(args));
+        return Err(help::subcommand_arity_error(args));
     }
     let _either = args.take_token("ASYNC") || args.take_token("SYNC");
     args.end()
@@ -205,11 +208,12 @@ fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     let compiled = cx.node.functions.libraries().compile()?;
-    let is_wanted = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, true));
-    let wanted: Vec<_> = compiled.iter().filter(|(name, _)| is_wanted(name)).collect();
+    let is_selected =
+        |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, true));
+    let selected: Vec<_> = compiled.iter().filter(|(name, _)| is_selected(name)).collect();
     let reply = &mut cx.reply;
-    reply.array(wanted.len());
-    for (name, library) in wanted {
+    reply.array(selected.len());
+    for (name, library) in selected {
         reply.map(3 + usize::from(with_code));
         reply.bulk("library_name");
         reply.bulk(name);
@@ -253,7 +257,7 @@ fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 2 {
-        return Err(help::wrong_words(args));
+        return Err(help::subcommand_arity_error(args));
     }
     let payload = args.bytes()?;
     let policy = args.next().map(<[u8]>::to_ascii_lowercase);
@@ -279,15 +283,15 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn kill(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.long_programs.kill(true)?;
+    cx.node.long_scripts.kill(true)?;
     cx.reply.ok();
     Ok(())
 }
 
 fn stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let running = cx.node.long_programs.running();
+    let running = cx.node.long_scripts.running();
     let is_script = running.as_ref().is_some_and(|running| !running.is_function);
-    if let Some(busy) = cx.node.long_programs.refusal().filter(|_| is_script) {
+    if let Some(busy) = cx.node.long_scripts.refusal().filter(|_| is_script) {
         return Err(busy);
     }
     let functions = &cx.node.functions;

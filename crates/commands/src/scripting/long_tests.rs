@@ -1,5 +1,5 @@
-//! Programs that run for long: what they keep from others, how they are ended, and what they leave. Texts are those of
-//! stock 7.0.15.
+//! Tests of long-running scripts: what they block, how they are killed, and which effects remain. The expected messages
+//! are those of Redis 7.0.15.
 
 use crate::harness::Server;
 use engine::Session;
@@ -13,11 +13,11 @@ const BUSY_FUNCTION: &str =
 const ABORTED: &str = "-EXECABORT Transaction discarded because of: BUSY Redis is busy running a script. You can only \
                        call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
 
-/// Begins a program that does not end by itself, and waits until it is known to run. Gives its session.
+/// Starts a script that does not finish on its own, waits until it is running, and returns its session.
 fn begin(server: &mut Server, words: &[&str]) -> Session {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     assert!(matches!(server.begin(&words).1, Outcome::Blocked), "{words:?}");
-    while server.node().long_programs.running().is_none() {
+    while server.node().long_scripts.running().is_none() {
         thread::yield_now();
     }
     let next = server.other_session();
@@ -25,19 +25,19 @@ fn begin(server: &mut Server, words: &[&str]) -> Session {
 }
 
 fn wait_until_late(server: &Server) {
-    while server.node().long_programs.refusal().is_none() {
+    while server.node().long_scripts.refusal().is_none() {
         thread::yield_now();
     }
 }
 
-/// The answer to the program of `session`.
+/// Waits for the script of `session` and returns its reply.
 fn end(server: &mut Server, session: Session) -> String {
     server.session = session;
     String::from_utf8_lossy(&server.end().0).into_owned()
 }
 
 #[test]
-fn others_go_on_and_what_it_has_is_busy() {
+fn other_commands_run_and_reserved_keys_are_busy() {
     let mut server = Server::new();
     server.node().settings.busy_reply_threshold.set(0);
     server.check("set other 1", "+OK\r\n");
@@ -56,7 +56,7 @@ fn others_go_on_and_what_it_has_is_busy() {
         ("watch k", "+OK\r\n"),
         ("unwatch", "+OK\r\n"),
         ("eval return(1) 0", ":1\r\n"),
-        // Nobody minds how long it takes.
+        // Without a threshold, commands wait instead of failing with BUSY.
         ("get k", ""),
         ("del other k", ""),
         ("keys *", ""),
@@ -65,8 +65,8 @@ fn others_go_on_and_what_it_has_is_busy() {
         assert_eq!(run(&mut server, line), (reply.to_owned(), reply.is_empty()), "{line}");
     }
     server.check("script kill", "+OK\r\n");
-    let answer = end(&mut server, session);
-    assert!(answer.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{answer}");
+    let response = end(&mut server, session);
+    assert!(response.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{response}");
     server.check("get k", "$-1\r\n");
 
     server.node().settings.busy_reply_threshold.set(1);
@@ -88,9 +88,9 @@ fn others_go_on_and_what_it_has_is_busy() {
     server.check("function kill", "-NOTBUSY No scripts in execution right now.\r\n");
 }
 
-/// Sentinels do not wait until somebody has killed it.
+/// Sentinels must not have to wait for a client to kill the script.
 #[test]
-fn a_change_of_role_ends_a_program_that_only_reads() {
+fn a_role_change_kills_a_read_only_script() {
     let (mut server, started) = (Server::new(), base::clock::monotonic());
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
     server.line("multi");
@@ -104,17 +104,17 @@ fn a_change_of_role_ends_a_program_that_only_reads() {
         waited >= 500,
         "a short script must not fail, but this one was killed after {waited} ms"
     );
-    let answer = end(&mut server, session);
-    assert!(answer.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{answer}");
+    let response = end(&mut server, session);
+    assert!(response.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{response}");
 }
 
-/// What it writes is logged when it has ended, and not before.
+/// The script's writes are logged only when it finishes.
 #[test]
-fn who_has_written_is_not_ended() {
+fn a_script_that_has_written_cannot_be_killed() {
     let mut server = Server::new();
     server.line("set free 0");
     server.logged();
-    // It goes on until somebody subscribes.
+    // The script runs until a client subscribes.
     let waits = "redis.call('set', KEYS[1], 'v') redis.call('incr', 'n') \
                  while redis.call('pubsub', 'numsub', 'c')[2] == 0 do end return redis.call('incr', 'n')";
     let session = begin(&mut server, &["eval", waits, "1", "k"]);
@@ -147,9 +147,9 @@ fn functions_that_run_are_described() {
     end(&mut server, session);
 }
 
-/// Those that wait for the thread have waited for long enough, too.
+/// Scripts queued for the script thread have also exceeded the threshold.
 #[test]
-fn programs_behind_a_long_one_are_refused() {
+fn scripts_queued_after_a_long_one_are_refused() {
     let mut server = Server::new();
     server.node().settings.busy_reply_threshold.set(100);
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
@@ -160,7 +160,7 @@ fn programs_behind_a_long_one_are_refused() {
     end(&mut server, session);
 }
 
-/// They run like any other, with the session that they change.
+/// Such transactions run like any other and modify their session.
 #[test]
 fn transactions_with_scripts_change_their_session() {
     let mut server = Server::new();
@@ -189,9 +189,9 @@ fn transactions_with_scripts_change_their_session() {
     server.check("exec", "*-1\r\n");
 }
 
-/// Who waits for a key that a program has taken is served when it ends.
+/// A client blocked on a key that a script has reserved is served when the script finishes.
 #[test]
-fn waiters_are_served_behind_it() {
+fn blocked_clients_are_served_after_the_script() {
     let mut server = Server::new();
     assert!(matches!(server.run(&[b"blpop", b"{k}1", b"0"]).1, Outcome::Blocked));
     server.session = server.other_session();
@@ -202,7 +202,7 @@ fn waiters_are_served_behind_it() {
     server.check("lrange {k}1 0 -1", "*1\r\n$1\r\ny\r\n");
 }
 
-/// An old primary's stream holds scripts as they came; one that fails has failed there as well.
+/// An old primary replicates scripts verbatim; a script that fails on the replica also failed on the primary.
 #[test]
 fn a_stream_may_hold_scripts_that_fail() {
     let mut server = Server::new();

@@ -1,8 +1,8 @@
-//! Scripts and functions: EVAL, FCALL and their kin, SCRIPT and FUNCTION.
+//! Scripts and functions: EVAL, FCALL and their variants, SCRIPT and FUNCTION.
 
-mod eval;
 #[cfg(test)]
-mod followed_tests;
+mod debugger_tests;
+mod eval;
 mod function;
 #[cfg(test)]
 mod long_tests;

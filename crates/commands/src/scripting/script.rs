@@ -1,7 +1,7 @@
-//! SCRIPT: which scripts the server knows.
+//! SCRIPT: manages the script cache, and debugs or kills scripts.
 
 use crate::help;
-use engine::follow::Follow;
+use engine::debug_session::DebugRequest;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -11,7 +11,7 @@ pub const SCRIPT: Command = Command {
         name: "script",
         since: "2.6.0",
         group: Group::Scripting,
-        summary: "Commands about scripts.",
+        summary: "Groups the subcommands that manage scripts.",
         complexity: "Depends on the subcommand.",
         ungrouped: true,
         ..CommandSpec::EMPTY
@@ -25,7 +25,7 @@ const DEBUG: Command = Command {
         name: "debug",
         since: "3.2.0",
         group: Group::Scripting,
-        summary: "Lets the connection follow its next script line by line.",
+        summary: "Sets whether the connection's next script runs in the step debugger.",
         flags: &[Flag::NoScript],
         args: &[Arg::one_of(
             "mode",
@@ -43,11 +43,11 @@ const EXISTS: Command = Command {
         name: "exists",
         since: "2.6.0",
         group: Group::Scripting,
-        summary: "Answers which scripts are known.",
-        complexity: "O(N) in the scripts asked for.",
+        summary: "Checks which of the given scripts are cached.",
+        complexity: "O(N) in the scripts given.",
         flags: &[Flag::NoScript],
         args: &[Arg::bytes("sha1").multiple()],
-        reply: &[ReplyShape::Array("For each 1 if it is known, else 0.")],
+        reply: &[ReplyShape::Array("For each script: 1 if it is cached, otherwise 0.")],
         tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
         ..CommandSpec::EMPTY
     },
@@ -60,14 +60,14 @@ const FLUSH: Command = Command {
         name: "flush",
         since: "2.6.0",
         group: Group::Scripting,
-        summary: "Forgets all scripts.",
+        summary: "Empties the script cache.",
         complexity: "O(N) in the scripts.",
         flags: &[Flag::NoScript],
         args: &[Arg::one_of("async", &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")])
             .optional()],
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        history: &[("6.2.0", "ASYNC and SYNC, between which there is no difference here.")],
+        history: &[("6.2.0", "Accepts ASYNC and SYNC, which behave the same in Redoubt.")],
         ..CommandSpec::EMPTY
     },
     run: flush,
@@ -86,7 +86,7 @@ const KILL: Command = Command {
         name: "kill",
         since: "2.6.0",
         group: Group::Scripting,
-        summary: "Ends the script that runs, unless it has written.",
+        summary: "Stops the running script, unless it has already written data.",
         flags: &[Flag::NoScript, Flag::AllowBusy],
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
@@ -101,11 +101,11 @@ const LOAD: Command = Command {
         name: "load",
         since: "2.6.0",
         group: Group::Scripting,
-        summary: "Makes a script known without running it.",
+        summary: "Adds a script to the cache without running it.",
         complexity: "O(N) in the length of the script.",
         flags: &[Flag::NoScript, Flag::Stale],
         args: &[Arg::bytes("script")],
-        reply: &[ReplyShape::Bulk("The SHA-1 by which EVALSHA runs it.")],
+        reply: &[ReplyShape::Bulk("The SHA-1 to pass to EVALSHA.")],
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         ..CommandSpec::EMPTY
     },
@@ -118,23 +118,23 @@ const SHOW: Command = Command {
         name: "show",
         since: "8.0.0",
         group: Group::Scripting,
-        summary: "Answers the text of a script.",
+        summary: "Returns the source code of a cached script.",
         flags: &[Flag::NoScript],
         args: &[Arg::bytes("sha1")],
-        reply: &[ReplyShape::Bulk("The text.")],
+        reply: &[ReplyShape::Bulk("The source code.")],
         ..CommandSpec::EMPTY
     },
     run: show,
     subcommands: &[],
 };
 
-/// The script takes the connection with it, so nothing may be on its way there.
+/// The debugger takes over the connection, so no replies may be pending on it.
 fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.reply.position() > 0 {
         return Err(CommandError::text("ERR SCRIPT DEBUG must be called outside a pipeline"));
     }
-    let follow = |is_alone| Some(Box::new(Follow { is_alone, request: None }));
-    cx.session.follow = if args.take_token("NO") {
+    let follow = |is_synchronous| Some(Box::new(DebugRequest { is_synchronous, request: None }));
+    cx.session.debug = if args.take_token("NO") {
         None
     } else if args.take_token("YES") {
         follow(false)
@@ -160,13 +160,13 @@ fn flush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()
         .map_err(|_| CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))?;
     cx.node.scripts.flush();
-    cx.node.long_programs.wake();
+    cx.node.long_scripts.wake();
     cx.reply.ok();
     Ok(())
 }
 
 fn kill(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.node.long_programs.kill(false)?;
+    cx.node.long_scripts.kill(false)?;
     cx.reply.ok();
     Ok(())
 }

@@ -1,14 +1,14 @@
-//! What scripts answer and leave, as stock 7.0.15 does unless a test says otherwise. What Lua itself does is tested in
-//! the crate `scripting`.
+//! Tests of the replies and effects of scripts, which match Redis 7.0.15 unless noted otherwise. Lua itself is tested
+//! in the `scripting` crate.
 
 use crate::harness::Server;
 use engine::context::Outcome;
-use engine::keys::Place;
+use engine::keys::KeyLocation;
 use std::sync::mpsc;
 use std::thread;
 
 #[test]
-fn answers_are_those_of_stock() {
+fn replies_match_redis() {
     let mut server = Server::new();
     let rows = [
         ("eval 'return 1'", "-ERR wrong number of arguments for 'eval' command"),
@@ -44,7 +44,7 @@ fn answers_are_those_of_stock() {
              13e0de0de6752464daa308247208bebddd05711b, on @user_script:1.",
         ),
         (
-            // As Redis 7.2 does; before, they were refused.
+            // Matches Redis 7.2; earlier versions rejected blocking commands.
             "eval \"return {redis.call('xread','block','0','streams','x','$'), redis.call('blpop','x',0), 1}\" 0",
             "*3\r\n$-1\r\n$-1\r\n:1",
         ),
@@ -109,7 +109,7 @@ fn what_a_script_writes_is_one_transaction() {
         // What was written before an error stays.
         ("eval \"redis.call('incr', KEYS[1]) redis.call('lpush', KEYS[1], 1)\" 1 k", &["incr k"]),
         ("eval \"return redis.call('get', KEYS[1])\" 1 k", &[]),
-        // This wants everything to itself, which it finds out behind its first change.
+        // This script turns out to need exclusive access only after its first write.
         (
             "eval \"redis.call('incr', KEYS[1]) redis.call('publish', 'c', #redis.call('keys', '*'))\" 1 k",
             &["MULTI", "incr k", "publish c 2", "EXEC"],
@@ -125,16 +125,16 @@ fn what_a_script_writes_is_one_transaction() {
     server.check_log("exec", &["MULTI", "incr k", "incr other", "EXEC"]);
 }
 
-/// Somebody else holds the shard of a key that the script has not named, until it has begun anew.
+/// Another thread holds the shard of an undeclared key until the script has restarted.
 #[test]
-fn a_script_that_cannot_have_a_key_begins_anew() {
+fn a_script_that_cannot_lock_a_key_restarts() {
     let mut server = Server::new();
     let node = server.node();
     let (held, is_held) = mpsc::channel();
     let holder = thread::spawn(move || {
-        let shard = node.keyspace.lock(Place::of(b"other").shard());
+        let shard = node.keyspace.lock(KeyLocation::of(b"other").shard());
         held.send(()).unwrap();
-        while !node.taken.any() {
+        while !node.reservations.any() {
             thread::yield_now();
         }
         drop(shard);
@@ -147,7 +147,7 @@ fn a_script_that_cannot_have_a_key_begins_anew() {
     server.check("get k", "$1\r\n2\r\n");
 }
 
-/// A script that begins anew is shown as if it had not.
+/// The restart of a script is not visible to monitors.
 #[test]
 fn monitors_see_each_command_once() {
     let mut server = Server::new();
@@ -193,7 +193,7 @@ fn the_rules_of_the_node_hold_for_scripts() {
 }
 
 #[test]
-fn commands_of_scripts_are_counted_and_clients_that_cache_are_told() {
+fn script_commands_are_counted_and_invalidate_client_caches() {
     let mut server = Server::new();
     server.line("config resetstat");
     server.line("eval \"redis.pcall('get') return redis.call('set', KEYS[1], 1)\" 1 k");
@@ -209,9 +209,9 @@ fn commands_of_scripts_are_counted_and_clients_that_cache_are_told() {
     assert!(server.line("info memory").contains("number_of_cached_scripts:2\r\n"));
 }
 
-/// Those that declare it are known to write nothing before they run.
+/// Scripts with the `no-writes` flag are known to be read-only before they run.
 #[test]
-fn a_pause_of_writes_lets_programs_run_that_only_read() {
+fn a_write_pause_allows_read_only_scripts() {
     let mut server = Server::new();
     server.line(&format!("function load \"{LIBRARY}\""));
     server.line("set k v");
@@ -233,9 +233,10 @@ fn a_pause_of_writes_lets_programs_run_that_only_read() {
     }
 }
 
-/// Programs can make up any number of codes: beyond a hundred or so theirs are counted together, and the server's as ever.
+/// Scripts can invent any number of error codes. Beyond about 100, these share one counter, while the server's own
+/// codes are still counted separately.
 #[test]
-fn errors_that_programs_make_up_leave_room_for_the_others() {
+fn custom_error_codes_do_not_displace_server_codes() {
     let mut server = Server::new();
     for number in 0..130 {
         server.line(&format!("eval \"return redis.error_reply('MINE{number} own')\" 0"));
@@ -252,7 +253,7 @@ const LIBRARY: &str = "#!lua name=mylib\\n\
     redis.register_function{function_name='r', callback=function(k) return redis.call('get', k[1]) end, flags={'no-writes'}}";
 
 #[test]
-fn functions_answer_as_those_of_stock() {
+fn function_replies_match_redis() {
     let mut server = Server::new();
     let rows = [
         (format!("function load \"{LIBRARY}\""), "$5\r\nmylib"),
@@ -305,11 +306,11 @@ fn libraries_go_to_replicas_and_into_dumps() {
     let mut server = Server::new();
     let library = "#!lua name=a\nredis.register_function('f', function() return 1 end)";
     server.run(&[b"function", b"load", library.as_bytes()]);
-    let logged = server.logged_words();
+    let logged = server.logged_args();
     assert!(logged.ends_with(&[
         [&b"function"[..], b"load", library.as_bytes()].map(<[u8]>::to_vec).to_vec()
     ]));
-    // FUNCTION DUMP of stock 7.0.15.
+    // The output of FUNCTION DUMP in Redis 7.0.15.
     let dumped = b"\xf5\x40\x42#!lua name=a\nredis.register_function('f', function() return 1 \
                    end)\n\x00\xe3\xd1\xb9\x83\x19\xf4\xe3\x84";
     let (dump, _) = server.run(&[b"function", b"dump"]);
@@ -322,7 +323,7 @@ fn libraries_go_to_replicas_and_into_dumps() {
     server.check("function list", "*1\r\n*6\r\n$12\r\nlibrary_name\r\n$1\r\na\r\n$6\r\nengine\r\n$3\r\nLUA\r\n$9\r\nfunctions\r\n*1\r\n*6\r\n$4\r\nname\r\n$1\r\nf\r\n$11\r\ndescription\r\n$-1\r\n$5\r\nflags\r\n*0\r\n");
 }
 
-/// What a script says of itself counts for the transaction that it is in, which does not begin.
+/// A script's flags apply to the enclosing transaction, which is rejected before it starts.
 #[test]
 fn a_transaction_with_a_script_that_may_write_is_refused_at_a_replica() {
     let mut server = Server::new();
@@ -333,7 +334,7 @@ fn a_transaction_with_a_script_that_may_write_is_refused_at_a_replica() {
         ),
         ("#!lua flags=no-writes\nreturn 1", "*1\r\n:1\r\n"),
     ] {
-        let primary = server.node().keyspace.gate.exclusive();
+        let primary = server.node().keyspace.global_lock.exclusive();
         server.node().change_role(&primary, None);
         drop(primary);
         server.line("multi");

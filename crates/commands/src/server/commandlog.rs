@@ -1,4 +1,4 @@
-//! COMMANDLOG: the commands that ran longest, that were largest, and whose replies were.
+//! COMMANDLOG: logs of slow commands, large requests and large replies.
 
 use super::slowlog;
 use crate::help;
@@ -16,7 +16,7 @@ const TYPES: Arg = Arg::one_of(
     ],
 );
 
-/// What the subcommands have in common.
+/// The base row of the subcommands.
 const ROW: CommandSpec =
     CommandSpec { since: "8.1.0", group: Group::Server, flags: FLAGS, ..CommandSpec::EMPTY };
 
@@ -26,7 +26,7 @@ pub const COMMANDLOG: Command = Command {
         name: "commandlog",
         since: "8.1.0",
         group: Group::Server,
-        summary: "Commands about slow and large commands.",
+        summary: "Groups the subcommands for the logs of slow and large commands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -37,11 +37,11 @@ pub const COMMANDLOG: Command = Command {
 const GET: Command = Command {
     spec: CommandSpec {
         name: "get",
-        summary: "Answers the newest entries of a log; -1 is all.",
+        summary: "Returns the newest entries of a log. A count of -1 returns all.",
         complexity: "O(N) in the entries.",
         args: &[Arg::integer("count"), TYPES],
         reply: &[ReplyShape::Array(
-            "For each: id, Unix time, microseconds or bytes, words, the client's address and name.",
+            "For each entry: ID, Unix time, microseconds or bytes, arguments, and the client's address and name.",
         )],
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
         ..ROW
@@ -55,7 +55,7 @@ const HELP: Command = help::help(CommandSpec { since: "8.1.0", group: Group::Ser
 const LEN: Command = Command {
     spec: CommandSpec {
         name: "len",
-        summary: "Answers how many entries a log has.",
+        summary: "Counts the entries of a log.",
         args: &[TYPES],
         reply: &[ReplyShape::Integer("The number of entries.")],
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
@@ -68,7 +68,7 @@ const LEN: Command = Command {
 const RESET: Command = Command {
     spec: CommandSpec {
         name: "reset",
-        summary: "Forgets all entries of a log.",
+        summary: "Deletes all entries of a log.",
         complexity: "O(N) in the entries.",
         args: &[TYPES],
         reply: &[ReplyShape::Status("OK")],
@@ -114,7 +114,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn large_commands_and_replies_are_kept() {
+    fn large_commands_and_replies_are_logged() {
         let mut server = Server::new();
         server.check("config set commandlog-request-larger-than 1000", "+OK\r\n");
         server.check("config set commandlog-reply-larger-than 1000", "+OK\r\n");

@@ -1,7 +1,7 @@
-//! HOTKEYS: which keys take most processor time and network bytes.
+//! HOTKEYS: finds the keys that use the most CPU time and network bandwidth.
 //!
-//! Source: Redis documentation, "HOTKEYS START", "HOTKEYS GET"; for the texts of errors and the nesting of
-//! the reply, its own tests (`tests/unit/hotkeys.tcl`).
+//! Source: Redis documentation, "HOTKEYS START", "HOTKEYS GET"; for error messages and the structure of the reply, the
+//! Redis tests (`tests/unit/hotkeys.tcl`).
 
 use crate::help;
 use base::Millis;
@@ -9,15 +9,15 @@ use engine::hotkeys::Options;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
-/// Keys shown if no number is given.
+/// The default number of keys to report.
 const COUNT_DEFAULT: usize = 10;
-/// The most keys that are shown.
+/// The maximum number of keys to report.
 const COUNT_MAX: i64 = 64;
 
 /// The last slot of a cluster.
 const SLOT_LAST: i64 = 16_383;
 
-/// What the subcommands have in common.
+/// The base row of the subcommands.
 const ROW: CommandSpec = CommandSpec {
     since: "8.6.0",
     group: Group::Server,
@@ -31,7 +31,7 @@ pub const HOTKEYS: Command = Command {
         name: "hotkeys",
         since: "8.6.0",
         group: Group::Server,
-        summary: "Commands about keys that are used much.",
+        summary: "Groups the subcommands that track heavily used keys.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -42,10 +42,10 @@ pub const HOTKEYS: Command = Command {
 const GET: Command = Command {
     spec: CommandSpec {
         name: "get",
-        summary: "Answers which keys took most while they were tracked.",
+        summary: "Returns the keys that used the most resources during tracking.",
         complexity: "O(K) in the keys shown.",
         reply: &[
-            ReplyShape::Array("One map: figures of the time that was tracked, and the keys."),
+            ReplyShape::Array("One map with the statistics of the tracking period and the keys."),
             ReplyShape::Null("Nothing was tracked."),
         ],
         ..ROW
@@ -59,7 +59,7 @@ const HELP: Command = help::help(CommandSpec { since: "8.6.0", group: Group::Ser
 const RESET: Command = Command {
     spec: CommandSpec {
         name: "reset",
-        summary: "Forgets what was tracked.",
+        summary: "Discards the tracking results.",
         reply: &[ReplyShape::Status("OK")],
         ..ROW
     },
@@ -70,7 +70,7 @@ const RESET: Command = Command {
 const START: Command = Command {
     spec: CommandSpec {
         name: "start",
-        summary: "Begins to track keys by processor time, network bytes or both.",
+        summary: "Starts tracking keys by CPU time, network bytes or both.",
         args: &[
             Arg::block(
                 "metrics",
@@ -99,7 +99,7 @@ const START: Command = Command {
 const STOP: Command = Command {
     spec: CommandSpec {
         name: "stop",
-        summary: "Ends tracking; what was found stays.",
+        summary: "Stops tracking and retains the results.",
         reply: &[ReplyShape::Status("OK")],
         ..ROW
     },
@@ -116,12 +116,12 @@ fn bounded(args: &mut Args<'_>, name: &str, least: i64, most: i64) -> Result<u64
     }
 }
 
-/// What METRICS asks for; what is unknown may stand beside what is known.
+/// Parses the arguments of METRICS. Unknown metrics are ignored if at least one is known.
 fn metrics(args: &mut Args<'_>) -> Result<Options, CommandError> {
     let mut options =
         Options { cpu: false, net: false, count: COUNT_DEFAULT, duration: None, sample_ratio: 1 };
     for _ in 0..bounded(args, "METRICS count", 1, 2)? {
-        let (name, asked) = match args.next() {
+        let (name, enabled) = match args.next() {
             Some(word) if word.eq_ignore_ascii_case(b"CPU") => ("CPU", &mut options.cpu),
             Some(word) if word.eq_ignore_ascii_case(b"NET") => ("NET", &mut options.net),
             Some(_) => continue,
@@ -131,10 +131,10 @@ fn metrics(args: &mut Args<'_>) -> Result<Options, CommandError> {
                 ));
             }
         };
-        if *asked {
+        if *enabled {
             return Err(CommandError::Text(format!("ERR METRICS {name} defined more than once")));
         }
-        *asked = true;
+        *enabled = true;
     }
     if options.cpu || options.net {
         return Ok(options);
@@ -228,7 +228,7 @@ fn get(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.reply.bulk("sample-ratio");
     cx.reply.integer(number(options.sample_ratio));
     cx.reply.bulk("selected-slots");
-    // All of them, since none can be chosen.
+    // Always all slots, since selecting slots is not supported.
     cx.reply.array(1);
     cx.reply.array(2);
     cx.reply.integer(0);
@@ -240,9 +240,9 @@ fn get(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     for (name, keys) in lists {
         cx.reply.bulk(name);
         cx.reply.array(2 * keys.len());
-        for (key, taken) in keys {
+        for (key, usage) in keys {
             cx.reply.bulk(key);
-            cx.reply.integer(number(taken));
+            cx.reply.integer(number(usage));
         }
     }
     Ok(())
@@ -314,9 +314,9 @@ mod tests {
         }
     }
 
-    /// One may ask for what later versions know.
+    /// A client may request metrics that only later versions support.
     #[test]
-    fn unknown_metrics_are_allowed_beside_known_ones() {
+    fn unknown_metrics_are_allowed_alongside_known_ones() {
         let mut server = Server::new();
         server.check("hotkeys start METRICS 2 GPU cpu COUNT 3", "+OK\r\n");
         let reply = server.line("hotkeys get");

@@ -1,4 +1,4 @@
-//! LOLWUT: the version, where other servers draw. Clients look for stock's `Redis ver.`.
+//! LOLWUT: returns the version, without the artwork of other servers. Clients look for the text `Redis ver.`.
 
 use engine::{Args, Command, CommandResult, Context};
 use spec::REDIS_VERSION;
@@ -10,7 +10,7 @@ pub const LOLWUT: Command = Command {
         name: "lolwut",
         since: "5.0.0",
         group: Group::Server,
-        summary: "Answers the version of the server.",
+        summary: "Returns the version of the server.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         args: &[
             Arg::integer("version").token("VERSION").optional(),
@@ -34,7 +34,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn the_version_is_told_in_the_words_that_clients_look_for() {
+    fn the_version_has_the_format_that_clients_expect() {
         let mut server = Server::new();
         for line in ["lolwut", "lolwut version 5 6 7 8", "lolwut 5 6 7 8"] {
             assert!(server.line(line).contains("Redis ver. 7.4.0\n"), "{line}");

@@ -1,4 +1,4 @@
-//! Administration: settings, statistics, saving, stopping, and what commands there are.
+//! Administration commands: configuration, statistics, persistence, shutdown and command introspection.
 
 mod acl;
 mod command;

@@ -10,7 +10,7 @@ pub const MODULE: Command = Command {
         name: "module",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Commands about modules.",
+        summary: "Groups the module subcommands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -25,10 +25,10 @@ const LIST: Command = Command {
         name: "list",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Answers the loaded modules.",
+        summary: "Lists the loaded modules.",
         complexity: "O(N) in the modules.",
         flags: &[Flag::Admin, Flag::NoScript],
-        reply: &[ReplyShape::Array("Empty.")],
+        reply: &[ReplyShape::Array("Always empty, because modules cannot be loaded.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },

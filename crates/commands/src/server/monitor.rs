@@ -1,4 +1,4 @@
-//! MONITOR: the connection is told of every command that the server runs, until RESET or its end.
+//! MONITOR: streams every command that the server runs to the connection, until RESET or disconnection.
 
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{CommandSpec, Flag, Group, ReplyShape};
@@ -33,7 +33,7 @@ mod tests {
     use crate::harness::Server;
     use engine::mailbox::Message;
 
-    /// The lines that the loop is to deliver, without the time.
+    /// Returns the lines queued for the event loop, without timestamps.
     fn lines(server: &Server) -> Vec<String> {
         let mail = server.node().mailboxes()[0].take();
         mail.into_iter()

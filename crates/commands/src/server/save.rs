@@ -1,6 +1,7 @@
-//! SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF: the data on disk.
+//! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF: persistence commands.
 //!
-//! All have the whole keyspace alone: SAVE until the file is written, the others for the cut only.
+//! SAVE has exclusive access to the keyspace until the file is written. BGSAVE and BGREWRITEAOF need it only to take
+//! the snapshot point.
 
 use base::Millis;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -14,7 +15,7 @@ pub const SAVE: Command = Command {
         name: "save",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Saves the data set while everybody waits.",
+        summary: "Saves the data set, blocking all clients until it is done.",
         complexity: "O(N) in the keys.",
         flags: &[
             Flag::Admin,
@@ -45,7 +46,7 @@ pub const BGSAVE: Command = Command {
             ReplyShape::Status("Background saving cancelled"),
             ReplyShape::Status("Scheduled background saving cancelled"),
         ],
-        history: &[("3.2.2", "Takes SCHEDULE.")],
+        history: &[("3.2.2", "Accepts SCHEDULE.")],
         ..CommandSpec::EMPTY
     },
     run: bgsave,
@@ -77,7 +78,7 @@ pub const LASTSAVE: Command = Command {
         name: "lastsave",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Answers when the data set was last saved.",
+        summary: "Returns the time at which the data set was last saved.",
         flags: &[Flag::Loading, Flag::Stale, Flag::Fast],
         categories: &[Category::Admin, Category::Dangerous],
         reply: &[ReplyShape::Integer("Unix time in seconds.")],
@@ -93,7 +94,7 @@ fn running() -> CommandError {
 }
 
 fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     if cx.node.saves.state().running.is_some() {
         return Err(running());
@@ -110,12 +111,12 @@ fn bgsave(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cancel {
         return cancel_save(cx);
     }
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     if cx.node.saves.state().running.is_some() {
         return Err(running());
     }
-    // A transaction is not cut in two, and a node without loops has nobody to save for.
+    // A snapshot must not split a transaction, and a node without event loops cannot save in the background.
     let shared = cx.node.shared().filter(|_| !cx.session.executing);
     match shared.map(|node| save_in_background(&node, alone)) {
         Some(Ok(())) => cx.reply.simple("Background saving started"),
@@ -152,11 +153,11 @@ fn cancel_save(cx: &mut Context<'_>) -> CommandResult {
 
 fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()?;
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let saves = cx.node.saves.state().running.is_some();
     let refused = if cx.session.executing || saves {
-        // A transaction is not cut in two, and one walk to the disk at a time is enough.
+        // A snapshot must not split a transaction, and only one snapshot should write to the disk at a time.
         Err(RewriteRefusal::NotNow)
     } else {
         append_only::rewrite(cx.node, alone)
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn save_is_refused_in_a_transaction_and_bgsave_put_off() {
+    fn save_is_refused_in_a_transaction_and_bgsave_is_deferred() {
         let mut server = Server::new();
         server.check("multi", "+OK\r\n");
         server.check("bgsave", "+QUEUED\r\n");
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_to_who_asked_and_nobody_else() {
+    fn a_failure_is_reported_only_to_the_caller() {
         let mut server = Server::new();
         server.node().settings.dir.set(b"/nonexistent"[..].into());
         server.node().settings.save.set(vec![(900, 1)].into());

@@ -1,4 +1,4 @@
-//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]: stops the server. Answers only if that fails.
+//! SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]: stops the server. Replies only if the shutdown fails.
 
 use engine::context::Outcome;
 use engine::services::ShutdownRequest;
@@ -29,8 +29,8 @@ pub const SHUTDOWN: Command = Command {
             Arg::word("force", "FORCE").optional(),
             Arg::word("abort", "ABORT").optional(),
         ],
-        reply: &[ReplyShape::Status("OK, to ABORT only.")],
-        history: &[("7.0.0", "Takes NOW, FORCE and ABORT.")],
+        reply: &[ReplyShape::Status("OK, for ABORT only.")],
+        history: &[("7.0.0", "Accepts NOW, FORCE and ABORT.")],
         ..CommandSpec::EMPTY
     },
     run: shutdown,
@@ -62,7 +62,7 @@ fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         return Err(CommandError::text("ERR No shutdown in progress."));
     }
-    if let Some(busy) = cx.node.long_programs.refusal().filter(|_| request.save != Some(false)) {
+    if let Some(busy) = cx.node.long_scripts.refusal().filter(|_| request.save != Some(false)) {
         return Err(busy);
     }
     let Some(services) = services else {
@@ -80,7 +80,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let rows = [
             ("shutdown foo", "-ERR syntax error\r\n"),

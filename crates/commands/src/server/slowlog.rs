@@ -1,4 +1,4 @@
-//! SLOWLOG: the commands that ran longest, one of the logs that COMMANDLOG shows.
+//! SLOWLOG: the log of slow commands, which is also available through COMMANDLOG.
 
 use crate::help;
 use engine::commandlog::Reason;
@@ -16,7 +16,7 @@ pub const SLOWLOG: Command = Command {
         name: "slowlog",
         since: "2.2.12",
         group: Group::Server,
-        summary: "Commands about slow commands.",
+        summary: "Groups the slow log subcommands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -29,12 +29,12 @@ const GET: Command = Command {
         name: "get",
         since: "2.2.12",
         group: Group::Server,
-        summary: "Answers the newest slow commands, ten of them unless told otherwise; -1 is all.",
+        summary: "Returns the newest slow log entries, 10 by default. A count of -1 returns all.",
         complexity: "O(N) in the entries.",
         flags: FLAGS,
         args: &[Arg::integer("count").optional()],
         reply: &[ReplyShape::Array(
-            "For each: id, Unix time, microseconds, words, the client's address and name.",
+            "For each entry: ID, Unix time, microseconds, arguments, and the client's address and name.",
         )],
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
         history: &[("4.0.0", "Shows the client's address and name.")],
@@ -51,7 +51,7 @@ const LEN: Command = Command {
         name: "len",
         since: "2.2.12",
         group: Group::Server,
-        summary: "Answers how many entries there are.",
+        summary: "Counts the entries of the slow log.",
         flags: FLAGS,
         reply: &[ReplyShape::Integer("The number of entries.")],
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
@@ -66,7 +66,7 @@ const RESET: Command = Command {
         name: "reset",
         since: "2.2.12",
         group: Group::Server,
-        summary: "Forgets all entries.",
+        summary: "Deletes all entries of the slow log.",
         complexity: "O(N) in the entries.",
         flags: FLAGS,
         reply: &[ReplyShape::Status("OK")],
@@ -80,14 +80,14 @@ const RESET: Command = Command {
 fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let count = match args.next() {
         None => COUNT_DEFAULT,
-        Some(_) if args.left() > 0 => return Err(help::wrong_words(args)),
+        Some(_) if args.left() > 0 => return Err(help::subcommand_arity_error(args)),
         Some(word) => count(word)?,
     };
     show(cx, Reason::Slow, count);
     Ok(())
 }
 
-/// How many entries are wanted.
+/// Parses the number of entries to return.
 pub(super) fn count(word: &[u8]) -> Result<usize, CommandError> {
     match values::string::parse_i64(word) {
         Some(-1) => Ok(usize::MAX),
@@ -96,7 +96,7 @@ pub(super) fn count(word: &[u8]) -> Result<usize, CommandError> {
     }
 }
 
-/// Answers the newest entries of a log.
+/// Replies with the newest entries of a log.
 pub(super) fn show(cx: &mut Context<'_>, reason: Reason, count: usize) {
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let entries = cx.node.commandlogs.of(reason).newest(count);
@@ -132,7 +132,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn slow_commands_are_kept_newest_first() {
+    fn slow_commands_are_logged_newest_first() {
         let mut server = Server::new();
         server.check("slowlog get", "*0\r\n");
         server.check("slowlog len", ":0\r\n");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_as_stock_does() {
+    fn refuses_as_redis_does() {
         let mut server = Server::new();
         let count = "-ERR count should be greater than or equal to -1\r\n";
         let rows = [

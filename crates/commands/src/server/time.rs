@@ -15,7 +15,7 @@ pub const TIME: Command = Command {
         name: "time",
         since: "2.6.0",
         group: Group::Server,
-        summary: "Answers the server's time.",
+        summary: "Returns the current time of the server's clock.",
         flags: &[Flag::Loading, Flag::Stale, Flag::Fast],
         reply: &[ReplyShape::Array("Seconds since 1970, and microseconds within the second.")],
         tips: &["nondeterministic_output"],
@@ -49,8 +49,9 @@ mod tests {
         let reply = Server::new().line("time");
         let parts: Vec<&str> = reply.split("\r\n").collect();
         assert_eq!((parts[0], parts[1]), ("*2", "$10"));
-        let told = parts[2].parse::<u64>().unwrap() * 1_000_000 + parts[4].parse::<u64>().unwrap();
-        assert!((before..=base::clock::unix_us()).contains(&told), "{reply:?}");
+        let reported =
+            parts[2].parse::<u64>().unwrap() * 1_000_000 + parts[4].parse::<u64>().unwrap();
+        assert!((before..=base::clock::unix_us()).contains(&reported), "{reply:?}");
     }
 
     #[test]

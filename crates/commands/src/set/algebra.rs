@@ -1,4 +1,4 @@
-//! Several sets: SINTER, SUNION, SDIFF and what stores their results; SINTERCARD.
+//! Set operations: SINTER, SUNION, SDIFF, their STORE variants, and SINTERCARD.
 
 use super::limits;
 use crate::count::count;
@@ -16,11 +16,11 @@ pub const SINTER: Command = Command {
         since: "1.0.0",
         group: Group::Set,
         summary: "Intersects sets.",
-        complexity: "O(N*M), N being the smallest set, M their number.",
+        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key").multiple()],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("The members of the result.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -35,14 +35,14 @@ pub const SINTERSTORE: Command = Command {
         since: "1.0.0",
         group: Group::Set,
         summary: "Intersects sets and stores the result.",
-        complexity: "O(N*M), N being the smallest set, M their number.",
+        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update]),
             KeySpec::range(2, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access]),
         ],
         args: &[Arg::key("destination"), Arg::key("key").multiple()],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of members stored.")],
 
         ..CommandSpec::EMPTY
     },
@@ -54,7 +54,7 @@ pub const SINTERSTORE: Command = Command {
 pub const SUNION: Command = Command {
     spec: CommandSpec {
         name: "sunion",
-        summary: "Unites sets.",
+        summary: "Computes the union of sets.",
         complexity: "O(N) in all members.",
         ..SINTER.spec
     },
@@ -66,7 +66,7 @@ pub const SUNION: Command = Command {
 pub const SUNIONSTORE: Command = Command {
     spec: CommandSpec {
         name: "sunionstore",
-        summary: "Unites sets and stores the result.",
+        summary: "Computes the union of sets and stores the result.",
         complexity: "O(N) in all members.",
         keys: &[
             KeySpec::one(1, &[KeyFlag::Overwrite, KeyFlag::Update]),
@@ -102,8 +102,8 @@ pub const SINTERCARD: Command = Command {
         name: "sintercard",
         since: "7.0.0",
         group: Group::Set,
-        summary: "Answers how many members sets have in common.",
-        complexity: "O(N*M), N being the smallest set, M their number.",
+        summary: "Counts the members that the sets have in common.",
+        complexity: "O(N*M), where N is the size of the smallest set and M is the number of sets.",
         flags: &[Flag::ReadOnly, Flag::MovableKeys],
         keys: &[KeySpec::counted(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -111,7 +111,7 @@ pub const SINTERCARD: Command = Command {
             Arg::key("key").multiple(),
             Arg::integer("limit").token("LIMIT").optional(),
         ],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The size of the intersection, at most the limit.")],
 
         ..CommandSpec::EMPTY
     },
@@ -137,7 +137,7 @@ fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
         sizes.push((cx.keys.read::<Set>(key)?.map_or(0, values::SetRef::len), key));
     }
     sizes.sort_unstable();
-    // A set has nothing in common with itself but all.
+    // Intersecting a set with itself has no effect.
     sizes.dedup();
     let Some((&(len, smallest), others)) = sizes.split_first() else { return Ok(Vec::new()) };
     if len == 0 {
@@ -153,12 +153,12 @@ fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
 
 fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let mut all = Set::default();
-    let mut room = itoa::Buffer::new();
+    let mut digits = itoa::Buffer::new();
     let (limits, mut seen) = (limits(cx), HashSet::new());
     for &key in keys.iter().filter(|&&key| seen.insert(key)) {
         let set = cx.keys.read::<Set>(key)?;
         for member in set.into_iter().flat_map(values::SetRef::iter) {
-            all.add(member.bytes(&mut room), limits);
+            all.add(member.bytes(&mut digits), limits);
         }
     }
     Ok(values::Collection::as_ref(&all).iter().map(structures::listpack::Item::to_vec).collect())
@@ -175,7 +175,7 @@ fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     Ok(left)
 }
 
-fn answer(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
+fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
     let words = args.request().words();
     let members = operation(cx, words.get(1..).unwrap_or_default())?;
     cx.reply.set(members.len());
@@ -206,15 +206,15 @@ fn store(
 }
 
 fn sinter(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    answer(cx, args, inter)
+    write_reply(cx, args, inter)
 }
 
 fn sunion(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    answer(cx, args, union)
+    write_reply(cx, args, union)
 }
 
 fn sdiff(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    answer(cx, args, diff)
+    write_reply(cx, args, diff)
 }
 
 fn sinterstore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

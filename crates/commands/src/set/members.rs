@@ -18,7 +18,7 @@ pub const SADD: Command = Command {
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of members added.")],
         history: &[("2.4.0", "Accepts multiple `member` arguments.")],
         ..CommandSpec::EMPTY
     },
@@ -37,7 +37,7 @@ pub const SREM: Command = Command {
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of members removed.")],
         history: &[("2.4.0", "Accepts multiple `member` arguments.")],
         ..CommandSpec::EMPTY
     },
@@ -51,12 +51,12 @@ pub const SCARD: Command = Command {
         name: "scard",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Answers the number of members.",
+        summary: "Counts the members of a set.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("The number of members.")],
 
         ..CommandSpec::EMPTY
     },
@@ -70,12 +70,12 @@ pub const SISMEMBER: Command = Command {
         name: "sismember",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Tells whether a set has a member.",
+        summary: "Checks whether a set contains a member.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key"), Arg::bytes("member")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer("1 if the set contains the member, otherwise 0.")],
 
         ..CommandSpec::EMPTY
     },
@@ -89,12 +89,12 @@ pub const SMISMEMBER: Command = Command {
         name: "smismember",
         since: "6.2.0",
         group: Group::Set,
-        summary: "Tells of each of some whether a set has it.",
+        summary: "Checks, for each given member, whether a set contains it.",
         complexity: "O(N) in the members.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("For each member: 1 if the set contains it, otherwise 0.")],
 
         ..CommandSpec::EMPTY
     },
@@ -108,12 +108,12 @@ pub const SMEMBERS: Command = Command {
         name: "smembers",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Answers all members.",
+        summary: "Returns every member of a set.",
         complexity: "O(N) in the members.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Array("The elements.")],
+        reply: &[ReplyShape::Array("The members.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -135,7 +135,9 @@ pub const SMOVE: Command = Command {
             KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Insert]),
         ],
         args: &[Arg::key("source"), Arg::key("destination"), Arg::bytes("member")],
-        reply: &[ReplyShape::Integer("How many.")],
+        reply: &[ReplyShape::Integer(
+            "1 if the member was moved, 0 if it is not in the source set.",
+        )],
 
         ..CommandSpec::EMPTY
     },
@@ -169,8 +171,8 @@ fn srem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let edited = cx
         .keys
         .edit::<Set, _>(key, |set| Ok(args.words().filter(|member| set.remove(member)).count()))?;
-    let (removed, has_gone) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
-    cx.changed(key, Event::SetRemove, removed, has_gone);
+    let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
+    cx.changed(key, Event::SetRemove, removed, is_deleted);
     cx.reply.integer(count(removed));
     Ok(())
 }
@@ -200,9 +202,9 @@ fn smismember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn smembers(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let set = cx.keys.read::<Set>(args.key()?)?;
     cx.reply.set(set.map_or(0, values::SetRef::len));
-    let mut room = itoa::Buffer::new();
+    let mut digits = itoa::Buffer::new();
     for member in set.into_iter().flat_map(values::SetRef::iter) {
-        cx.reply.bulk(member.bytes(&mut room));
+        cx.reply.bulk(member.bytes(&mut digits));
     }
     Ok(())
 }
@@ -232,7 +234,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn members_come_and_go() {
+    fn members_are_added_and_removed() {
         let mut server = Server::new();
         for (line, expected) in [
             ("sadd s 1 2 1", ":2\r\n"),

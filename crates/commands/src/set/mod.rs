@@ -1,4 +1,4 @@
-//! Commands of sets.
+//! Set commands.
 
 mod algebra;
 mod members;
@@ -9,7 +9,7 @@ use engine::image::Limits;
 use engine::{Command, Context};
 use values::SetLimits;
 
-/// The group.
+/// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &members::SADD,
     &members::SCARD,
@@ -30,7 +30,7 @@ pub const COMMANDS: &[&Command] = &[
     &algebra::SUNIONSTORE,
 ];
 
-/// How large packed sets may be.
+/// Returns the size limits of compactly encoded sets.
 fn limits(cx: &Context<'_>) -> SetLimits {
     Limits::of(&cx.node.settings).set
 }

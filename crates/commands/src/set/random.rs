@@ -1,7 +1,7 @@
-//! Members by chance: SPOP and SRANDMEMBER. SPOP is logged as the removal of what it chose.
+//! SPOP and SRANDMEMBER: random members of a set. SPOP is replicated as the removal of the chosen members.
 
 use super::limits;
-use crate::chance::{Pool, Question, different};
+use crate::sampling::{Pool, SampleRequest, different};
 use base::random::Random;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -9,11 +9,11 @@ use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use structures::listpack::Item;
 use values::{Collection, Set, SetRef};
 
-/// Members that one logged SREM names.
+/// The maximum number of members in one replicated SREM.
 const LOGGED_MEMBERS: usize = 1024;
 
-/// A set that keeps less than one in so many of what goes is made anew, in the smallest form.
-const LISTED_REST: usize = 5;
+/// A set is rebuilt in its smallest encoding if more than this many members are popped for each that remains.
+const REBUILD_RATIO: usize = 5;
 
 /// SPOP.
 pub const SPOP: Command = Command {
@@ -21,14 +21,14 @@ pub const SPOP: Command = Command {
         name: "spop",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Takes members out that are chosen by chance.",
-        complexity: "O(N) in the members taken.",
+        summary: "Pops randomly chosen members from a set.",
+        complexity: "O(N) in the members popped.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::integer("count").optional()],
         reply: &[
-            ReplyShape::Bulk("The member, without a count."),
-            ReplyShape::Null("There is none."),
+            ReplyShape::Bulk("The member, if no count is given."),
+            ReplyShape::Null("The key does not exist."),
             ReplyShape::Array("The members."),
         ],
         tips: &["nondeterministic_output"],
@@ -45,14 +45,14 @@ pub const SRANDMEMBER: Command = Command {
         name: "srandmember",
         since: "1.0.0",
         group: Group::Set,
-        summary: "Answers members that are chosen by chance.",
+        summary: "Returns randomly chosen members of a set.",
         complexity: "O(N) in the count.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::integer("count").optional()],
         reply: &[
-            ReplyShape::Bulk("The member, without a count."),
-            ReplyShape::Null("There is none."),
+            ReplyShape::Bulk("The member, if no count is given."),
+            ReplyShape::Null("The key does not exist."),
             ReplyShape::Array("The members."),
         ],
         tips: &["nondeterministic_output"],
@@ -109,7 +109,8 @@ fn spop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     take(cx, key, &taken, (len, count.is_some()))
 }
 
-/// Takes `taken` out of the set at `key`, of `len` members. That it has gone is logged if a count `may_empty` it.
+/// Removes `taken` from the set at `key`, which has `len` members. Emptying the set is replicated as a key deletion if
+/// a count was given (`may_empty`).
 fn take(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -129,13 +130,13 @@ fn take(
         }
     } else {
         let limits = limits(cx);
-        // A set that keeps only a few of many is made anew.
+        // Rebuild the set if only a small fraction of its members remains.
         let rest = len - taken.len();
         cx.keys.edit::<Set, _>(key, |set| {
             for member in taken {
                 set.remove(member);
             }
-            if rest * LISTED_REST < taken.len() && set.as_ref().soonest().is_none() {
+            if rest * REBUILD_RATIO < taken.len() && set.as_ref().soonest().is_none() {
                 let members: Vec<Vec<u8>> = set.as_ref().iter().map(Item::to_vec).collect();
                 *set = Set::of_members(members.iter().map(Vec::as_slice), limits);
             }
@@ -156,9 +157,9 @@ fn take(
 
 fn srandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let question = Question::parse_count(cx, args)?;
+    let request = SampleRequest::parse_count(cx, args)?;
     let set = cx.keys.read::<Set>(key)?;
-    question.answer(set, &mut cx.reply)
+    request.write_reply(set, &mut cx.reply)
 }
 
 #[cfg(test)]
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn every_member_goes_once_and_the_log_says_which() {
+    fn every_member_is_popped_once_and_logged() {
         let mut server = Server::new();
         for form in ["1 2 3 4 5 6 7 8 9", "a b c d e f g h i"] {
             server.line(&format!("sadd s {form}"));
@@ -205,9 +206,9 @@ mod tests {
         }
     }
 
-    /// Framed as stock does with whatever one command logs as several.
+    /// Wrapped in MULTI and EXEC, as Redis does when one command is replicated as several.
     #[test]
-    fn what_takes_several_lines_happens_at_once() {
+    fn a_pop_logged_as_several_commands_is_atomic() {
         let mut server = Server::new();
         let members: Vec<String> = (0..3000).map(|number| format!("m{number}")).collect();
         server.line(&format!("sadd s {}", members.join(" ")));
@@ -216,7 +217,7 @@ mod tests {
         let logged = server.logged();
         let verbs: Vec<&str> = logged.iter().filter_map(|line| line.split(' ').next()).collect();
         assert_eq!(verbs, ["MULTI", "SREM", "SREM", "EXEC"]);
-        // In a transaction there is one frame.
+        // Inside a transaction there is only one MULTI and EXEC.
         for line in ["multi", "spop s 1100", "set k v", "exec"] {
             server.line(line);
         }

@@ -11,8 +11,8 @@ pub const SSCAN: Command = Command {
         name: "sscan",
         since: "2.8.0",
         group: Group::Set,
-        summary: "Goes through the members of a set, some at each call.",
-        complexity: "O(1) for each call, O(N) in the members for all of them.",
+        summary: "Iterates over the members of a set, a batch per call.",
+        complexity: "O(1) per call, O(N) in the members for a full iteration.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -21,7 +21,9 @@ pub const SSCAN: Command = Command {
             Arg::pattern("pattern").token("MATCH").optional(),
             Arg::integer("count").token("COUNT").optional(),
         ],
-        reply: &[ReplyShape::Array("The next cursor, 0 at the end, and an array of members.")],
+        reply: &[ReplyShape::Array(
+            "The next cursor (0 when the iteration is complete) and an array of members.",
+        )],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -36,18 +38,18 @@ fn sscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     };
     let scan = Scan::parse(args, None)?;
-    let mut room = itoa::Buffer::new();
+    let mut digits = itoa::Buffer::new();
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut looked, mut written) = (0, 0);
+        let (mut examined, mut written) = (0, 0);
         let next = set.scan(cursor, |member| {
-            looked += 1;
-            let member = member.bytes(&mut room);
+            examined += 1;
+            let member = member.bytes(&mut digits);
             if scan.wants(member) {
                 out.bulk(member);
                 written += 1;
             }
         });
-        (looked, written, next)
+        (examined, written, next)
     });
     Ok(())
 }
@@ -57,7 +59,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn members_are_gone_through() {
+    fn members_are_scanned() {
         let mut server = Server::new();
         for (line, expected) in [
             ("sscan none 0", "*2\r\n$1\r\n0\r\n*0\r\n"),

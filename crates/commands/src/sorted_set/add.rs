@@ -15,7 +15,7 @@ pub const ZADD: Command = Command {
         since: "1.2.0",
         group: Group::SortedSet,
         summary: "Adds members with their scores, or changes scores.",
-        complexity: "O(log(N)) for each member, N being the members that are there.",
+        complexity: "O(log(N)) per member added, where N is the size of the sorted set.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[
@@ -27,9 +27,9 @@ pub const ZADD: Command = Command {
             Arg::block("score_member", &[Arg::double("score"), Arg::bytes("member")]).multiple(),
         ],
         reply: &[
-            ReplyShape::Integer("How many members were added; with CH, added or changed."),
-            ReplyShape::Double("With INCR: the score afterwards."),
-            ReplyShape::Null("With INCR: the options forbade it."),
+            ReplyShape::Integer("The number of members added; with CH, added or changed."),
+            ReplyShape::Double("With INCR: the new score."),
+            ReplyShape::Null("With INCR: a condition prevented the update."),
         ],
         history: &[
             ("2.4.0", "Accepts multiple elements."),
@@ -47,11 +47,11 @@ pub const ZINCRBY: Command = Command {
     spec: CommandSpec {
         name: "zincrby",
         since: "1.2.0",
-        summary: "Adds to a member's score, which is zero if it is absent.",
+        summary: "Increments a member's score, starting from 0 for a new member.",
         complexity: "O(log(N)) in the members.",
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("increment"), Arg::bytes("member")],
-        reply: &[ReplyShape::Double("The score afterwards.")],
+        reply: &[ReplyShape::Double("The new score.")],
         history: &[],
         ..ZADD.spec
     },
@@ -59,7 +59,7 @@ pub const ZINCRBY: Command = Command {
     subcommands: &[],
 };
 
-/// What ZADD is allowed to do.
+/// The options of ZADD.
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 struct Options {
@@ -94,9 +94,9 @@ impl Options {
         }
     }
 
-    fn check(self, words: usize) -> CommandResult {
+    fn check(self, arg_count: usize) -> CommandResult {
         let refused = |text: &str| Err(CommandError::text(format!("ERR {text}")));
-        if words == 0 || !words.is_multiple_of(2) {
+        if arg_count == 0 || !arg_count.is_multiple_of(2) {
             return Err(CommandError::Syntax);
         }
         if self.only_new && self.only_old {
@@ -107,19 +107,19 @@ impl Options {
         {
             return refused("GT, LT, and/or NX options at the same time are not compatible");
         }
-        if self.increments && words > 2 {
+        if self.increments && arg_count > 2 {
             return refused("INCR option supports a single increment-element pair");
         }
         Ok(())
     }
 
-    /// The score that a member is to have, if the options allow one.
-    fn wanted(self, before: Option<f64>, stated: f64) -> Result<Option<f64>, CommandError> {
-        let Some(before) = before else { return Ok((!self.only_old).then_some(stated)) };
+    /// Returns a member's new score, or `None` if the options prevent the update.
+    fn new_score(self, before: Option<f64>, given: f64) -> Result<Option<f64>, CommandError> {
+        let Some(before) = before else { return Ok((!self.only_old).then_some(given)) };
         if self.only_new {
             return Ok(None);
         }
-        let score = if self.increments { before + stated } else { stated };
+        let score = if self.increments { before + given } else { given };
         if score.is_nan() {
             return Err(CommandError::text("ERR resulting score is not a number (NaN)"));
         }
@@ -129,7 +129,7 @@ impl Options {
     }
 }
 
-/// What came of adding.
+/// The result of adding members.
 #[derive(Clone, Copy, Debug, Default)]
 struct Outcome {
     added: usize,
@@ -138,7 +138,7 @@ struct Outcome {
     score: Option<f64>,
 }
 
-/// Adds what the words say; GEOADD does so too.
+/// Parses and runs a ZADD request. GEOADD also uses this.
 pub(crate) fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let options = Options::parse(args);
@@ -149,7 +149,7 @@ pub(crate) fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         pairs.push((score, args.bytes()?));
     }
     let outcome = put(cx, key, options, &pairs)?;
-    answer(cx, options, outcome);
+    write_reply(cx, options, outcome);
     Ok(())
 }
 
@@ -158,11 +158,11 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let by = parse_double(by).ok_or(CommandError::NotFloat)?;
     let options = Options { increments: true, ..Options::default() };
     let outcome = put(cx, key, options, &[(by, member)])?;
-    answer(cx, options, outcome);
+    write_reply(cx, options, outcome);
     Ok(())
 }
 
-fn answer(cx: &mut Context<'_>, options: Options, outcome: Outcome) {
+fn write_reply(cx: &mut Context<'_>, options: Options, outcome: Outcome) {
     match outcome.score {
         Some(score) if options.increments => cx.reply.double(score),
         None if options.increments => cx.reply.null(),
@@ -171,7 +171,7 @@ fn answer(cx: &mut Context<'_>, options: Options, outcome: Outcome) {
     }
 }
 
-#[allow(clippy::float_cmp, reason = "whether a score changes is what is asked")]
+#[allow(clippy::float_cmp, reason = "an exact comparison detects whether a score changes")]
 fn put(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -180,12 +180,12 @@ fn put(
 ) -> Result<Outcome, CommandError> {
     let limits = limits(cx);
     let mut outcome = Outcome::default();
-    // Looked at first: what changes nothing must not touch the key.
+    // Check first, because a command that changes nothing must not touch the key.
     let mut changes = false;
     let held = cx.keys.peek_at::<SortedSet>(key)?;
-    for &(stated, member) in pairs {
+    for &(given, member) in pairs {
         let before = held.as_ref().and_then(|set| set.score(member));
-        outcome.score = options.wanted(before, stated)?;
+        outcome.score = options.new_score(before, given)?;
         if outcome.score.is_some() && outcome.score != before {
             changes = true;
             break;
@@ -196,13 +196,13 @@ fn put(
     }
     cx.keys.edit_or_create::<SortedSet, _>(key, |set| {
         if set.as_ref().is_empty() {
-            // The first member decides in which form it begins, as in stock.
+            // As in Redis, the first member determines the initial encoding.
             let is_long = pairs.first().is_some_and(|(_, member)| member.len() > limits.value);
             set.reserve(if is_long { usize::MAX } else { 0 }, limits);
         }
-        for &(stated, member) in pairs {
+        for &(given, member) in pairs {
             let before = set.as_ref().score(member);
-            outcome.score = options.wanted(before, stated)?;
+            outcome.score = options.new_score(before, given)?;
             let Some(score) = outcome.score.filter(|score| Some(*score) != before) else {
                 continue;
             };

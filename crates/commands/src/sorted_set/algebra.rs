@@ -1,8 +1,8 @@
-//! ZUNION, ZINTER, ZDIFF, what stores their results, and ZINTERCARD: of sorted sets and sets, whose
-//! members count with a score of one.
+//! ZUNION, ZINTER, ZDIFF, their STORE variants, and ZINTERCARD. The inputs are sorted sets or sets, whose members have
+//! a score of 1.
 //!
-//! Scores are added up in the order in which stock does, from the smallest set to the largest: sums of
-//! floating-point numbers depend on it. Where a sum is no number, it is zero.
+//! Scores are summed in the same order as in Redis, from the smallest set to the largest, because floating-point sums
+//! depend on the order. A sum that is NaN becomes 0.
 
 use crate::count::count;
 use crate::elements::write_all;
@@ -35,8 +35,8 @@ pub const ZUNION: Command = Command {
         name: "zunion",
         since: "6.2.0",
         group: Group::SortedSet,
-        summary: "Answers the members of any of some sorted sets.",
-        complexity: "O(N)+O(M*log(M)) in the members of all sets and of the result.",
+        summary: "Computes the union of sorted sets.",
+        complexity: "O(N)+O(M*log(M)) for N members in all sets and M members in the result.",
         flags: &[Flag::ReadOnly, Flag::MovableKeys],
         keys: SOURCES,
         args: &[
@@ -46,10 +46,10 @@ pub const ZUNION: Command = Command {
             AGGREGATE,
             WITHSCORES,
         ],
-        reply: &[ReplyShape::Array("The members, with their scores if asked for.")],
+        reply: &[ReplyShape::Array("The members, with their scores if requested.")],
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| answer(cx, args, Operation::Union),
+    run: |cx, args| write_reply(cx, args, Operation::Union),
     subcommands: &[],
 };
 
@@ -57,11 +57,11 @@ pub const ZUNION: Command = Command {
 pub const ZINTER: Command = Command {
     spec: CommandSpec {
         name: "zinter",
-        summary: "Answers the members of all of some sorted sets.",
-        complexity: "O(N*K)+O(M*log(M)) in the smallest set, the keys and the result.",
+        summary: "Computes the intersection of sorted sets.",
+        complexity: "O(N*K)+O(M*log(M)) for N members in the smallest set, K keys and M members in the result.",
         ..ZUNION.spec
     },
-    run: |cx, args| answer(cx, args, Operation::Inter),
+    run: |cx, args| write_reply(cx, args, Operation::Inter),
     subcommands: &[],
 };
 
@@ -69,12 +69,12 @@ pub const ZINTER: Command = Command {
 pub const ZDIFF: Command = Command {
     spec: CommandSpec {
         name: "zdiff",
-        summary: "Answers the members of the first of some sorted sets that are in no other.",
-        complexity: "O(L + (N-K)log(N)) in all members, those of the first and those left.",
+        summary: "Returns the members of the first sorted set that are in none of the others.",
+        complexity: "O(L + (N-K)log(N)) for L members in all sets, N in the first set and K in the result.",
         args: &[Arg::integer("numkeys"), Arg::key("key").multiple(), WITHSCORES],
         ..ZUNION.spec
     },
-    run: |cx, args| answer(cx, args, Operation::Diff),
+    run: |cx, args| write_reply(cx, args, Operation::Diff),
     subcommands: &[],
 };
 
@@ -83,7 +83,7 @@ pub const ZUNIONSTORE: Command = Command {
     spec: CommandSpec {
         name: "zunionstore",
         since: "2.0.0",
-        summary: "Stores the members of any of some sorted sets.",
+        summary: "Computes the union of sorted sets and stores the result.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
         keys: STORED,
         args: &[
@@ -93,7 +93,7 @@ pub const ZUNIONSTORE: Command = Command {
             WEIGHTS,
             AGGREGATE,
         ],
-        reply: &[ReplyShape::Integer("How many were stored.")],
+        reply: &[ReplyShape::Integer("The number of members stored.")],
         ..ZUNION.spec
     },
     run: |cx, args| store(cx, args, Operation::Union, Event::SortedSetUnionStore),
@@ -104,7 +104,7 @@ pub const ZUNIONSTORE: Command = Command {
 pub const ZINTERSTORE: Command = Command {
     spec: CommandSpec {
         name: "zinterstore",
-        summary: "Stores the members of all of some sorted sets.",
+        summary: "Computes the intersection of sorted sets and stores the result.",
         complexity: ZINTER.spec.complexity,
         ..ZUNIONSTORE.spec
     },
@@ -117,7 +117,7 @@ pub const ZDIFFSTORE: Command = Command {
     spec: CommandSpec {
         name: "zdiffstore",
         since: "6.2.0",
-        summary: "Stores the members of the first of some sorted sets that are in no other.",
+        summary: "Stores the members of the first sorted set that are in none of the others.",
         complexity: ZDIFF.spec.complexity,
         args: &[Arg::key("destination"), Arg::integer("numkeys"), Arg::key("key").multiple()],
         ..ZUNIONSTORE.spec
@@ -131,14 +131,14 @@ pub const ZINTERCARD: Command = Command {
     spec: CommandSpec {
         name: "zintercard",
         since: "7.0.0",
-        summary: "Counts the members of all of some sorted sets.",
-        complexity: "O(N*K) in the smallest set and the keys.",
+        summary: "Counts the members that the sorted sets have in common.",
+        complexity: "O(N*K) for N members in the smallest set and K keys.",
         args: &[
             Arg::integer("numkeys"),
             Arg::key("key").multiple(),
             Arg::integer("limit").token("LIMIT").optional(),
         ],
-        reply: &[ReplyShape::Integer("How many, at most the limit.")],
+        reply: &[ReplyShape::Integer("The size of the intersection, at most the limit.")],
         ..ZUNION.spec
     },
     run: zintercard,
@@ -152,7 +152,7 @@ enum Operation {
     Diff,
 }
 
-/// What becomes of a member's scores.
+/// The function that combines a member's scores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Aggregate {
     #[default]
@@ -172,24 +172,24 @@ impl Aggregate {
     }
 }
 
-/// Infinities may cancel out: that counts as zero.
+/// Maps NaN, which results when infinities cancel out, to 0.
 fn number(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
 #[derive(Debug)]
 struct Query<'a> {
-    /// Keys with their weights, in the order in which they are worked on, and their sizes.
+    /// The keys with their weights and sizes, in processing order.
     sources: Vec<(&'a [u8], f64, usize)>,
     aggregate: Aggregate,
     with_scores: bool,
-    /// At most so many are counted.
+    /// The maximum number of members to count.
     limit: Option<usize>,
 }
 
 type Scores = Vec<(Vec<u8>, f64)>;
 
-/// The size of the sorted set or set at `key`.
+/// Returns the size of the sorted set or set at `key`.
 fn size_of(cx: &mut Context<'_>, key: &[u8]) -> Result<usize, CommandError> {
     let Some(kind) = cx.keys.find(key).map(engine::keys::kind_of) else { return Ok(0) };
     if kind == Kind::Set {
@@ -215,8 +215,8 @@ fn each(cx: &mut Context<'_>, key: &[u8], mut visit: impl FnMut(Item<'_>, f64)) 
     Ok(())
 }
 
-/// Keeps of `members` what `keep` says, which is given the score of each in the set at `key`, if it is
-/// there.
+/// Retains the `members` for which `keep` returns true. `keep` receives each member's score in the set at `key`, if
+/// any.
 fn filter(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -243,12 +243,12 @@ fn filter(
 }
 
 impl<'a> Query<'a> {
-    /// Reads the request; `answers` says that members are answered, `counts` that they are counted.
+    /// Parses the request. `returns_members` is set if the command returns members, and `counts` if it counts them.
     fn parse(
         cx: &mut Context<'_>,
         args: &mut Args<'a>,
         operation: Operation,
-        answers: bool,
+        returns_members: bool,
         counts: bool,
     ) -> Result<Query<'a>, CommandError> {
         let keys = args.integer()?;
@@ -286,7 +286,7 @@ impl<'a> Query<'a> {
                 } else {
                     return Err(CommandError::Syntax);
                 };
-            } else if answers && args.take_token("WITHSCORES") {
+            } else if returns_members && args.take_token("WITHSCORES") {
                 query.with_scores = true;
             } else if counts && args.left() > 1 && args.take_token("LIMIT") {
                 let limit = parse_i64(args.bytes()?).and_then(|limit| usize::try_from(limit).ok());
@@ -303,7 +303,7 @@ impl<'a> Query<'a> {
         Ok(query)
     }
 
-    /// The members of the result with their scores, in no order.
+    /// Returns the members of the result with their scores, in arbitrary order.
     fn run(&self, cx: &mut Context<'_>, operation: Operation) -> Result<Scores, CommandError> {
         let Some((&(first, weight, size), others)) = self.sources.split_first() else {
             return Ok(Vec::new());
@@ -331,11 +331,11 @@ impl<'a> Query<'a> {
 
     fn union(&self, cx: &mut Context<'_>) -> Result<Scores, CommandError> {
         let mut scores: HashMap<Vec<u8>, f64> = HashMap::new();
-        let mut room = itoa::Buffer::new();
+        let mut digits = itoa::Buffer::new();
         for &(key, weight, _) in &self.sources {
             each(cx, key, |member, score| {
                 let score = number(weight * score);
-                let member = member.bytes(&mut room);
+                let member = member.bytes(&mut digits);
                 if let Some(held) = scores.get_mut(member) {
                     *held = self.aggregate.of(*held, score);
                 } else {
@@ -353,7 +353,7 @@ fn sort(members: &mut Scores) {
     });
 }
 
-fn answer(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
+fn write_reply(cx: &mut Context<'_>, args: &mut Args<'_>, operation: Operation) -> CommandResult {
     let query = Query::parse(cx, args, operation, true, false)?;
     let mut members = query.run(cx, operation)?;
     sort(&mut members);

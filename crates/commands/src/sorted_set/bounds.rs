@@ -1,29 +1,29 @@
-//! Bounds as clients state them - ranks, scores, members - and the ranks between them.
+//! Parsing of range bounds (ranks, scores or members), and their conversion to rank ranges.
 
 use engine::CommandError;
 use std::ops::Range;
 use values::SortedSetRef;
 use values::string::{parse_i64, read_double};
 
-/// By what members are chosen.
+/// The criterion by which members are selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
-    /// Their place.
+pub(super) enum RangeBy {
+    /// By rank.
     Rank,
-    /// Their score.
+    /// By score.
     Score,
-    /// Their bytes, where all scores are equal.
+    /// Lexicographically, if all scores are equal.
     Lex,
 }
 
-/// A score, and whether it is itself left out.
+/// A score bound, inclusive or exclusive.
 #[derive(Clone, Copy, Debug)]
 struct ScoreBound {
     score: f64,
     excluded: bool,
 }
 
-/// A member, or an end of the order.
+/// A lexicographical bound: a member, or one end of the order.
 #[derive(Clone, Copy, Debug)]
 enum LexBound<'a> {
     Lowest,
@@ -32,12 +32,12 @@ enum LexBound<'a> {
     Excluded(&'a [u8]),
 }
 
-/// What lies between two bounds.
+/// A range between two bounds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Between<'a>(Form<'a>);
+pub(super) struct MemberRange<'a>(Bounds<'a>);
 
 #[derive(Clone, Copy, Debug)]
-enum Form<'a> {
+enum Bounds<'a> {
     Ranks(i64, i64),
     Scores(ScoreBound, ScoreBound),
     Lex(LexBound<'a>, LexBound<'a>),
@@ -48,7 +48,7 @@ fn score_bound(word: &[u8]) -> Result<ScoreBound, CommandError> {
         [b'(', number @ ..] => (true, number),
         number => (false, number),
     };
-    // Nothing is zero to stock's reader of numbers, and here nobody asks whether it has read any.
+    // Redis parses an empty string as 0 and does not check that any digits were read.
     let score = if number.is_empty() { Some(0.0) } else { read_double(number) };
     let score = score.ok_or_else(|| CommandError::text("ERR min or max is not a float"))?;
     Ok(ScoreBound { score, excluded })
@@ -64,25 +64,30 @@ fn lex_bound(word: &[u8]) -> Result<LexBound<'_>, CommandError> {
     }
 }
 
-impl<'a> Between<'a> {
-    /// What lies between `min` and `max`.
+impl<'a> MemberRange<'a> {
+    /// Parses the range from `min` to `max`.
     ///
     /// # Errors
-    /// If they are no bounds of that kind.
-    pub(super) fn parse(by: By, min: &'a [u8], max: &'a [u8]) -> Result<Between<'a>, CommandError> {
+    /// Returns an error if either is not a valid bound for `by`.
+    pub(super) fn parse(
+        by: RangeBy,
+        min: &'a [u8],
+        max: &'a [u8],
+    ) -> Result<MemberRange<'a>, CommandError> {
         let rank = |word| parse_i64(word).ok_or(CommandError::NotInteger);
-        Ok(Between(match by {
-            By::Rank => Form::Ranks(rank(min)?, rank(max)?),
-            By::Score => Form::Scores(score_bound(min)?, score_bound(max)?),
-            By::Lex => Form::Lex(lex_bound(min)?, lex_bound(max)?),
+        Ok(MemberRange(match by {
+            RangeBy::Rank => Bounds::Ranks(rank(min)?, rank(max)?),
+            RangeBy::Score => Bounds::Scores(score_bound(min)?, score_bound(max)?),
+            RangeBy::Lex => Bounds::Lex(lex_bound(min)?, lex_bound(max)?),
         }))
     }
 
-    /// The ranks, counted from the lowest score; bounds that are ranks count from the highest if `reversed`.
+    /// Returns the ranks in the range, counted from the lowest score. Rank bounds count from the highest score if
+    /// `reversed`.
     pub(super) fn ranks(self, set: SortedSetRef<'_>, reversed: bool) -> Range<usize> {
         let ranks = match self.0 {
-            Form::Ranks(start, stop) => return place_ranks(start, stop, set.len(), reversed),
-            Form::Scores(min, max) => {
+            Bounds::Ranks(start, stop) => return resolve_ranks(start, stop, set.len(), reversed),
+            Bounds::Scores(min, max) => {
                 let start = set.partition(|_, score| {
                     if min.excluded { score <= min.score } else { score < min.score }
                 });
@@ -91,7 +96,7 @@ impl<'a> Between<'a> {
                 });
                 start..end
             }
-            Form::Lex(min, max) => {
+            Bounds::Lex(min, max) => {
                 let start = set.partition(|member, _| match min {
                     LexBound::Lowest => false,
                     LexBound::Highest => true,
@@ -111,8 +116,8 @@ impl<'a> Between<'a> {
     }
 }
 
-/// Ranks as clients state them, the last one included and negative ones counted from the end.
-fn place_ranks(start: i64, stop: i64, len: usize, reversed: bool) -> Range<usize> {
+/// Resolves an inclusive rank range. Negative ranks count from the end.
+fn resolve_ranks(start: i64, stop: i64, len: usize, reversed: bool) -> Range<usize> {
     let total = i64::try_from(len).unwrap_or(i64::MAX);
     let from_end = |rank: i64| if rank < 0 { rank.saturating_add(total) } else { rank };
     let (start, stop) = (from_end(start).max(0), from_end(stop).min(total - 1));
@@ -128,8 +133,8 @@ fn place_ranks(start: i64, stop: i64, len: usize, reversed: bool) -> Range<usize
     }
 }
 
-/// What LIMIT leaves of `ranks`: `offset` of them are skipped, from the end if `reversed`, and at most
-/// `count` are left, all if it is negative.
+/// Applies LIMIT to `ranks`: skips `offset` ranks, from the end if `reversed`, and keeps at most `count`, or all if
+/// `count` is negative.
 pub(super) fn limited(
     ranks: Range<usize>,
     reversed: bool,
@@ -167,9 +172,9 @@ mod tests {
             (0, -6, false, 0..0),
             (i64::MIN, i64::MAX, true, 0..5),
         ] {
-            assert_eq!(place_ranks(start, stop, 5, reversed), expected, "{start} {stop}");
+            assert_eq!(resolve_ranks(start, stop, 5, reversed), expected, "{start} {stop}");
         }
-        assert_eq!(place_ranks(0, -1, 0, false), 0..0);
+        assert_eq!(resolve_ranks(0, -1, 0, false), 0..0);
     }
 
     #[test]
@@ -187,9 +192,9 @@ mod tests {
         }
     }
 
-    /// Bounds as stock 7.0.15 reads them, by how many of the scores 1 and 5 are not above.
+    /// Bounds as Redis 7.0.15 parses them, checked by how many of the scores 1 and 5 do not exceed them.
     #[test]
-    fn scores_are_read_as_stock_does() {
+    fn scores_are_read_as_redis_does() {
         let zeros = "0".repeat(400);
         let (large, small) = (format!("1{zeros}"), format!("0.{zeros}1"));
         for (word, expected) in [

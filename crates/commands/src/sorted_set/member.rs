@@ -1,4 +1,4 @@
-//! Commands of single members: ZCARD, ZSCORE, ZMSCORE, ZRANK, ZREVRANK, ZREM.
+//! Commands on individual members: ZCARD, ZSCORE, ZMSCORE, ZRANK, ZREVRANK and ZREM.
 
 use crate::count::count;
 use engine::effects::Event;
@@ -14,11 +14,11 @@ pub const ZCARD: Command = Command {
         name: "zcard",
         since: "1.2.0",
         group: Group::SortedSet,
-        summary: "Answers the number of members.",
+        summary: "Counts the members of a sorted set.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("How many there are.")],
+        reply: &[ReplyShape::Integer("The number of members.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| {
@@ -35,17 +35,20 @@ pub const ZSCORE: Command = Command {
         name: "zscore",
         since: "1.2.0",
         group: Group::SortedSet,
-        summary: "Answers a member's score.",
+        summary: "Returns a member's score.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: READ,
         args: &[Arg::key("key"), Arg::bytes("member")],
-        reply: &[ReplyShape::Double("The score."), ReplyShape::Null("There is no such member.")],
+        reply: &[
+            ReplyShape::Double("The score."),
+            ReplyShape::Null("The key or member does not exist."),
+        ],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| {
         let (key, member) = (args.key()?, args.bytes()?);
         let score = cx.keys.read::<SortedSet>(key)?.and_then(|set| set.score(member));
-        answer_score(cx, score);
+        write_score(cx, score);
         Ok(())
     },
     subcommands: &[],
@@ -57,12 +60,12 @@ pub const ZMSCORE: Command = Command {
         name: "zmscore",
         since: "6.2.0",
         group: Group::SortedSet,
-        summary: "Answers the scores of some members.",
-        complexity: "O(N) in the members asked for.",
+        summary: "Returns the scores of the given members.",
+        complexity: "O(N) in the members requested.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: READ,
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
-        reply: &[ReplyShape::Array("A score for each member, null for one that is not there.")],
+        reply: &[ReplyShape::Array("One score per member, or null for a missing member.")],
         ..CommandSpec::EMPTY
     },
     run: zmscore,
@@ -75,7 +78,7 @@ pub const ZRANK: Command = Command {
         name: "zrank",
         since: "2.0.0",
         group: Group::SortedSet,
-        summary: "Answers how many members are before one, from the lowest score on.",
+        summary: "Returns a member's rank, counted from the lowest score.",
         complexity: "O(log(N)) in the members.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: READ,
@@ -87,7 +90,7 @@ pub const ZRANK: Command = Command {
         reply: &[
             ReplyShape::Integer("The rank."),
             ReplyShape::Array("With WITHSCORE: the rank and the score."),
-            ReplyShape::Null("There is no such member."),
+            ReplyShape::Null("The key or member does not exist."),
         ],
         history: &[("7.2.0", "Added the optional `WITHSCORE` argument.")],
         ..CommandSpec::EMPTY
@@ -100,7 +103,7 @@ pub const ZRANK: Command = Command {
 pub const ZREVRANK: Command = Command {
     spec: CommandSpec {
         name: "zrevrank",
-        summary: "Answers how many members are before one, from the highest score on.",
+        summary: "Returns a member's rank, counted from the highest score.",
         ..ZRANK.spec
     },
     run: |cx, args| rank(cx, args, true),
@@ -113,12 +116,12 @@ pub const ZREM: Command = Command {
         name: "zrem",
         since: "1.2.0",
         group: Group::SortedSet,
-        summary: "Removes members; the key goes with the last.",
-        complexity: "O(M*log(N)) in the members removed and all members.",
+        summary: "Removes members. Deletes the key if the sorted set becomes empty.",
+        complexity: "O(M*log(N)) for M members removed and N members in total.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("member").multiple()],
-        reply: &[ReplyShape::Integer("How many were removed.")],
+        reply: &[ReplyShape::Integer("The number of members removed.")],
         history: &[("2.4.0", "Accepts multiple elements.")],
         ..CommandSpec::EMPTY
     },
@@ -126,8 +129,8 @@ pub const ZREM: Command = Command {
     subcommands: &[],
 };
 
-/// Answers a score, or null.
-fn answer_score(cx: &mut Context<'_>, score: Option<f64>) {
+/// Replies with a score, or null.
+fn write_score(cx: &mut Context<'_>, score: Option<f64>) {
     match score {
         Some(score) => cx.reply.double(score),
         None => cx.reply.null(),
@@ -178,8 +181,8 @@ fn zrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let edited = cx.keys.edit::<SortedSet, _>(key, |set| {
         Ok(args.words().filter(|member| set.remove(member).is_some()).count())
     })?;
-    let (removed, has_gone) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
-    cx.changed(key, Event::SortedSetRemove, removed, has_gone);
+    let (removed, is_deleted) = edited.map_or((0, false), |edited| (edited.value, edited.removed));
+    cx.changed(key, Event::SortedSetRemove, removed, is_deleted);
     cx.reply.integer(count(removed));
     Ok(())
 }

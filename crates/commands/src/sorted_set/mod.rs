@@ -1,4 +1,4 @@
-//! Commands of sorted sets.
+//! Sorted set commands.
 
 mod add;
 mod algebra;
@@ -21,7 +21,7 @@ use values::{SortedSet, SortedSetLimits};
 
 pub(crate) use add::add;
 
-/// The group.
+/// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &pop::BZMPOP,
     &pop::BZPOPMAX,
@@ -60,12 +60,12 @@ pub const COMMANDS: &[&Command] = &[
     &algebra::ZUNIONSTORE,
 ];
 
-/// How large packed sorted sets may be.
+/// Returns the size limits of a listpack-encoded sorted set.
 pub(crate) fn limits(cx: &Context<'_>) -> SortedSetLimits {
     Limits::of(&cx.node.settings).sorted_set
 }
 
-/// Takes members out of the sorted set at `key`; some, or all.
+/// Removes the members at `ranks` from the sorted set at `key`.
 fn take(cx: &mut Context<'_>, key: &[u8], ranks: Range<usize>, event: Event) -> CommandResult {
     let removed = ranks.len();
     let edited = cx.keys.edit::<SortedSet, _>(key, |set| {
@@ -76,7 +76,7 @@ fn take(cx: &mut Context<'_>, key: &[u8], ranks: Range<usize>, event: Event) -> 
     Ok(())
 }
 
-/// Stores members at `key` and answers how many; without any the key goes.
+/// Stores members at `key` and replies with their count. Deletes the key if there are none.
 fn store(cx: &mut Context<'_>, key: &[u8], members: &[(Vec<u8>, f64)], event: Event) {
     if members.is_empty() {
         cx.delete(key);

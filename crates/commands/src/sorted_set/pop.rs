@@ -1,10 +1,10 @@
-//! ZPOPMIN, ZPOPMAX, ZMPOP and their forms that wait: BZPOPMIN, BZPOPMAX, BZMPOP.
+//! ZPOPMIN, ZPOPMAX, ZMPOP and their blocking variants BZPOPMIN, BZPOPMAX and BZMPOP.
 //!
-//! What waits is logged as the ZPOPMIN or ZPOPMAX it became.
+//! The blocking variants are replicated as the equivalent ZPOPMIN or ZPOPMAX.
 
 use crate::numkeys::PopMany;
 use crate::waiting::{wait, wait_time};
-use engine::blocking::Nothing;
+use engine::blocking::TimeoutReply;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -21,8 +21,8 @@ pub const ZPOPMIN: Command = Command {
         name: "zpopmin",
         since: "5.0.0",
         group: Group::SortedSet,
-        summary: "Takes the members with the lowest scores; the key goes with the last.",
-        complexity: "O(log(N)*M) in all members and those taken.",
+        summary: "Pops the members with the lowest scores. Deletes the key if the sorted set becomes empty.",
+        complexity: "O(log(N)*M) for N members in total and M members popped.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, KEY_FLAGS)],
         args: &[Arg::key("key"), Arg::integer("count").optional()],
@@ -37,7 +37,7 @@ pub const ZPOPMIN: Command = Command {
 pub const ZPOPMAX: Command = Command {
     spec: CommandSpec {
         name: "zpopmax",
-        summary: "Takes the members with the highest scores; the key goes with the last.",
+        summary: "Pops the members with the highest scores. Deletes the key if the sorted set becomes empty.",
         ..ZPOPMIN.spec
     },
     run: |cx, args| pop(cx, args, End::Max),
@@ -50,8 +50,8 @@ pub const ZMPOP: Command = Command {
         name: "zmpop",
         since: "7.0.0",
         group: Group::SortedSet,
-        summary: "Takes members at an end of the first of some sorted sets that there is.",
-        complexity: "O(K+M*log(N)) in the keys, the members taken and all members.",
+        summary: "Pops members from one end of the first non-empty sorted set.",
+        complexity: "O(K+M*log(N)) for K keys, M members popped and N members in total.",
         flags: &[Flag::Write, Flag::MovableKeys],
         keys: &[KeySpec::counted(1, KEY_FLAGS)],
         args: &[
@@ -62,7 +62,7 @@ pub const ZMPOP: Command = Command {
         ],
         reply: &[
             ReplyShape::Array("The key, and its members with their scores."),
-            ReplyShape::Null("There is none of the keys."),
+            ReplyShape::Null("None of the keys exists."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -76,14 +76,14 @@ pub const BZPOPMIN: Command = Command {
         name: "bzpopmin",
         since: "5.0.0",
         group: Group::SortedSet,
-        summary: "Takes the member with the lowest score; waits for one.",
+        summary: "Pops the member with the lowest score, or blocks until one is available.",
         complexity: "O(log(N)) in the members.",
         flags: &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast],
         keys: &[KeySpec::range(1, -2, 1, KEY_FLAGS)],
         args: &[Arg::key("key").multiple(), Arg::double("timeout")],
         reply: &[
             ReplyShape::Array("The key, the member and its score."),
-            ReplyShape::Null("The time was up."),
+            ReplyShape::Null("The timeout expired."),
         ],
         history: &[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")],
         ..CommandSpec::EMPTY
@@ -96,7 +96,7 @@ pub const BZPOPMIN: Command = Command {
 pub const BZPOPMAX: Command = Command {
     spec: CommandSpec {
         name: "bzpopmax",
-        summary: "Takes the member with the highest score; waits for one.",
+        summary: "Pops the member with the highest score, or blocks until one is available.",
         ..BZPOPMIN.spec
     },
     run: |cx, args| bzpop(cx, args, End::Max),
@@ -107,7 +107,7 @@ pub const BZPOPMAX: Command = Command {
 pub const BZMPOP: Command = Command {
     spec: CommandSpec {
         name: "bzmpop",
-        summary: "Takes members at an end of the first sorted set there is; waits for one.",
+        summary: "Pops members from one end of the first non-empty sorted set, or blocks until one is available.",
         flags: &[Flag::Write, Flag::Blocking, Flag::MovableKeys],
         keys: &[KeySpec::counted(2, KEY_FLAGS)],
         args: &[
@@ -123,7 +123,7 @@ pub const BZMPOP: Command = Command {
     subcommands: &[],
 };
 
-/// Where members are taken.
+/// The end from which members are popped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Min,
@@ -145,7 +145,7 @@ impl End {
         }
     }
 
-    /// The ranks of the `count` members at this end.
+    /// Returns the ranks of the `count` members at this end.
     fn ranks(self, set: SortedSetRef<'_>, count: usize) -> Range<usize> {
         let (len, count) = (set.len(), count.min(set.len()));
         match self {
@@ -155,25 +155,25 @@ impl End {
     }
 }
 
-type Taken = Vec<(Vec<u8>, f64)>;
+type PoppedMembers = Vec<(Vec<u8>, f64)>;
 
-/// Takes members of the sorted set at `key`; nothing if there is none.
+/// Pops members from the sorted set at `key`. Returns `None` if the key does not exist.
 fn take(
     cx: &mut Context<'_>,
     key: &[u8],
     end: End,
     count: usize,
-) -> Result<Option<Taken>, CommandError> {
+) -> Result<Option<PoppedMembers>, CommandError> {
     let served = cx.session.served;
     let set = match cx.keys.peek_at::<SortedSet>(key) {
-        // Who waits goes on waiting whatever else is put there.
+        // A blocked client stays blocked if the key gets a value of another type.
         Err(CommandError::WrongType) if served => return Ok(None),
         set => set?,
     };
     let Some(set) = set else { return Ok(None) };
     let ranks = end.ranks(set, count);
     let members = set.iter(ranks.clone()).map(|(member, score)| (member.to_vec(), score));
-    let mut members: Taken = members.collect();
+    let mut members: PoppedMembers = members.collect();
     if end == End::Max {
         members.reverse();
     }
@@ -187,9 +187,9 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
     let (key, word) = (args.key()?, args.next());
     args.end()?;
     let number = |word| parse_i64(word).and_then(|number| usize::try_from(number).ok());
-    let wanted = word.map(|word| number(word).ok_or(CommandError::NotPositive)).transpose()?;
-    let members = take(cx, key, end, wanted.unwrap_or(1))?.unwrap_or_default();
-    let nested = wanted.is_some() && cx.reply.is_resp3();
+    let requested = word.map(|word| number(word).ok_or(CommandError::NotPositive)).transpose()?;
+    let members = take(cx, key, end, requested.unwrap_or(1))?.unwrap_or_default();
+    let nested = requested.is_some() && cx.reply.is_resp3();
     cx.reply.array(if nested { members.len() } else { 2 * members.len() });
     for (member, score) in &members {
         if nested {
@@ -201,7 +201,7 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
     Ok(())
 }
 
-/// The end that a word names.
+/// Parses MIN or MAX.
 fn end_of(word: &[u8]) -> Result<End, CommandError> {
     if word.eq_ignore_ascii_case(b"min") {
         Ok(End::Min)
@@ -212,10 +212,10 @@ fn end_of(word: &[u8]) -> Result<End, CommandError> {
     }
 }
 
-/// Takes members of the first sorted set there is and answers them; false if there is none.
-fn pop_first(cx: &mut Context<'_>, wanted: &PopMany<'_, End>) -> Result<bool, CommandError> {
-    for &key in &wanted.keys {
-        let Some(members) = take(cx, key, wanted.end, wanted.count)? else { continue };
+/// Pops members from the first non-empty sorted set and replies with them. Returns false if there is no such set.
+fn pop_first(cx: &mut Context<'_>, requested: &PopMany<'_, End>) -> Result<bool, CommandError> {
+    for &key in &requested.keys {
+        let Some(members) = take(cx, key, requested.end, requested.count)? else { continue };
         cx.reply.array(2);
         cx.reply.bulk(key);
         cx.reply.array(members.len());
@@ -224,17 +224,17 @@ fn pop_first(cx: &mut Context<'_>, wanted: &PopMany<'_, End>) -> Result<bool, Co
             cx.reply.bulk(member);
             cx.reply.double(*score);
         }
-        let mut room = itoa::Buffer::new();
-        let taken = room.format(members.len()).as_bytes();
-        cx.effects.log_instead(cx.keys.db, &[wanted.end.verb(), key, taken]);
+        let mut digits = itoa::Buffer::new();
+        let taken = digits.format(members.len()).as_bytes();
+        cx.effects.log_instead(cx.keys.db, &[requested.end.verb(), key, taken]);
         return Ok(true);
     }
     Ok(false)
 }
 
 fn zmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let wanted = PopMany::parse(args, end_of)?;
-    if !pop_first(cx, &wanted)? {
+    let requested = PopMany::parse(args, end_of)?;
+    if !pop_first(cx, &requested)? {
         cx.reply.null_array();
     }
     Ok(())
@@ -257,16 +257,22 @@ fn bzpop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[end.verb(), key]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::SortedSet, &keys), timeout, Nothing::NullArray);
+    wait(cx, args.request(), (Kind::SortedSet, &keys), timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
 fn bzmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let timeout = args.bytes()?;
-    let wanted = PopMany::parse(args, end_of)?;
+    let requested = PopMany::parse(args, end_of)?;
     let timeout = wait_time(timeout, cx.now)?;
-    if !pop_first(cx, &wanted)? {
-        wait(cx, args.request(), (Kind::SortedSet, &wanted.keys), timeout, Nothing::NullArray);
+    if !pop_first(cx, &requested)? {
+        wait(
+            cx,
+            args.request(),
+            (Kind::SortedSet, &requested.keys),
+            timeout,
+            TimeoutReply::NullArray,
+        );
     }
     Ok(())
 }

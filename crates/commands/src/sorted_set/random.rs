@@ -1,6 +1,6 @@
-//! ZRANDMEMBER key [count [WITHSCORES]]: members by chance.
+//! ZRANDMEMBER key [count [WITHSCORES]]: returns random members.
 
-use crate::chance::{Pool, Question};
+use crate::sampling::{Pool, SampleRequest};
 use base::random::Random;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -13,7 +13,7 @@ pub const ZRANDMEMBER: Command = Command {
         name: "zrandmember",
         since: "6.2.0",
         group: Group::SortedSet,
-        summary: "Answers members that are chosen by chance.",
+        summary: "Returns randomly chosen members of a sorted set.",
         complexity: "O(N) in the count.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -26,9 +26,9 @@ pub const ZRANDMEMBER: Command = Command {
             .optional(),
         ],
         reply: &[
-            ReplyShape::Bulk("The member, without a count."),
-            ReplyShape::Null("There is none."),
-            ReplyShape::Array("The members, with their scores if asked for."),
+            ReplyShape::Bulk("The member, if no count is given."),
+            ReplyShape::Null("The key does not exist."),
+            ReplyShape::Array("The members, with their scores if requested."),
         ],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
@@ -56,7 +56,7 @@ impl<'a> Pool for SortedSetRef<'a> {
 
 fn zrandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let question = Question::parse(cx, args, "WITHSCORES")?;
+    let request = SampleRequest::parse(cx, args, "WITHSCORES")?;
     let set = cx.keys.read::<SortedSet>(key)?;
-    question.answer(set, &mut cx.reply)
+    request.write_reply(set, &mut cx.reply)
 }

@@ -1,6 +1,6 @@
-//! ZRANGE in all its forms, the older commands it stands for, ZRANGESTORE, ZCOUNT and ZLEXCOUNT.
+//! All forms of ZRANGE, the older commands that it replaces, ZRANGESTORE, ZCOUNT and ZLEXCOUNT.
 
-use super::bounds::{Between, By, limited};
+use super::bounds::{MemberRange, RangeBy, limited};
 use crate::count::count;
 use crate::elements::write_all;
 use engine::effects::Event;
@@ -16,7 +16,7 @@ const SORT_BY: Arg =
     Arg::one_of("sortby", &[Arg::word("byscore", "BYSCORE"), Arg::word("bylex", "BYLEX")])
         .optional();
 const WITHSCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
-const FOUND: &[ReplyShape] = &[ReplyShape::Array("The members, with their scores if asked for.")];
+const FOUND: &[ReplyShape] = &[ReplyShape::Array("The members, with their scores if requested.")];
 const BY_RANGE: (&str, &str) = ("6.2.0", "`ZRANGE` with the `BYSCORE` argument");
 
 /// ZRANGE.
@@ -25,8 +25,8 @@ pub const ZRANGE: Command = Command {
         name: "zrange",
         since: "1.2.0",
         group: Group::SortedSet,
-        summary: "Answers the members between two ranks, scores or members.",
-        complexity: "O(log(N)+M) in all members and those answered.",
+        summary: "Returns a range of members by rank, by score or lexicographically.",
+        complexity: "O(log(N)+M) for N members in total and M members returned.",
         flags: &[Flag::ReadOnly],
         keys: READ,
         args: &[
@@ -50,13 +50,13 @@ pub const ZRANGE: Command = Command {
 pub const ZREVRANGE: Command = Command {
     spec: CommandSpec {
         name: "zrevrange",
-        summary: "Answers the members between two ranks, from the highest score on.",
+        summary: "Returns the members between two ranks, highest score first.",
         args: &[Arg::key("key"), Arg::integer("start"), Arg::integer("stop"), WITHSCORES],
         history: &[],
         deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` argument")),
         ..ZRANGE.spec
     },
-    run: |cx, args| range(cx, args, Some(By::Rank), true),
+    run: |cx, args| range(cx, args, Some(RangeBy::Rank), true),
     subcommands: &[],
 };
 
@@ -65,13 +65,13 @@ pub const ZRANGEBYSCORE: Command = Command {
     spec: CommandSpec {
         name: "zrangebyscore",
         since: "1.0.5",
-        summary: "Answers the members between two scores.",
+        summary: "Returns the members between two scores.",
         args: &[Arg::key("key"), Arg::double("min"), Arg::double("max"), WITHSCORES, LIMIT],
         history: &[("2.0.0", "Added the `WITHSCORES` modifier.")],
         deprecated: Some(BY_RANGE),
         ..ZRANGE.spec
     },
-    run: |cx, args| range(cx, args, Some(By::Score), false),
+    run: |cx, args| range(cx, args, Some(RangeBy::Score), false),
     subcommands: &[],
 };
 
@@ -80,13 +80,13 @@ pub const ZREVRANGEBYSCORE: Command = Command {
     spec: CommandSpec {
         name: "zrevrangebyscore",
         since: "2.2.0",
-        summary: "Answers the members between two scores, from the highest on.",
+        summary: "Returns the members between two scores, highest score first.",
         args: &[Arg::key("key"), Arg::double("max"), Arg::double("min"), WITHSCORES, LIMIT],
         history: &[("2.1.6", "`min` and `max` can be exclusive.")],
         deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")),
         ..ZRANGE.spec
     },
-    run: |cx, args| range(cx, args, Some(By::Score), true),
+    run: |cx, args| range(cx, args, Some(RangeBy::Score), true),
     subcommands: &[],
 };
 
@@ -95,13 +95,13 @@ pub const ZRANGEBYLEX: Command = Command {
     spec: CommandSpec {
         name: "zrangebylex",
         since: "2.8.9",
-        summary: "Answers the members between two, where all scores are equal.",
+        summary: "Returns the members between two lexicographical bounds, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("min"), Arg::bytes("max"), LIMIT],
         history: &[],
         deprecated: Some(("6.2.0", "`ZRANGE` with the `BYLEX` argument")),
         ..ZRANGE.spec
     },
-    run: |cx, args| range(cx, args, Some(By::Lex), false),
+    run: |cx, args| range(cx, args, Some(RangeBy::Lex), false),
     subcommands: &[],
 };
 
@@ -109,12 +109,12 @@ pub const ZRANGEBYLEX: Command = Command {
 pub const ZREVRANGEBYLEX: Command = Command {
     spec: CommandSpec {
         name: "zrevrangebylex",
-        summary: "Answers the members between two, from the last on, where all scores are equal.",
+        summary: "Returns the members between two lexicographical bounds in reverse, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("max"), Arg::bytes("min"), LIMIT],
         deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")),
         ..ZRANGEBYLEX.spec
     },
-    run: |cx, args| range(cx, args, Some(By::Lex), true),
+    run: |cx, args| range(cx, args, Some(RangeBy::Lex), true),
     subcommands: &[],
 };
 
@@ -123,7 +123,7 @@ pub const ZRANGESTORE: Command = Command {
     spec: CommandSpec {
         name: "zrangestore",
         since: "6.2.0",
-        summary: "Stores the members between two ranks, scores or members in another key.",
+        summary: "Stores a range of members, selected by rank, by score or lexicographically, in another key.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[
             KeySpec::one(1, &[KeyFlag::Overwrite, KeyFlag::Update]),
@@ -138,7 +138,7 @@ pub const ZRANGESTORE: Command = Command {
             Arg::word("rev", "REV").optional(),
             LIMIT,
         ],
-        reply: &[ReplyShape::Integer("How many were stored.")],
+        reply: &[ReplyShape::Integer("The number of members stored.")],
         history: &[],
         ..ZRANGE.spec
     },
@@ -157,10 +157,10 @@ pub const ZCOUNT: Command = Command {
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: READ,
         args: &[Arg::key("key"), Arg::double("min"), Arg::double("max")],
-        reply: &[ReplyShape::Integer("How many there are.")],
+        reply: &[ReplyShape::Integer("The number of members in the range.")],
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| count_between(cx, args, By::Score),
+    run: |cx, args| count_between(cx, args, RangeBy::Score),
     subcommands: &[],
 };
 
@@ -169,26 +169,26 @@ pub const ZLEXCOUNT: Command = Command {
     spec: CommandSpec {
         name: "zlexcount",
         since: "2.8.9",
-        summary: "Counts the members between two, where all scores are equal.",
+        summary: "Counts the members between two lexicographical bounds, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("min"), Arg::bytes("max")],
         ..ZCOUNT.spec
     },
-    run: |cx, args| count_between(cx, args, By::Lex),
+    run: |cx, args| count_between(cx, args, RangeBy::Lex),
     subcommands: &[],
 };
 
-fn count_between(cx: &mut Context<'_>, args: &mut Args<'_>, by: By) -> CommandResult {
+fn count_between(cx: &mut Context<'_>, args: &mut Args<'_>, by: RangeBy) -> CommandResult {
     let (key, min, max) = (args.key()?, args.bytes()?, args.bytes()?);
-    let between = Between::parse(by, min, max)?;
+    let between = MemberRange::parse(by, min, max)?;
     let found = cx.keys.read::<SortedSet>(key)?.map_or(0, |set| between.ranks(set, false).len());
     cx.reply.integer(count(found));
     Ok(())
 }
 
-/// What is asked for.
+/// A parsed range request.
 #[derive(Debug)]
 struct Query<'a> {
-    between: Between<'a>,
+    between: MemberRange<'a>,
     reversed: bool,
     offset: i64,
     count: i64,
@@ -196,10 +196,10 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// `fixed` says by what the command itself chooses and whether it begins at the end.
+    /// Parses the request. `fixed` is the criterion and direction of a command that implies them.
     fn parse(
         args: &mut Args<'a>,
-        fixed: Option<(By, bool)>,
+        fixed: Option<(RangeBy, bool)>,
         stores: bool,
     ) -> Result<Query<'a>, CommandError> {
         let (first, second) = (args.bytes()?, args.bytes()?);
@@ -213,27 +213,28 @@ impl<'a> Query<'a> {
             } else if fixed.is_none() && !reversed && args.take_token("REV") {
                 reversed = true;
             } else if by.is_none() && args.take_token("BYLEX") {
-                by = Some(By::Lex);
+                by = Some(RangeBy::Lex);
             } else if by.is_none() && args.take_token("BYSCORE") {
-                by = Some(By::Score);
+                by = Some(RangeBy::Score);
             } else {
                 return Err(CommandError::Syntax);
             }
         }
-        let by = by.unwrap_or(By::Rank);
-        if count != -1 && by == By::Rank {
+        let by = by.unwrap_or(RangeBy::Rank);
+        if count != -1 && by == RangeBy::Rank {
             return Err(CommandError::text(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        if with_scores && by == By::Lex {
+        if with_scores && by == RangeBy::Lex {
             return Err(CommandError::text(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }
-        let (min, max) = if reversed && by != By::Rank { (second, first) } else { (first, second) };
-        let between = Between::parse(by, min, max)?;
-        if by == By::Rank {
+        let (min, max) =
+            if reversed && by != RangeBy::Rank { (second, first) } else { (first, second) };
+        let between = MemberRange::parse(by, min, max)?;
+        if by == RangeBy::Rank {
             offset = 0;
         }
         Ok(Query { between, reversed, offset, count, with_scores })
@@ -248,7 +249,7 @@ impl<'a> Query<'a> {
 fn range(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
-    by: Option<By>,
+    by: Option<RangeBy>,
     reversed: bool,
 ) -> CommandResult {
     let key = args.key()?;

@@ -1,6 +1,6 @@
-//! ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX: remove what lies between two bounds.
+//! ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX: remove the members between two bounds.
 
-use super::bounds::{Between, By};
+use super::bounds::{MemberRange, RangeBy};
 use crate::count::count;
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
@@ -14,14 +14,14 @@ pub const ZREMRANGEBYRANK: Command = Command {
         since: "2.0.0",
         group: Group::SortedSet,
         summary: "Removes the members between two ranks.",
-        complexity: "O(log(N)+M) in all members and those removed.",
+        complexity: "O(log(N)+M) for N members in total and M members removed.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::integer("start"), Arg::integer("stop")],
-        reply: &[ReplyShape::Integer("How many were removed.")],
+        reply: &[ReplyShape::Integer("The number of members removed.")],
         ..CommandSpec::EMPTY
     },
-    run: |cx, args| remove(cx, args, By::Rank, Event::SortedSetRemoveByRank),
+    run: |cx, args| remove(cx, args, RangeBy::Rank, Event::SortedSetRemoveByRank),
     subcommands: &[],
 };
 
@@ -34,7 +34,7 @@ pub const ZREMRANGEBYSCORE: Command = Command {
         args: &[Arg::key("key"), Arg::double("min"), Arg::double("max")],
         ..ZREMRANGEBYRANK.spec
     },
-    run: |cx, args| remove(cx, args, By::Score, Event::SortedSetRemoveByScore),
+    run: |cx, args| remove(cx, args, RangeBy::Score, Event::SortedSetRemoveByScore),
     subcommands: &[],
 };
 
@@ -43,17 +43,17 @@ pub const ZREMRANGEBYLEX: Command = Command {
     spec: CommandSpec {
         name: "zremrangebylex",
         since: "2.8.9",
-        summary: "Removes the members between two, where all scores are equal.",
+        summary: "Removes the members between two lexicographical bounds, if all scores are equal.",
         args: &[Arg::key("key"), Arg::bytes("min"), Arg::bytes("max")],
         ..ZREMRANGEBYRANK.spec
     },
-    run: |cx, args| remove(cx, args, By::Lex, Event::SortedSetRemoveByLex),
+    run: |cx, args| remove(cx, args, RangeBy::Lex, Event::SortedSetRemoveByLex),
     subcommands: &[],
 };
 
-fn remove(cx: &mut Context<'_>, args: &mut Args<'_>, by: By, event: Event) -> CommandResult {
+fn remove(cx: &mut Context<'_>, args: &mut Args<'_>, by: RangeBy, event: Event) -> CommandResult {
     let (key, min, max) = (args.key()?, args.bytes()?, args.bytes()?);
-    let between = Between::parse(by, min, max)?;
+    let between = MemberRange::parse(by, min, max)?;
     let ranks = cx.keys.peek_at::<SortedSet>(key)?.map(|set| between.ranks(set, false));
     let ranks = ranks.unwrap_or(0..0);
     let removed = ranks.len();

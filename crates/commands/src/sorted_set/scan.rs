@@ -11,8 +11,8 @@ pub const ZSCAN: Command = Command {
         name: "zscan",
         since: "2.8.0",
         group: Group::SortedSet,
-        summary: "Goes through the members and scores of a sorted set, some at each call.",
-        complexity: "O(1) for each call, O(N) in the members for all of them.",
+        summary: "Iterates over the members and scores of a sorted set, a batch per call.",
+        complexity: "O(1) per call, O(N) in the members for a full iteration.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -22,7 +22,9 @@ pub const ZSCAN: Command = Command {
             Arg::integer("count").token("COUNT").optional(),
             Arg::word("noscores", "NOSCORES").optional(),
         ],
-        reply: &[ReplyShape::Array("The next cursor, 0 at the end, and members with scores.")],
+        reply: &[ReplyShape::Array(
+            "The next cursor (0 when the iteration is complete) and members with their scores.",
+        )],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -38,9 +40,9 @@ fn zscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let scan = Scan::parse(args, Some("NOSCORES"))?;
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut looked, mut written) = (0, 0);
+        let (mut examined, mut written) = (0, 0);
         let next = set.scan(cursor, |member, score| {
-            looked += 1;
+            examined += 1;
             if scan.wants(member) {
                 out.bulk(member);
                 written += 1;
@@ -52,7 +54,7 @@ fn zscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
                 }
             }
         });
-        (looked, written, next)
+        (examined, written, next)
     });
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Replies are stock's.
+//! Tests of sorted sets. The expected replies come from Redis.
 
 use crate::harness::Server;
 
@@ -218,7 +218,7 @@ fn algebra() {
 }
 
 #[test]
-fn chance_and_scan() {
+fn sampling_and_scan() {
     let mut server = Server::new();
     server.check("zadd k 1.5 a", ":1\r\n");
     for (line, expected) in [
@@ -238,9 +238,9 @@ fn chance_and_scan() {
     }
 }
 
-/// Which of several mistakes is told, as by stock 7.0.15.
+/// If a request has several errors, the same one is reported as in Redis 7.0.15.
 #[test]
-fn mistakes_are_told_in_stocks_order() {
+fn errors_are_reported_in_the_order_of_redis() {
     let mut server = Server::new();
     let keys = "-ERR numkeys should be greater than 0\r\n";
     let range = "-ERR value is out of range, value must between -9223372036854775807 and \

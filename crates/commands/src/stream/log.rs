@@ -1,9 +1,9 @@
-//! What the log says of groups.
+//! Replication of changes to consumer groups.
 
 use engine::effects::Effects;
 use values::stream::{Group, Pending, StreamId};
 
-/// A group of a key, to be logged about.
+/// The consumer group whose changes are replicated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupLog<'a> {
     pub db: u32,
@@ -12,7 +12,7 @@ pub(super) struct GroupLog<'a> {
 }
 
 impl GroupLog<'_> {
-    /// That entries are held as `pending` says, or are to be let go if they are not there any more.
+    /// Replicates an XCLAIM that gives the entries the state in `pending`, or releases them if they have been deleted.
     pub(super) fn claim(
         &self,
         effects: &mut Effects,
@@ -38,11 +38,11 @@ impl GroupLog<'_> {
         effects.log_instead(self.db, &words);
     }
 
-    /// How far the group has read.
+    /// Replicates the group's read position.
     pub(super) fn position(&self, effects: &mut Effects, group: &Group) {
-        let mut room = itoa::Buffer::new();
+        let mut digits = itoa::Buffer::new();
         let read = match group.entries_read {
-            Some(read) => room.format(read),
+            Some(read) => digits.format(read),
             None => "-1",
         };
         let id = group.last_id.to_bytes();
@@ -51,7 +51,7 @@ impl GroupLog<'_> {
         effects.log_instead(self.db, &words);
     }
 
-    /// That there is a consumer of that name.
+    /// Replicates the creation of a consumer.
     pub(super) fn consumer(&self, effects: &mut Effects, name: &[u8]) {
         effects.log_instead(self.db, &[b"XGROUP", b"CREATECONSUMER", self.key, self.group, name]);
     }

@@ -1,10 +1,8 @@
-//! Streams: entries by rising id, and groups of consumers that share them out.
+//! Stream commands: entries ordered by ID, and consumer groups that distribute them.
 //!
-//! What a reader of a group is given depends on what others were given before, so the log says it
-//! outright: each entry that a consumer now holds as an XCLAIM, and how far the group has read as an
-//! XGROUP SETID.
+//! The entries that a consumer receives depend on earlier deliveries to other consumers, so the effects are replicated
+//! explicitly: each newly pending entry as an XCLAIM, and the group's read position as an XGROUP SETID.
 
-mod extras;
 mod ids;
 mod log;
 mod options;
@@ -14,6 +12,7 @@ mod xadd;
 mod xautoclaim;
 mod xclaim;
 mod xdel;
+mod xdelex;
 mod xgroup;
 mod xinfo;
 mod xlen;
@@ -30,12 +29,12 @@ use values::stream::Limits;
 /// The group's commands.
 pub const COMMANDS: &[&Command] = &[
     &xack::XACK,
-    &extras::XACKDEL,
+    &xdelex::XACKDEL,
     &xadd::XADD,
     &xautoclaim::XAUTOCLAIM,
     &xclaim::XCLAIM,
     &xdel::XDEL,
-    &extras::XDELEX,
+    &xdelex::XDELEX,
     &xgroup::XGROUP,
     &xinfo::XINFO,
     &xlen::XLEN,
@@ -48,7 +47,7 @@ pub const COMMANDS: &[&Command] = &[
     &xtrim::XTRIM,
 ];
 
-/// How large blocks may become.
+/// Returns the size limits of stream blocks.
 fn limits(cx: &Context<'_>) -> Limits {
     let settings = &cx.node.settings;
     Limits {
@@ -57,7 +56,7 @@ fn limits(cx: &Context<'_>) -> Limits {
     }
 }
 
-/// The error of most commands that name a group.
+/// Returns the error that most commands report for a missing key or group.
 fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     CommandError::Text(format!(
         "NOGROUP No such key '{}' or consumer group '{}'",
@@ -66,7 +65,7 @@ fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     ))
 }
 
-/// The error of XGROUP and XINFO where the key is there.
+/// Returns the error that XGROUP and XINFO report for a missing group of an existing key.
 fn no_group_of_key(key: &[u8], group: &[u8]) -> CommandError {
     CommandError::Text(format!(
         "NOGROUP No such consumer group '{}' for key name '{}'",

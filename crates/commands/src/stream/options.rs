@@ -1,4 +1,4 @@
-//! The options of XADD and XTRIM: how much is to be left, and what id an entry gets.
+//! The options of XADD and XTRIM: trimming and the ID of a new entry.
 
 use super::ids;
 use engine::{Args, CommandError, Context};
@@ -7,12 +7,12 @@ use spec::Arg;
 use std::borrow::Cow;
 use values::stream::{Stream, StreamId, Trim, TrimTo};
 
-/// Entries that one approximate trim removes at most, where nothing else is said.
+/// The cap on the default number of entries that one approximate trim removes.
 const LIMIT_MAX: u64 = 1_000_000;
-/// The same if blocks have no limit of entries.
+/// The default limit of an approximate trim if blocks have no entry limit.
 const LIMIT_WITHOUT_NODES: u64 = 10_000;
 
-/// How a trim is written.
+/// The specification of the trim arguments.
 pub(super) const TRIM: &[Arg] = &[
     Arg::one_of("strategy", &[Arg::word("maxlen", "MAXLEN"), Arg::word("minid", "MINID")]),
     Arg::one_of("operator", &[Arg::word("equal", "="), Arg::word("approximately", "~")]).optional(),
@@ -20,19 +20,19 @@ pub(super) const TRIM: &[Arg] = &[
     Arg::integer("count").token("LIMIT").optional(),
 ];
 
-/// How the references of groups to entries that go are minded (Redis 8.2).
+/// The policy for consumer group references to deleted entries (Redis 8.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Condition {
-    /// They stay: who holds an entry holds one that is not there any more.
+    /// References remain, so consumers can have pending entries that no longer exist.
     #[default]
     KeepReferences,
-    /// They go too.
+    /// References are deleted with the entries.
     DeleteReferences,
-    /// Only entries go that every group has read and acknowledged.
+    /// Only entries that every group has read and acknowledged are deleted.
     Acknowledged,
 }
 
-/// How a condition is written.
+/// The specification of the condition argument.
 pub(super) const CONDITION: Arg = Arg::one_of(
     "condition",
     &[Arg::word("keepref", "KEEPREF"), Arg::word("delref", "DELREF"), Arg::word("acked", "ACKED")],
@@ -40,7 +40,7 @@ pub(super) const CONDITION: Arg = Arg::one_of(
 .optional();
 
 impl Condition {
-    /// Takes the next word if it is a condition.
+    /// Consumes the next argument if it is a condition.
     pub(super) fn take(args: &mut Args<'_>) -> Option<Condition> {
         let words = [
             ("KEEPREF", Condition::KeepReferences),
@@ -51,34 +51,34 @@ impl Condition {
     }
 }
 
-/// A trim and where its words stand.
+/// A trim and the position of its arguments.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trimming {
     pub trim: Trim,
-    /// The word with the threshold; `~` stands before it if the trim is approximate.
+    /// The index of the threshold argument. `~` precedes it if the trim is approximate.
     threshold_at: usize,
 }
 
-/// The id an entry is to get: whole, with its second part open, or wholly open.
+/// The ID requested for a new entry: explicit, with a generated sequence number, or fully generated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WantedId {
-    Whole(StreamId),
-    Within(u64),
+pub(super) enum RequestedId {
+    Explicit(StreamId),
+    AutoSequence(u64),
     Any,
 }
 
-/// What was asked for.
+/// The parsed options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Options {
     pub trimming: Option<Trimming>,
     pub condition: Condition,
-    /// The word with the condition, if there is one.
+    /// The index of the condition argument, if any.
     pub condition_at: Option<usize>,
     pub no_create: bool,
-    /// A primary of Redis 8.6 or later says whose message the entry is.
+    /// Whether the request names the entry's producer, as primaries running Redis 8.6 or later do.
     pub has_producer: bool,
-    pub id: Option<WantedId>,
-    /// The word with the id.
+    pub id: Option<RequestedId>,
+    /// The index of the ID argument.
     pub id_at: usize,
 }
 
@@ -90,7 +90,7 @@ fn strategy(args: &mut Args<'_>) -> Option<bool> {
     (by_len || args.take_token("MINID")).then_some(by_len)
 }
 
-/// Takes `IDMP producer message` or `IDMPAUTO producer`, which say nothing here.
+/// Consumes and ignores `IDMP producer message` or `IDMPAUTO producer`.
 fn takes_producer(args: &mut Args<'_>) -> Result<bool, CommandError> {
     let is_named = args.take_token("IDMP");
     if !is_named && !args.take_token("IDMPAUTO") {
@@ -121,7 +121,7 @@ fn trimming(args: &mut Args<'_>, by_len: bool) -> Result<Trimming, CommandError>
 }
 
 impl Options {
-    /// The options in front of the fields of XADD (`adds`), or those of XTRIM.
+    /// Parses the options that precede the fields of XADD (if `adds`), or the options of XTRIM.
     pub(super) fn parse(
         cx: &Context<'_>,
         args: &mut Args<'_>,
@@ -131,7 +131,7 @@ impl Options {
         let mut limit = None;
         while let Some(word) = args.peek() {
             if adds && word == b"*" {
-                options.take_id(args, WantedId::Any);
+                options.take_id(args, RequestedId::Any);
                 break;
             } else if let Some(by_len) = strategy(args) {
                 if options.trimming.is_some() {
@@ -146,7 +146,7 @@ impl Options {
                 limit = Some(u64::try_from(args.integer()?).map_err(|_| negative())?);
             } else if adds && args.take_token("NOMKSTREAM") {
                 options.no_create = true;
-            } else if adds && cx.session.follows && takes_producer(args)? {
+            } else if adds && cx.session.is_replaying && takes_producer(args)? {
                 options.has_producer = true;
             } else if let Some(condition) = Condition::take(args) {
                 if options.condition_at.is_some() {
@@ -156,8 +156,8 @@ impl Options {
                 options.condition_at = Some(args.request().len() - args.left() - 1);
             } else if adds {
                 let (ms, seq) = StreamId::parse_open(word, 0).ok_or_else(ids::invalid)?;
-                let id = seq.map(|seq| WantedId::Whole(StreamId::new(ms, seq)));
-                options.take_id(args, id.unwrap_or(WantedId::Within(ms)));
+                let id = seq.map(|seq| RequestedId::Explicit(StreamId::new(ms, seq)));
+                options.take_id(args, id.unwrap_or(RequestedId::AutoSequence(ms)));
                 break;
             } else {
                 return Err(CommandError::Syntax);
@@ -167,7 +167,7 @@ impl Options {
         Ok(options)
     }
 
-    fn take_id(&mut self, args: &mut Args<'_>, id: WantedId) {
+    fn take_id(&mut self, args: &mut Args<'_>, id: RequestedId) {
         self.id_at = args.request().len() - args.left();
         self.id = Some(id);
         args.next();
@@ -189,8 +189,8 @@ impl Options {
             };
             return Err(CommandError::text(text));
         };
-        // What comes from the primary says exactly what is to go.
-        if cx.session.follows {
+        // A trim from the primary already specifies exactly what to remove.
+        if cx.session.is_replaying {
             return Ok(());
         }
         if limit.is_some() && !trim.approximate {
@@ -210,25 +210,25 @@ impl Options {
     }
 }
 
-/// What a trim has done, for the log.
+/// The result of a trim, for replication.
 #[derive(Debug, Default)]
-pub(super) struct Trimmed {
-    /// How many entries went.
-    pub gone: u64,
-    /// Those that went out of the middle, and are to be deleted by name.
+pub(super) struct TrimResult {
+    /// The number of entries removed.
+    pub removed_count: u64,
+    /// The entries removed from the middle, which must be deleted by ID.
     deleted: Vec<StreamId>,
-    /// Who held some of them, and which.
+    /// The groups in which removed entries were pending, with those entries.
     released: Vec<(Box<[u8]>, Vec<StreamId>)>,
 }
 
 impl Options {
-    /// Trims `stream` if it was asked for, and makes `words` say exactly what that has left.
-    pub(super) fn trim(&self, stream: &mut Stream, words: &mut [Cow<'_, [u8]>]) -> Trimmed {
-        let mut trimmed = Trimmed::default();
+    /// Trims `stream` if requested, and rewrites `words` to the equivalent exact trim.
+    pub(super) fn trim(&self, stream: &mut Stream, words: &mut [Cow<'_, [u8]>]) -> TrimResult {
+        let mut trimmed = TrimResult::default();
         let Some(trimming) = self.trimming else { return trimmed };
         if self.condition == Condition::Acknowledged {
             trimmed.deleted = stream.acknowledged_to_trim(trimming.trim);
-            trimmed.gone = trimmed.deleted.len() as u64;
+            trimmed.removed_count = trimmed.deleted.len() as u64;
             for &id in &trimmed.deleted {
                 stream.delete(id);
             }
@@ -237,12 +237,13 @@ impl Options {
         if self.condition == Condition::DeleteReferences {
             trimmed.release(stream, trimming.trim);
         }
-        trimmed.gone = stream.trim(trimming.trim);
+        trimmed.removed_count = stream.trim(trimming.trim);
         trimming.rewrite(words, stream);
         trimmed
     }
 
-    /// The words of the command as 7.0 knows it: without a condition, and without a trim that minds it.
+    /// Returns the arguments in a form that Redis 7.0 accepts: without a condition, and without a trim that depends on
+    /// it.
     pub(super) fn plain<'w>(&self, words: &'w [Cow<'_, [u8]>]) -> SmallVec<[&'w [u8]; 8]> {
         let left_out = match (self.condition, self.condition_at) {
             (Condition::Acknowledged, _) => 2..self.id_at,
@@ -254,8 +255,8 @@ impl Options {
     }
 }
 
-impl Trimmed {
-    /// Takes what a trim will remove from whoever holds it.
+impl TrimResult {
+    /// Removes the entries that a trim will delete from all pending entries lists.
     fn release(&mut self, stream: &mut Stream, trim: Trim) {
         if stream.groups().is_empty() {
             return;
@@ -273,7 +274,7 @@ impl Trimmed {
         }
     }
 
-    /// Logs what a trim has done besides removing the oldest entries: XACK and XDEL.
+    /// Replicates the effects of a trim other than removing the oldest entries, as XACK and XDEL.
     pub(super) fn log(&self, cx: &mut Context<'_>, key: &[u8]) {
         let db = cx.keys.db;
         let mut log = |head: &[&[u8]], ids: &[StreamId]| {
@@ -291,7 +292,7 @@ impl Trimmed {
 }
 
 impl Trimming {
-    /// Makes `words` say exactly what an approximate trim has left of `stream`.
+    /// Rewrites an approximate trim in `words` to the exact trim that yields `stream`.
     pub(super) fn rewrite(&self, words: &mut [Cow<'_, [u8]>], stream: &Stream) {
         if !self.trim.approximate {
             return;

@@ -1,4 +1,5 @@
-//! What stock 7.0.15 answers and logs; where Redis 7.2 and later differ, what they document.
+//! Tests of streams. The expected replies and logs are those of Redis 7.0.15, or follow the documentation where Redis
+//! 7.2 and later differ.
 
 mod groups;
 mod waiting;
@@ -19,7 +20,7 @@ fn check_all(server: &mut Server, rows: &[(&str, &str)]) {
     }
 }
 
-/// A server with the stream `s`: 1-1 a 1, 1-2 a 2, 2-0 b 3.
+/// Returns a server with the stream `s`: 1-1 a 1, 1-2 a 2, 2-0 b 3.
 fn with_stream() -> Server {
     let mut server = Server::new();
     for line in ["xadd s 1-1 a 1", "xadd s 1-2 a 2", "xadd s 2 b 3"] {
@@ -67,7 +68,7 @@ fn entries_are_added_under_rising_ids() {
 }
 
 #[test]
-fn trims_are_parsed_as_stock_does() {
+fn trims_are_parsed_as_redis_does() {
     let mut server = with_stream();
     check_all(
         &mut server,
@@ -137,7 +138,7 @@ fn ranges() {
 }
 
 #[test]
-fn streams_are_read_behind_ids() {
+fn streams_are_read_after_ids() {
     let mut server = with_stream();
     let third = "*1\r\n*2\r\n$3\r\n2-0\r\n*2\r\n$1\r\nb\r\n$1\r\n3\r\n";
     check_all(
@@ -178,7 +179,7 @@ fn streams_are_read_behind_ids() {
     server.check("xread streams n 1-2", "_\r\n");
 }
 
-/// XSETID with a lower MAXDELETEDID lets ids that were deleted be given again.
+/// XSETID with a lower MAXDELETEDID allows deleted IDs to be reused.
 #[test]
 fn a_lowered_last_id_leaves_a_stream_that_loads() {
     let mut server = Server::new();
@@ -214,7 +215,7 @@ fn a_primary_sets_a_last_id_below_what_was_deleted() {
     server.check("xlen s", ":2\r\n");
 }
 
-/// Redis 8.6 logs whose message an entry is, and messages that it refused since they came twice.
+/// Redis 8.6 replicates the producer of each entry, and also messages that it rejected as duplicates.
 #[test]
 fn messages_of_producers_come_from_a_primary() {
     let mut server = Server::new();

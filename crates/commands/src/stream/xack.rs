@@ -1,4 +1,4 @@
-//! XACK key group id [id ...]: entries are done with.
+//! XACK key group id [id ...]: acknowledges entries as processed.
 
 use super::ids;
 use engine::{Args, Command, CommandResult, Context};
@@ -11,12 +11,12 @@ pub const XACK: Command = Command {
         name: "xack",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Acknowledges entries: nobody in the group holds them any longer.",
-        complexity: "O(log N) for each id, in the entries that the group's consumers hold.",
+        summary: "Acknowledges entries, which removes them from the group's pending entries list.",
+        complexity: "O(log N) per ID, where N is the number of pending entries in the group.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::bytes("group"), Arg::bytes("id").multiple()],
-        reply: &[ReplyShape::Integer("How many entries were held until now.")],
+        reply: &[ReplyShape::Integer("The number of pending entries acknowledged.")],
         ..CommandSpec::EMPTY
     },
     run: xack,

@@ -1,9 +1,9 @@
 //! XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [MAXLEN | MINID [= | ~] threshold [LIMIT count]]
 //! * | id field value ...
 //!
-//! Logged with the id that the entry got and with the trim that was done, in words of 7.0.
+//! Replicated in the syntax of Redis 7.0, with the entry's actual ID and the exact trim that was performed.
 
-use super::options::{CONDITION, Options, TRIM, WantedId};
+use super::options::{CONDITION, Options, RequestedId, TRIM};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use smallvec::SmallVec;
@@ -17,7 +17,7 @@ pub const XADD: Command = Command {
         name: "xadd",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Adds an entry to the end of a stream; creates the key if it is absent.",
+        summary: "Adds an entry to the end of a stream, creating the key if necessary.",
         complexity: "O(1) for the entry, O(N) in the entries that are trimmed.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
@@ -30,8 +30,8 @@ pub const XADD: Command = Command {
             Arg::block("field_value", &[Arg::bytes("field"), Arg::bytes("value")]).multiple(),
         ],
         reply: &[
-            ReplyShape::Bulk("The id of the entry."),
-            ReplyShape::Null("There is no such key, with NOMKSTREAM."),
+            ReplyShape::Bulk("The ID of the entry."),
+            ReplyShape::Null("With NOMKSTREAM: the key does not exist."),
         ],
         tips: &["nondeterministic_output"],
         history: &[
@@ -48,10 +48,10 @@ pub const XADD: Command = Command {
     subcommands: &[],
 };
 
-/// The id an entry gets behind `last_id`.
+/// Returns the ID for a new entry that follows `last_id`.
 fn next_id(
     cx: &Context<'_>,
-    wanted: WantedId,
+    requested: RequestedId,
     last_id: StreamId,
 ) -> Result<StreamId, CommandError> {
     if last_id == StreamId::MAX {
@@ -59,14 +59,14 @@ fn next_id(
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         ));
     }
-    let id = match wanted {
-        WantedId::Whole(id) => Some(id),
-        WantedId::Any if cx.now.0 > last_id.ms => Some(StreamId::new(cx.now.0, 0)),
-        WantedId::Any => last_id.next(),
-        WantedId::Within(ms) if ms == last_id.ms => {
+    let id = match requested {
+        RequestedId::Explicit(id) => Some(id),
+        RequestedId::Any if cx.now.0 > last_id.ms => Some(StreamId::new(cx.now.0, 0)),
+        RequestedId::Any => last_id.next(),
+        RequestedId::AutoSequence(ms) if ms == last_id.ms => {
             last_id.seq.checked_add(1).map(|seq| StreamId::new(ms, seq))
         }
-        WantedId::Within(ms) => Some(StreamId::new(ms, 0)),
+        RequestedId::AutoSequence(ms) => Some(StreamId::new(ms, 0)),
     };
     id.filter(|&id| id > last_id).ok_or_else(|| refused(AddError::NotAbove))
 }
@@ -85,26 +85,27 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let options = Options::parse(cx, args, true)?;
     let words = args.request().words();
     let fields = words.get(words.len() - args.left()..).unwrap_or_default();
-    let Some(wanted) = options.id.filter(|_| fields.len() >= 2 && fields.len() % 2 == 0) else {
+    let Some(requested) = options.id.filter(|_| fields.len() >= 2 && fields.len() % 2 == 0) else {
         return Err(CommandError::Arity("xadd".into()));
     };
-    if wanted == WantedId::Whole(StreamId::MIN) {
+    if requested == RequestedId::Explicit(StreamId::MIN) {
         return Err(CommandError::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
     let last_id = cx.keys.peek_at::<Stream>(key)?.map(|stream| stream.last_id);
-    // The primary gives each new message its id. What it sends without one it refused, as it had come before.
-    let is_repeated = options.has_producer && wanted == WantedId::Any;
+    // The primary assigns an ID to each new message, so a message without one is a duplicate that it rejected.
+    let is_repeated = options.has_producer && requested == RequestedId::Any;
     if is_repeated || (last_id.is_none() && options.no_create) {
         cx.reply.null();
         return Ok(());
     }
-    let id = next_id(cx, wanted, last_id.unwrap_or_default())?;
+    let id = next_id(cx, requested, last_id.unwrap_or_default())?;
     let (limits, db) = (super::limits(cx), cx.keys.db);
     let approximate = options.trimming.is_some_and(|one| one.trim.approximate);
     let text = id.to_bytes();
     let mut rewritten: SmallVec<[Cow<'_, [u8]>; 8]> = SmallVec::new();
-    let as_it_came = matches!(wanted, WantedId::Whole(_)) && options.condition_at.is_none();
-    if approximate || !as_it_came {
+    let is_verbatim =
+        matches!(requested, RequestedId::Explicit(_)) && options.condition_at.is_none();
+    if approximate || !is_verbatim {
         rewritten.extend(words.iter().map(|&word| Cow::Borrowed(word)));
     }
     let edited = cx.keys.edit_or_create::<Stream, _>(key, |stream| {
@@ -112,7 +113,7 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Ok(options.trim(stream, &mut rewritten))
     })?;
     cx.effects.changed(db, key, Event::StreamAdd);
-    if edited.value.gone > 0 {
+    if edited.value.removed_count > 0 {
         cx.effects.notify(db, key, Event::StreamTrim);
     }
     if let Some(word) = rewritten.get_mut(options.id_at) {

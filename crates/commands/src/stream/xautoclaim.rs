@@ -1,12 +1,12 @@
-//! XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]: a consumer takes over
-//! what others have held for long, in the order of the ids.
+//! XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]: transfers idle pending entries to a
+//! consumer, in ID order.
 //!
-//! Logged as an XCLAIM for each entry.
+//! Replicated as one XCLAIM per entry.
 
 use super::ids;
 use super::log::GroupLog;
 use super::reply::write_id;
-use super::xclaim::{Claimed, Done};
+use super::xclaim::{ClaimResult, ClaimedEntry};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::stream::{Stream, StreamId};
@@ -17,7 +17,7 @@ pub const XAUTOCLAIM: Command = Command {
         name: "xautoclaim",
         since: "6.2.0",
         group: Group::Stream,
-        summary: "Gives entries that other consumers have held for long to a consumer.",
+        summary: "Transfers pending entries that have been idle for a minimum time to a consumer.",
         complexity: "O(1) if COUNT is small.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
@@ -31,8 +31,8 @@ pub const XAUTOCLAIM: Command = Command {
             Arg::word("justid", "JUSTID").optional(),
         ],
         reply: &[ReplyShape::Array(
-            "The id to go on from, the entries that were claimed (their ids with JUSTID), and the \
-             ids of entries that are gone and were let go.",
+            "The ID to continue from, the claimed entries (their IDs with JUSTID), and the IDs of deleted entries \
+             that were removed from the pending entries list.",
         )],
         tips: &["nondeterministic_output"],
         history: &[(
@@ -46,9 +46,9 @@ pub const XAUTOCLAIM: Command = Command {
     subcommands: &[],
 };
 
-/// Entries that are claimed if nothing else is said.
+/// The default number of entries to claim.
 const COUNT: usize = 100;
-/// Entries that are looked at for each that may be claimed.
+/// The number of entries examined for each one that may be claimed.
 const ATTEMPTS_FACTOR: usize = 10;
 /// The largest count.
 const COUNT_MAX: i64 = i64::MAX / 16;
@@ -82,8 +82,8 @@ impl Options {
         Ok(options)
     }
 
-    /// What is to be claimed or let go, and the id to go on from.
-    fn choose(&self, stream: &Stream, name: &[u8], now_ms: u64) -> (Vec<Claimed>, StreamId) {
+    /// Returns the entries to claim or release, and the ID to continue from.
+    fn choose(&self, stream: &Stream, name: &[u8], now_ms: u64) -> (Vec<ClaimedEntry>, StreamId) {
         let mut chosen = Vec::new();
         let Some(group) = stream.group(name) else { return (chosen, StreamId::MIN) };
         let mut attempts = self.count.saturating_mul(ATTEMPTS_FACTOR);
@@ -92,10 +92,10 @@ impl Options {
                 return (chosen, id);
             }
             attempts -= 1;
-            let is_gone = stream.get(id).is_none();
+            let is_deleted = stream.get(id).is_none();
             let idle_ms = now_ms.saturating_sub(pending.delivered_at_ms);
-            if is_gone || idle_ms >= self.min_idle_ms {
-                chosen.push(Claimed { id, pending: pending.clone(), is_gone });
+            if is_deleted || idle_ms >= self.min_idle_ms {
+                chosen.push(ClaimedEntry { id, pending: pending.clone(), is_deleted });
             }
         }
         (chosen, StreamId::MIN)
@@ -114,7 +114,7 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (mut claimed, next) = options.choose(stream, name, now_ms);
     let (last_id, known) = (group.last_id, group.consumer(consumer));
     if let Some(known) = known {
-        known.saw(now_ms);
+        known.set_seen_at(now_ms);
     }
     let mut created = false;
     if known.is_none() || !claimed.is_empty() {
@@ -122,7 +122,7 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             let Some(group) = stream.group_mut(name) else { return Ok(()) };
             created = group.create_consumer(consumer, now_ms);
             for one in &mut claimed {
-                if one.is_gone {
+                if one.is_deleted {
                     group.acknowledge(one.id);
                     continue;
                 }
@@ -137,12 +137,12 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         })?;
     }
     let log = GroupLog { db: cx.keys.db, key, group: name };
-    let done = Done { log, consumer, created, claimed };
-    done.declare(cx, last_id);
+    let result = ClaimResult { log, consumer, created, claimed };
+    result.declare(cx, last_id);
     cx.reply.array(3);
     write_id(&mut cx.reply, next);
-    done.write(cx, options.just_id)?;
-    let gone = done.claimed.iter().filter(|one| one.is_gone);
+    result.write(cx, options.just_id)?;
+    let gone = result.claimed.iter().filter(|one| one.is_deleted);
     cx.reply.array(gone.clone().count());
     for one in gone {
         write_id(&mut cx.reply, one.id);

@@ -1,8 +1,8 @@
-//! XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-ms]
-//! [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]: a consumer takes over what others hold.
+//! XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-ms] [RETRYCOUNT count] [FORCE]
+//! [JUSTID] [LASTID id]: transfers pending entries to a consumer.
 //!
-//! An entry that is gone from the stream is let go instead; both are logged as the XCLAIM that does
-//! just this.
+//! An entry that has been deleted from the stream is released instead. Both cases are replicated as an XCLAIM with
+//! exactly that effect.
 
 use super::ids;
 use super::log::GroupLog;
@@ -18,8 +18,8 @@ pub const XCLAIM: Command = Command {
         name: "xclaim",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Gives entries that other consumers hold to a consumer, as if newly delivered.",
-        complexity: "O(log N) for each id, in the entries that the group's consumers hold.",
+        summary: "Transfers pending entries to a consumer, as if they were newly delivered.",
+        complexity: "O(log N) per ID, where N is the number of pending entries in the group.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[
@@ -35,7 +35,7 @@ pub const XCLAIM: Command = Command {
             Arg::word("justid", "JUSTID").optional(),
             Arg::bytes("id").token("LASTID").optional(),
         ],
-        reply: &[ReplyShape::Array("The entries that were claimed, or their ids with JUSTID.")],
+        reply: &[ReplyShape::Array("The claimed entries, or their IDs with JUSTID.")],
         tips: &["nondeterministic_output"],
         ..CommandSpec::EMPTY
     },
@@ -43,12 +43,12 @@ pub const XCLAIM: Command = Command {
     subcommands: &[],
 };
 
-/// An entry that was claimed, or let go because it is gone.
+/// An entry that was claimed, or released because it has been deleted.
 #[derive(Debug)]
-pub(super) struct Claimed {
+pub(super) struct ClaimedEntry {
     pub id: StreamId,
     pub pending: Pending,
-    pub is_gone: bool,
+    pub is_deleted: bool,
 }
 
 #[derive(Debug)]
@@ -102,7 +102,7 @@ impl Options {
                 return Err(CommandError::Text(format!("ERR Unrecognized XCLAIM option '{word}'")));
             }
         }
-        // A time that cannot be is taken for now.
+        // A negative or future time is replaced by the current time.
         let possible = delivered_at.filter(|&at| at <= now);
         if let Some(at) = possible.and_then(|at| u64::try_from(at).ok()) {
             options.delivered_at_ms = at;
@@ -110,14 +110,14 @@ impl Options {
         Ok(options)
     }
 
-    /// Claims what can be claimed for `consumer`, which is there.
+    /// Claims all eligible entries for `consumer`, which must exist.
     fn claim(
         &self,
         stream: &mut Stream,
         name: &[u8],
         consumer: &[u8],
         now_ms: u64,
-    ) -> Vec<Claimed> {
+    ) -> Vec<ClaimedEntry> {
         let mut claimed = Vec::new();
         for &id in &self.ids {
             let exists = stream.get(id).is_some();
@@ -126,7 +126,7 @@ impl Options {
             if !exists {
                 if let Some(pending) = old {
                     group.acknowledge(id);
-                    claimed.push(Claimed { id, pending, is_gone: true });
+                    claimed.push(ClaimedEntry { id, pending, is_deleted: true });
                 }
                 continue;
             }
@@ -141,13 +141,13 @@ impl Options {
             group.assign(id, consumer, self.delivered_at_ms, deliveries);
             group.set_active(consumer, Some(now_ms));
             if let Some(pending) = group.pending().get(&id).cloned() {
-                claimed.push(Claimed { id, pending, is_gone: false });
+                claimed.push(ClaimedEntry { id, pending, is_deleted: false });
             }
         }
         claimed
     }
 
-    /// Whether it changes anything at all.
+    /// Returns whether the request changes anything.
     fn changes(&self, stream: &Stream, group: &values::stream::Group) -> bool {
         let concerns = |id: &StreamId| {
             group.pending().contains_key(id) || (self.force && stream.get(*id).is_some())
@@ -156,22 +156,22 @@ impl Options {
     }
 }
 
-/// What a command that claims has done, to be logged and answered.
+/// The result of a claim command, for replication and the reply.
 #[derive(Debug)]
-pub(super) struct Done<'a> {
+pub(super) struct ClaimResult<'a> {
     pub log: GroupLog<'a>,
     pub consumer: &'a [u8],
     pub created: bool,
-    pub claimed: Vec<Claimed>,
+    pub claimed: Vec<ClaimedEntry>,
 }
 
-impl Done<'_> {
-    /// Declares the effects. True if an XCLAIM says how far the group has read.
+impl ClaimResult<'_> {
+    /// Declares the effects. Returns whether a replicated XCLAIM carries the group's read position.
     pub(super) fn declare(&self, cx: &mut Context<'_>, last_id: StreamId) -> bool {
         if self.created {
             let GroupLog { db, key, .. } = self.log;
             cx.effects.changed(db, key, Event::StreamGroupCreateConsumer);
-            if self.claimed.iter().all(|one| one.is_gone) {
+            if self.claimed.iter().all(|one| one.is_deleted) {
                 self.log.consumer(cx.effects, self.consumer);
             }
         }
@@ -182,12 +182,12 @@ impl Done<'_> {
         !self.claimed.is_empty()
     }
 
-    /// Writes what was claimed.
+    /// Writes the claimed entries to the reply.
     pub(super) fn write(&self, cx: &mut Context<'_>, just_id: bool) -> CommandResult {
-        let place = cx.reply.deferred();
+        let header = cx.reply.deferred();
         let stream = cx.keys.peek_at::<Stream>(self.log.key)?;
         let mut written = 0;
-        for one in self.claimed.iter().filter(|one| !one.is_gone) {
+        for one in self.claimed.iter().filter(|one| !one.is_deleted) {
             if just_id {
                 write_id(&mut cx.reply, one.id);
             } else if let Some(entry) = stream.and_then(|stream| stream.get(one.id)) {
@@ -197,7 +197,7 @@ impl Done<'_> {
             }
             written += 1;
         }
-        cx.reply.finish_array(place, written);
+        cx.reply.finish_array(header, written);
         Ok(())
     }
 }
@@ -210,14 +210,14 @@ fn xclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let options = Options::parse(args, now_ms)?;
     cx.effects.log_nothing();
     let log = GroupLog { db: cx.keys.db, key, group: name };
-    let mut done = Done { log, consumer, created: false, claimed: Vec::new() };
+    let mut result = ClaimResult { log, consumer, created: false, claimed: Vec::new() };
     let stream = cx.keys.peek_at::<Stream>(key)?;
     let Some((stream, group)) = stream.and_then(|one| Some((one, one.group(name)?))) else {
         return Err(super::no_group(key, name));
     };
     let known = group.consumer(consumer);
     if let Some(known) = known {
-        known.saw(now_ms);
+        known.set_seen_at(now_ms);
     }
     let mut last_id = group.last_id;
     let moves = options.last_id > last_id;
@@ -229,20 +229,20 @@ fn xclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             Ok((created, options.claim(stream, name, consumer, now_ms)))
         })?;
         if let Some(edited) = edited {
-            (done.created, done.claimed) = edited.value;
+            (result.created, result.claimed) = edited.value;
         }
         last_id = last_id.max(options.last_id);
     }
-    let told = done.declare(cx, last_id);
+    let is_position_logged = result.declare(cx, last_id);
     if options.delivered_at_ms < now_ms {
-        // It may have been held long enough for somebody who waits to claim it.
+        // The entry may now be idle long enough for a client that is blocked with CLAIM.
         cx.effects.waited_for(log.db, key);
     }
-    if moves && !told {
+    if moves && !is_position_logged {
         cx.effects.changed_silently();
         if let Some(group) = cx.keys.peek_at::<Stream>(key)?.and_then(|one| one.group(name)) {
             log.position(cx.effects, group);
         }
     }
-    done.write(cx, options.just_id)
+    result.write(cx, options.just_id)
 }

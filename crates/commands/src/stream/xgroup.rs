@@ -1,7 +1,7 @@
-//! XGROUP: groups of consumers are made, moved and removed.
+//! XGROUP: creates, repositions and removes consumer groups and their consumers.
 
 use super::{ids, no_group_of_key};
-use crate::help::{self, wrong_words};
+use crate::help::{self, subcommand_arity_error};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -11,7 +11,7 @@ use values::stream::{Group as Consumers, Stream};
 pub const XGROUP: Command = Command {
     spec: CommandSpec {
         name: "xgroup",
-        summary: "A container of commands about groups of consumers.",
+        summary: "Groups the subcommands that manage consumer groups.",
         complexity: "Depends on the subcommand.",
         ungrouped: true,
         ..ROW
@@ -30,7 +30,7 @@ const ID: Arg = Arg::one_of("id", &[Arg::bytes("id"), Arg::word("new_id", "$")])
 const CREATE: Command = Command {
     spec: CommandSpec {
         name: "create",
-        summary: "Makes a group of consumers that reads the entries behind an id.",
+        summary: "Creates a consumer group that reads the entries after an ID.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[
@@ -51,7 +51,7 @@ const CREATE: Command = Command {
 const SETID: Command = Command {
     spec: CommandSpec {
         name: "setid",
-        summary: "Sets the last id that a group has read.",
+        summary: "Sets the last ID that a group has read.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[
@@ -71,12 +71,12 @@ const SETID: Command = Command {
 const DESTROY: Command = Command {
     spec: CommandSpec {
         name: "destroy",
-        summary: "Removes a group of consumers with all that they hold.",
-        complexity: "O(N) in the entries that the group's consumers hold.",
+        summary: "Deletes a consumer group with its consumers and pending entries.",
+        complexity: "O(N) in the group's pending entries.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::bytes("groupname")],
-        reply: &[ReplyShape::Integer("1 if there was such a group, else 0.")],
+        reply: &[ReplyShape::Integer("1 if the group existed, otherwise 0.")],
         ..ROW
     },
     run: destroy,
@@ -89,11 +89,11 @@ const CREATECONSUMER: Command = Command {
     spec: CommandSpec {
         name: "createconsumer",
         since: "6.2.0",
-        summary: "Makes a consumer in a group.",
+        summary: "Adds a consumer to a group.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: CONSUMER,
-        reply: &[ReplyShape::Integer("1 if the consumer is new, else 0.")],
+        reply: &[ReplyShape::Integer("1 if the consumer was created, otherwise 0.")],
         ..ROW
     },
     run: create_consumer,
@@ -103,11 +103,11 @@ const CREATECONSUMER: Command = Command {
 const DELCONSUMER: Command = Command {
     spec: CommandSpec {
         name: "delconsumer",
-        summary: "Removes a consumer from a group with all that it holds.",
+        summary: "Removes a consumer and its pending entries from a group.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: CONSUMER,
-        reply: &[ReplyShape::Integer("How many entries the consumer held.")],
+        reply: &[ReplyShape::Integer("The number of pending entries that the consumer had.")],
         ..ROW
     },
     run: delete_consumer,
@@ -135,14 +135,14 @@ impl Options {
                 }
                 options.entries_read = u64::try_from(read).ok();
             } else {
-                return Err(wrong_words(args));
+                return Err(subcommand_arity_error(args));
             }
         }
         Ok(options)
     }
 }
 
-/// The stream at `key`.
+/// Returns the stream at `key`.
 fn stream<'a>(cx: &'a mut Context<'_>, key: &[u8]) -> Result<&'a Stream, CommandError> {
     cx.keys.peek_at::<Stream>(key)?.ok_or_else(|| {
         CommandError::text(
@@ -152,7 +152,7 @@ fn stream<'a>(cx: &'a mut Context<'_>, key: &[u8]) -> Result<&'a Stream, Command
     })
 }
 
-/// The group `name` of the stream at `key`.
+/// Returns the group `name` of the stream at `key`.
 fn group<'a>(
     cx: &'a mut Context<'_>,
     key: &[u8],

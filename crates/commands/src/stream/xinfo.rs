@@ -1,8 +1,8 @@
-//! XINFO: what is known of a stream, its groups and their consumers.
+//! XINFO: information about a stream, its groups and their consumers.
 
 use super::no_group_of_key;
 use super::reply::{write_count, write_entries, write_entry, write_id, write_known};
-use crate::help::{self, wrong_words};
+use crate::help::{self, subcommand_arity_error};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::reply::Writer;
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -12,7 +12,7 @@ use values::stream::{Group as Consumers, Stream, StreamId};
 pub const XINFO: Command = Command {
     spec: CommandSpec {
         name: "xinfo",
-        summary: "A container of commands that tell of streams.",
+        summary: "Groups the subcommands that inspect streams.",
         complexity: "Depends on the subcommand.",
         flags: &[],
         keys: &[],
@@ -37,14 +37,14 @@ const HELP: Command =
 const STREAM: Command = Command {
     spec: CommandSpec {
         name: "stream",
-        summary: "Tells of a stream; with FULL also of its groups and consumers.",
+        summary: "Describes a stream and, with FULL, its groups and consumers.",
         args: &[
             Arg::key("key"),
             Arg::block("full", &[Arg::integer("count").token("COUNT").optional()])
                 .token("FULL")
                 .optional(),
         ],
-        reply: &[ReplyShape::Map("What is known, by name.")],
+        reply: &[ReplyShape::Map("The properties of the stream, by name.")],
         history: &[
             ("6.0.0", "Added the `FULL` modifier."),
             (
@@ -62,9 +62,9 @@ const STREAM: Command = Command {
 const GROUPS: Command = Command {
     spec: CommandSpec {
         name: "groups",
-        summary: "Lists the groups of consumers of a stream.",
+        summary: "Lists the consumer groups of a stream.",
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Array("What is known of each group, by name.")],
+        reply: &[ReplyShape::Array("The properties of each group, by name.")],
         history: &[("7.0.0", "Added the `entries-read` and `lag` fields")],
         ..ROW
     },
@@ -77,7 +77,7 @@ const CONSUMERS: Command = Command {
         name: "consumers",
         summary: "Lists the consumers of a group.",
         args: &[Arg::key("key"), Arg::bytes("groupname")],
-        reply: &[ReplyShape::Array("What is known of each consumer, by name.")],
+        reply: &[ReplyShape::Array("The properties of each consumer, by name.")],
         tips: &["nondeterministic_output"],
         ..ROW
     },
@@ -85,7 +85,7 @@ const CONSUMERS: Command = Command {
     subcommands: &[],
 };
 
-/// Entries that FULL shows if nothing else is said.
+/// The default number of entries that FULL returns.
 const COUNT: usize = 10;
 
 fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -99,7 +99,7 @@ fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         };
     }
     if args.left() > 0 {
-        return Err(wrong_words(args));
+        return Err(subcommand_arity_error(args));
     }
     let stream = cx.keys.read::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let reply = &mut cx.reply;
@@ -187,7 +187,7 @@ fn full_group(
     }
 }
 
-/// How far a group has read.
+/// Writes a group's read position.
 fn position(reply: &mut Writer<'_>, stream: &Stream, group: &Consumers) {
     reply.bulk("last-delivered-id");
     write_id(reply, group.last_id);

@@ -1,4 +1,4 @@
-//! XPENDING key group [[IDLE min-idle-time] start end count [consumer]]: what is not acknowledged.
+//! XPENDING key group [[IDLE min-idle-time] start end count [consumer]]: reports unacknowledged entries.
 
 use super::ids;
 use super::reply::{write_count, write_id};
@@ -13,8 +13,8 @@ pub const XPENDING: Command = Command {
         name: "xpending",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Tells which entries a group's consumers hold without having acknowledged them.",
-        complexity: "O(N) in the entries that are looked at, or in the consumers for the summary.",
+        summary: "Reports the entries that were delivered to a group's consumers but not acknowledged.",
+        complexity: "O(N) in the entries examined, or in the consumers for the summary.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[
@@ -33,8 +33,8 @@ pub const XPENDING: Command = Command {
             .optional(),
         ],
         reply: &[ReplyShape::Array(
-            "How many entries, the first and last id, and each consumer with its number; or, with \
-             an interval, per entry: id, consumer, milliseconds since delivery, deliveries.",
+            "The number of pending entries, the first and last ID, and each consumer with its count. With an \
+             interval, for each entry: ID, consumer, milliseconds since delivery and delivery count.",
         )],
         tips: &["nondeterministic_output"],
         history: &[("6.2.0", "Added the `IDLE` option and exclusive range intervals.")],
@@ -116,7 +116,7 @@ fn list(reply: &mut Writer<'_>, group: &Consumers, filter: Filter<'_>, now_ms: u
         reply.array(0);
         return;
     }
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut written = 0;
     let mut write = |id: StreamId, pending: &Pending| {
         reply.array(4);
@@ -126,17 +126,17 @@ fn list(reply: &mut Writer<'_>, group: &Consumers, filter: Filter<'_>, now_ms: u
         write_count(reply, pending.deliveries);
         written += 1;
     };
-    let wanted = |pending: &Pending| idle_ms(pending) >= filter.min_idle_ms;
+    let is_idle = |pending: &Pending| idle_ms(pending) >= filter.min_idle_ms;
     if let Some(name) = filter.consumer {
         let held =
             group.consumer(name).into_iter().flat_map(|one| one.pending().range(start..=end));
         held.filter_map(|&id| Some((id, group.pending().get(&id)?)))
-            .filter(|(_, pending)| wanted(pending))
+            .filter(|(_, pending)| is_idle(pending))
             .take(count)
             .for_each(|(id, pending)| write(id, pending));
     } else {
-        let all = group.pending().range(start..=end).filter(|(_, pending)| wanted(pending));
+        let all = group.pending().range(start..=end).filter(|(_, pending)| is_idle(pending));
         all.take(count).for_each(|(&id, pending)| write(id, pending));
     }
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
 }

@@ -9,11 +9,11 @@ use values::stream::{Stream, StreamId};
 const ROW: CommandSpec = CommandSpec {
     since: "5.0.0",
     group: Group::Stream,
-    complexity: "O(N) in the entries that are given.",
+    complexity: "O(N) in the entries returned.",
     flags: &[Flag::ReadOnly],
     keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
     reply: &[
-        ReplyShape::Array("The entries, each an id and a list of fields and values."),
+        ReplyShape::Array("The entries, each with its ID and a list of fields and values."),
         ReplyShape::Null("COUNT is 0."),
     ],
     history: &[("6.2.0", "Added exclusive ranges.")],
@@ -24,7 +24,7 @@ const ROW: CommandSpec = CommandSpec {
 pub const XRANGE: Command = Command {
     spec: CommandSpec {
         name: "xrange",
-        summary: "Gives the entries of a stream whose ids lie in an interval.",
+        summary: "Returns the stream entries whose IDs are in an interval.",
         args: &[
             Arg::key("key"),
             Arg::bytes("start"),
@@ -41,7 +41,7 @@ pub const XRANGE: Command = Command {
 pub const XREVRANGE: Command = Command {
     spec: CommandSpec {
         name: "xrevrange",
-        summary: "Gives the entries of a stream whose ids lie in an interval, the last one first.",
+        summary: "Returns the stream entries whose IDs are in an interval, newest first.",
         args: &[
             Arg::key("key"),
             Arg::bytes("end"),
@@ -68,17 +68,17 @@ fn count(args: &mut Args<'_>) -> Result<usize, CommandError> {
 fn xrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let (start, end) = (ids::start(args.bytes()?)?, ids::end(args.bytes()?)?);
-    answer(cx, args, key, (start, end), false)
+    write_reply(cx, args, key, (start, end), false)
 }
 
 fn xrevrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let end = args.bytes()?;
     let start = ids::start(args.bytes()?)?;
-    answer(cx, args, key, (start, ids::end(end)?), true)
+    write_reply(cx, args, key, (start, ids::end(end)?), true)
 }
 
-fn answer(
+fn write_reply(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
     key: &[u8],

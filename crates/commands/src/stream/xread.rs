@@ -1,14 +1,14 @@
-//! XREAD [COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]: what is behind the given ids.
+//! XREAD [COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]: returns the entries after the given IDs.
 //!
-//! `$` stands for the last id a stream has given, `+` for the one before its last entry. Who has to
-//! wait, waits with the ids these stood for.
+//! `$` means the last ID that the stream generated, and `+` the ID just before its last entry. A client that blocks
+//! waits with the IDs that these resolved to.
 
 use super::ids;
 use super::reply::write_entries;
 use base::Millis;
 use engine::args::OwnedRequest;
-use engine::blocking::{Nothing, Wait};
-use engine::growth::Growth;
+use engine::blocking::{TimeoutReply, Wait};
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, BeginSearch, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::Kind;
@@ -20,8 +20,8 @@ pub const XREAD: Command = Command {
         name: "xread",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Gives the entries of streams behind given ids; waits for some if there are none.",
-        complexity: "O(N) in the entries that are given.",
+        summary: "Returns the stream entries after the given IDs, optionally blocking until there are any.",
+        complexity: "O(N) in the entries returned.",
         flags: &[Flag::Blocking, Flag::ReadOnly, Flag::MovableKeys],
         keys: &[streams(1)],
         args: &[
@@ -30,9 +30,11 @@ pub const XREAD: Command = Command {
             STREAMS,
         ],
         reply: &[
-            ReplyShape::Map("For each stream that has some: its key and the entries."),
-            ReplyShape::Array("The same in RESP2: an array of both for each stream."),
-            ReplyShape::Null("There is nothing to read, or the time is up."),
+            ReplyShape::Map("The key and the entries of each stream that has any."),
+            ReplyShape::Array(
+                "In RESP2: an array of the key and the entries for each such stream.",
+            ),
+            ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -40,7 +42,7 @@ pub const XREAD: Command = Command {
     subcommands: &[],
 };
 
-/// The keys behind the word STREAMS, searched from word `from` on.
+/// Specifies the keys after STREAMS, which is searched for starting at argument `from`.
 pub(super) const fn streams(from: i64) -> KeySpec {
     KeySpec::new(
         BeginSearch::Keyword("STREAMS", from),
@@ -49,35 +51,35 @@ pub(super) const fn streams(from: i64) -> KeySpec {
     )
 }
 
-/// The words behind STREAMS.
+/// The specification of the arguments after STREAMS.
 pub(super) const STREAMS: Arg =
     Arg::block("streams", &[Arg::key("key").multiple(), Arg::bytes("id").multiple()])
         .token("STREAMS");
 
-/// Entries that one who has waited is given if nothing else is said.
+/// The default number of entries returned to a client that has blocked.
 const COUNT_AFTER_WAIT: &[u8] = b"1000";
 
-/// How long to wait, if at all.
+/// Whether and how long to block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Block {
     No,
     For(Millis),
-    Ever,
+    Forever,
 }
 
-/// What XREAD and XREADGROUP are asked for.
+/// The parsed arguments of XREAD and XREADGROUP.
 #[derive(Debug)]
-pub(super) struct Reading<'a> {
-    /// How many entries of each stream.
+pub(super) struct ReadRequest<'a> {
+    /// The maximum number of entries per stream; 0 means unlimited.
     pub count: usize,
     pub block: Block,
     pub keys: Vec<&'a [u8]>,
-    /// An id for each key, as it was written.
+    /// The unparsed ID for each key.
     pub ids: Vec<&'a [u8]>,
     /// Group and consumer.
     pub group: Option<(&'a [u8], &'a [u8])>,
     pub no_ack: bool,
-    /// Entries that others have held for so long are claimed first.
+    /// The minimum idle time of pending entries that are claimed before new ones are read.
     pub claim_ms: Option<u64>,
 }
 
@@ -88,7 +90,7 @@ fn block(args: &mut Args<'_>, now: Millis) -> Result<Block, CommandError> {
     if timeout.checked_add(now.0).is_none_or(|end| i64::try_from(end).is_err()) {
         return Err(CommandError::text("ERR timeout is out of range"));
     }
-    Ok(if timeout == 0 { Block::Ever } else { Block::For(Millis(timeout)) })
+    Ok(if timeout == 0 { Block::Forever } else { Block::For(Millis(timeout)) })
 }
 
 fn only_of_group(option: &str) -> CommandError {
@@ -97,48 +99,48 @@ fn only_of_group(option: &str) -> CommandError {
     ))
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ReadRequest<'a> {
     pub(super) fn parse(
         args: &mut Args<'a>,
         cx: &Context<'_>,
         of_group: bool,
-    ) -> Result<Reading<'a>, CommandError> {
+    ) -> Result<ReadRequest<'a>, CommandError> {
         let (keys, ids, group) = (Vec::new(), Vec::new(), None);
         let (no_ack, claim_ms, block_for) = (false, None, Block::No);
-        let mut reading =
-            Reading { count: 0, block: block_for, keys, ids, group, no_ack, claim_ms };
+        let mut read_request =
+            ReadRequest { count: 0, block: block_for, keys, ids, group, no_ack, claim_ms };
         while args.left() > 0 {
             let more = args.left() >= 2;
             if more && args.take_token("BLOCK") {
-                reading.block = block(args, cx.now)?;
+                read_request.block = block(args, cx.now)?;
             } else if more && args.take_token("COUNT") {
-                reading.count = ids::count(args)?;
+                read_request.count = ids::count(args)?;
             } else if more && args.take_token("STREAMS") {
-                reading.streams(args, of_group)?;
+                read_request.streams(args, of_group)?;
             } else if args.left() >= 3 && args.take_token("GROUP") {
                 if !of_group {
                     return Err(only_of_group("GROUP"));
                 }
-                reading.group = Some((args.bytes()?, args.bytes()?));
+                read_request.group = Some((args.bytes()?, args.bytes()?));
             } else if args.take_token("NOACK") {
                 if !of_group {
                     return Err(only_of_group("NOACK"));
                 }
-                reading.no_ack = true;
+                read_request.no_ack = true;
             } else if more && of_group && args.take_token("CLAIM") {
                 let text = "ERR min-idle-time is not an integer or out of range";
                 let idle = ids::number(args, text)?;
                 let negative =
                     || CommandError::text("ERR min-idle-time must be a positive integer");
-                reading.claim_ms = Some(u64::try_from(idle).map_err(|_| negative())?);
+                read_request.claim_ms = Some(u64::try_from(idle).map_err(|_| negative())?);
             } else {
                 return Err(CommandError::Syntax);
             }
         }
-        if reading.keys.is_empty() {
+        if read_request.keys.is_empty() {
             return Err(CommandError::Syntax);
         }
-        Ok(reading)
+        Ok(read_request)
     }
 
     fn streams(&mut self, args: &mut Args<'a>, of_group: bool) -> CommandResult {
@@ -157,13 +159,13 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// How many entries one stream gives at most.
+    /// Returns the maximum number of entries per stream.
     pub(super) fn limit(&self) -> usize {
         if self.count == 0 { usize::MAX } else { self.count }
     }
 
-    /// Lets the connection wait if it may, for the entries behind `ids` or for `again_in` to pass; else
-    /// the answer is nothing.
+    /// Blocks the connection until there are entries after `ids` or `again_in` has elapsed. Replies with null if the
+    /// command may not block.
     pub(super) fn wait(
         &self,
         cx: &mut Context<'_>,
@@ -194,22 +196,22 @@ impl<'a> Reading<'a> {
         words.extend(ids.iter().map(Vec::as_slice));
         let timeout = match self.block {
             Block::For(timeout) => Some(timeout),
-            Block::No | Block::Ever => None,
+            Block::No | Block::Forever => None,
         };
         let wait = Wait {
             keys: &self.keys,
             kind: Some(Kind::Stream),
             timeout,
-            nothing: Nothing::NullArray,
+            on_timeout: TimeoutReply::NullArray,
             request: Some(OwnedRequest::from_words(words)),
-            minds_absence: self.group.is_some(),
+            wakes_on_delete: self.group.is_some(),
             again_in,
         };
         cx.block(args.request(), wait);
     }
 }
 
-/// Begins the reply about a stream.
+/// Writes the header of one stream's part of the reply.
 pub(super) fn begin(cx: &mut Context<'_>, key: &[u8]) {
     if !cx.reply.is_resp3() {
         cx.reply.array(2);
@@ -217,7 +219,7 @@ pub(super) fn begin(cx: &mut Context<'_>, key: &[u8]) {
     cx.reply.bulk(key);
 }
 
-/// The id that `word` stands for.
+/// Resolves an ID argument, including `$` and `+`.
 fn after(stream: Option<&Stream>, word: &[u8]) -> Result<StreamId, CommandError> {
     match (word, stream) {
         (b"$", stream) => Ok(stream.map_or(StreamId::MIN, |stream| stream.last_id)),
@@ -235,9 +237,9 @@ fn after(stream: Option<&Stream>, word: &[u8]) -> Result<StreamId, CommandError>
 }
 
 fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reading = Reading::parse(args, cx, false)?;
-    let (mut after_ids, mut ready) = (Vec::with_capacity(reading.keys.len()), Vec::new());
-    for (&key, word) in reading.keys.iter().zip(&reading.ids) {
+    let read_request = ReadRequest::parse(args, cx, false)?;
+    let (mut after_ids, mut ready) = (Vec::with_capacity(read_request.keys.len()), Vec::new());
+    for (&key, word) in read_request.keys.iter().zip(&read_request.ids) {
         let stream = cx.keys.read::<Stream>(key)?;
         let id = after(stream, word)?;
         if stream.and_then(Stream::last).is_some_and(|last| last.id > id) {
@@ -247,10 +249,10 @@ fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     if ready.is_empty() {
         let ids: Vec<Vec<u8>> = after_ids.into_iter().map(StreamId::to_bytes).collect();
-        reading.wait(cx, args, &ids, None);
+        read_request.wait(cx, args, &ids, None);
         return Ok(());
     }
-    let mut growth = Growth::from(cx.reply.position());
+    let mut growth = ReplySizeLimit::from(cx.reply.position());
     if cx.reply.is_resp3() {
         cx.reply.map(ready.len());
     } else {
@@ -262,7 +264,7 @@ fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let from = id.next().unwrap_or(StreamId::MAX);
         let stream = cx.keys.peek_at::<Stream>(key)?;
         let entries = stream.into_iter().flat_map(|stream| stream.range(from, StreamId::MAX));
-        write_entries(&mut cx.reply, entries.take(reading.limit()));
+        write_entries(&mut cx.reply, entries.take(read_request.limit()));
     }
     Ok(())
 }

@@ -1,22 +1,22 @@
-//! XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] [CLAIM min-idle-time]
-//! STREAMS key [key ...] id [id ...]: a consumer is given its share of the entries.
+//! XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] [CLAIM min-idle-time] STREAMS key [key ...] id [id
+//! ...]: delivers entries to a consumer of a group.
 //!
-//! With the id `>` that is what nobody in the group was given yet, and with CLAIM before it what
-//! others have held for too long; any other id asks for what the consumer holds itself. Who waits with
-//! CLAIM is looked after again when the first entry has been held for that long.
+//! The ID `>` requests entries that have not been delivered to the group yet. With CLAIM, these are preceded by pending
+//! entries that have been idle for too long. Any other ID requests the consumer's own pending entries. A client that
+//! blocks with CLAIM is retried when the first entry reaches the minimum idle time.
 
 use super::ids;
 use super::log::GroupLog;
 use super::reply::{write_count, write_entry, write_fields, write_id};
-use super::xread::{Reading, STREAMS, begin, streams};
+use super::xread::{ReadRequest, STREAMS, begin, streams};
 use base::Millis;
 use engine::effects::Event;
-use engine::growth::Growth;
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 use values::stream::{Group as Consumers, Pending, Stream, StreamId};
 
-/// New entries that one logged XCLAIM names.
+/// The maximum number of new entries in one replicated XCLAIM.
 const LOGGED_ENTRIES: usize = 1024;
 
 /// XREADGROUP.
@@ -25,8 +25,8 @@ pub const XREADGROUP: Command = Command {
         name: "xreadgroup",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Gives a consumer of a group entries that nobody else in the group is given.",
-        complexity: "O(N) in the entries that are given.",
+        summary: "Delivers stream entries to a consumer, so that each entry goes to only one consumer of the group.",
+        complexity: "O(N) in the entries returned.",
         flags: &[Flag::Blocking, Flag::Write, Flag::MovableKeys],
         keys: &[streams(4)],
         args: &[
@@ -38,9 +38,11 @@ pub const XREADGROUP: Command = Command {
             STREAMS,
         ],
         reply: &[
-            ReplyShape::Map("For each stream that has some: its key and the entries."),
-            ReplyShape::Array("The same in RESP2: an array of both for each stream."),
-            ReplyShape::Null("There is nothing to read, or the time is up."),
+            ReplyShape::Map("The key and the entries of each stream that has any."),
+            ReplyShape::Array(
+                "In RESP2: an array of the key and the entries for each such stream.",
+            ),
+            ReplyShape::Null("There are no entries to read, or the timeout expired."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -48,16 +50,16 @@ pub const XREADGROUP: Command = Command {
     subcommands: &[],
 };
 
-/// Which entries are wanted: those that are new, or the own ones behind an id.
+/// The entries to read: new ones, or the consumer's own pending entries from an ID on.
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+enum EntrySelection {
     New,
     Own(StreamId),
 }
 
-/// One stream that is read.
+/// The read of a single stream.
 #[derive(Clone, Copy, Debug)]
-struct Turn<'a> {
+struct StreamRead<'a> {
     log: GroupLog<'a>,
     consumer: &'a [u8],
     limit: usize,
@@ -65,7 +67,7 @@ struct Turn<'a> {
     claim_ms: Option<u64>,
 }
 
-fn wanted(word: &[u8]) -> Result<Wanted, CommandError> {
+fn parse_selection(word: &[u8]) -> Result<EntrySelection, CommandError> {
     let meaningless = |mark: &str| {
         CommandError::Text(format!(
             "ERR The {mark} ID is meaningless in the context of XREADGROUP: you want to read the \
@@ -76,61 +78,61 @@ fn wanted(word: &[u8]) -> Result<Wanted, CommandError> {
     match word {
         b"$" => Err(meaningless("$")),
         b"+" => Err(meaningless("+")),
-        b">" => Ok(Wanted::New),
+        b">" => Ok(EntrySelection::New),
         _ => Ok(match ids::strict(word, 0)?.next() {
-            Some(from) => Wanted::Own(from),
-            None => Wanted::New,
+            Some(from) => EntrySelection::Own(from),
+            None => EntrySelection::New,
         }),
     }
 }
 
 fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let reading = Reading::parse(args, cx, true)?;
+    let read_request = ReadRequest::parse(args, cx, true)?;
     let missing = || CommandError::text("ERR Missing GROUP option for XREADGROUP");
-    let (group, consumer) = reading.group.ok_or_else(missing)?;
-    let mut turns = Vec::with_capacity(reading.keys.len());
-    for (&key, word) in reading.keys.iter().zip(&reading.ids) {
+    let (group, consumer) = read_request.group.ok_or_else(missing)?;
+    let mut reads = Vec::with_capacity(read_request.keys.len());
+    for (&key, word) in read_request.keys.iter().zip(&read_request.ids) {
         let stream = cx.keys.read::<Stream>(key)?;
         if stream.is_none_or(|stream| stream.group(group).is_none()) {
             let error = super::no_group(key, group);
             return Err(CommandError::Text(format!("{error} in XREADGROUP with GROUP option")));
         }
-        turns.push((key, wanted(word)?));
+        reads.push((key, parse_selection(word)?));
     }
     cx.effects.log_nothing();
-    let (place, db) = (cx.reply.deferred(), cx.keys.db);
+    let (header, db) = (cx.reply.deferred(), cx.keys.db);
     let (mut written, mut again_in) = (0, None);
-    let mut growth = Growth::from(cx.reply.position());
-    for (key, wanted) in turns {
-        // What is new is given once, what the consumer has as often as it is named.
-        if matches!(wanted, Wanted::Own(_)) {
+    let mut growth = ReplySizeLimit::from(cx.reply.position());
+    for (key, selection) in reads {
+        // New entries are delivered once, but pending ones as often as the key is repeated.
+        if matches!(selection, EntrySelection::Own(_)) {
             growth.check(cx.node, &cx.session.info, cx.reply.position())?;
         }
-        let turn = Turn {
+        let stream_read = StreamRead {
             log: GroupLog { db, key, group },
             consumer,
-            limit: reading.limit(),
-            no_ack: reading.no_ack,
-            claim_ms: reading.claim_ms,
+            limit: read_request.limit(),
+            no_ack: read_request.no_ack,
+            claim_ms: read_request.claim_ms,
         };
-        written += usize::from(turn.read(cx, wanted)?);
-        if written == 0 && matches!(wanted, Wanted::New) {
-            again_in = again_in.into_iter().chain(turn.claimable_in(cx)?).min();
+        written += usize::from(stream_read.read(cx, selection)?);
+        if written == 0 && matches!(selection, EntrySelection::New) {
+            again_in = again_in.into_iter().chain(stream_read.claimable_in(cx)?).min();
         }
     }
     if written == 0 {
-        let ids: Vec<Vec<u8>> = reading.ids.iter().map(|word| word.to_vec()).collect();
-        reading.wait(cx, args, &ids, again_in);
+        let ids: Vec<Vec<u8>> = read_request.ids.iter().map(|word| word.to_vec()).collect();
+        read_request.wait(cx, args, &ids, again_in);
     } else if cx.reply.is_resp3() {
-        cx.reply.finish_map(place, written);
+        cx.reply.finish_map(header, written);
     } else {
-        cx.reply.finish_array(place, written);
+        cx.reply.finish_array(header, written);
     }
     Ok(())
 }
 
-impl Turn<'_> {
-    /// The stream and its group, which were looked for before.
+impl StreamRead<'_> {
+    /// Returns the stream and its group, whose existence was checked earlier.
     fn find<'c>(
         &self,
         cx: &'c mut Context<'_>,
@@ -140,24 +142,24 @@ impl Turn<'_> {
         found.ok_or_else(|| super::no_group(self.log.key, self.log.group))
     }
 
-    /// Reads one stream and writes what it gives. False if that is nothing.
-    fn read(&self, cx: &mut Context<'_>, wanted: Wanted) -> Result<bool, CommandError> {
+    /// Reads one stream and writes its entries to the reply. Returns false if nothing was written.
+    fn read(&self, cx: &mut Context<'_>, selection: EntrySelection) -> Result<bool, CommandError> {
         let now_ms = cx.now.0;
         let (stream, group) = self.find(cx)?;
         let known = group.consumer(self.consumer);
         if let Some(consumer) = known {
-            consumer.saw(now_ms);
+            consumer.set_seen_at(now_ms);
         }
         let is_new = known.is_none();
-        let (claimed, fresh) = match wanted {
-            Wanted::New => self.choose(stream, group, now_ms),
-            Wanted::Own(_) => (Vec::new(), Vec::new()),
+        let (claimed, fresh) = match selection {
+            EntrySelection::New => self.choose(stream, group, now_ms),
+            EntrySelection::Own(_) => (Vec::new(), Vec::new()),
         };
         if is_new {
             self.create(cx, (claimed.is_empty() && fresh.is_empty()) || self.no_ack)?;
         }
-        if let Wanted::Own(from) = wanted {
-            self.give_own(cx, from)?;
+        if let EntrySelection::Own(from) = selection {
+            self.deliver_pending(cx, from)?;
             return Ok(true);
         }
         if claimed.is_empty() && fresh.is_empty() {
@@ -165,11 +167,11 @@ impl Turn<'_> {
         }
         self.take(cx, &claimed, &fresh)?;
         self.log_taken(cx, &claimed, &fresh)?;
-        self.give(cx, &claimed, &fresh)?;
+        self.write_entries(cx, &claimed, &fresh)?;
         Ok(true)
     }
 
-    /// What is to be claimed, the longest held first, and what is new.
+    /// Returns the entries to claim, longest idle first, and the new entries.
     fn choose(
         &self,
         stream: &Stream,
@@ -195,8 +197,8 @@ impl Turn<'_> {
         (claimed, fresh)
     }
 
-    /// After how long something may be claimed at the earliest: what is held now, or what is given out
-    /// from now on. O(entries that are held).
+    /// Returns the shortest time until an entry becomes claimable, whether it is pending now or is delivered from now
+    /// on. O(pending entries).
     fn claimable_in(&self, cx: &mut Context<'_>) -> Result<Option<Millis>, CommandError> {
         let Some(min_idle_ms) = self.claim_ms else { return Ok(None) };
         let now_ms = cx.now.0;
@@ -211,7 +213,7 @@ impl Turn<'_> {
         Ok(Some(Millis(least.max(1))))
     }
 
-    /// Makes the consumer. The log says so unless what the consumer is given says it.
+    /// Creates the consumer. The creation is replicated if `logged` is set; otherwise the delivery's XCLAIM implies it.
     fn create(&self, cx: &mut Context<'_>, logged: bool) -> CommandResult {
         let now_ms = cx.now.0;
         cx.keys.edit::<Stream, _>(self.log.key, |stream| {
@@ -265,10 +267,10 @@ impl Turn<'_> {
         let Some(group) = found.and_then(|stream| stream.group(self.log.group)) else {
             return Ok(());
         };
-        // A claim may not tell replicas of entries that come only behind it.
+        // The LASTID of a claim must not include new entries that are replicated after it.
         let before = fresh.first().and_then(|id| id.previous()).unwrap_or(group.last_id);
         let claimed = claimed.iter().map(|(id, _)| (std::slice::from_ref(id), before));
-        // What is new is held in one and the same way.
+        // All new entries have the same pending state, so they share one XCLAIM.
         let fresh_ids = if self.no_ack { &[] } else { fresh };
         let fresh_ids = fresh_ids.chunks(LOGGED_ENTRIES).map(|ids| (ids, ids[ids.len() - 1]));
         for (ids, last_id) in claimed.chain(fresh_ids) {
@@ -282,7 +284,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    fn give(
+    fn write_entries(
         &self,
         cx: &mut Context<'_>,
         claimed: &[(StreamId, Pending)],
@@ -320,8 +322,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Gives what the consumer holds, from an id on; that counts as delivered once more.
-    fn give_own(&self, cx: &mut Context<'_>, from: StreamId) -> CommandResult {
+    /// Delivers the consumer's pending entries from an ID on, which increments their delivery counts.
+    fn deliver_pending(&self, cx: &mut Context<'_>, from: StreamId) -> CommandResult {
         let now_ms = cx.now.0;
         begin(cx, self.log.key);
         let (stream, group) = self.find(cx)?;

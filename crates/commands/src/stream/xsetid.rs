@@ -12,7 +12,7 @@ pub const XSETID: Command = Command {
         name: "xsetid",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Sets the last id of a stream and its counters, for replicas and log files.",
+        summary: "Sets the last ID and the counters of a stream, for replication and the append-only file.",
         complexity: "O(1)",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
@@ -47,8 +47,8 @@ fn xsetid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     let stream = cx.keys.peek_at::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
-    // A primary of version 7.0 takes it.
-    if id < stream.max_deleted_id && !cx.session.follows {
+    // A Redis 7.0 primary accepts this.
+    if id < stream.max_deleted_id && !cx.session.is_replaying {
         return Err(smaller("current max_deleted_entry_id"));
     }
     if stream.last().is_some_and(|last| id < last.id) {

@@ -1,7 +1,7 @@
 //! XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]: removes the
 //! oldest entries.
 //!
-//! Logged as the exact trim that was done, in words of 7.0.
+//! Replicated in the syntax of Redis 7.0, as the exact trim that was performed.
 
 use super::options::{CONDITION, Condition, Options, TRIM};
 use engine::effects::Event;
@@ -16,12 +16,12 @@ pub const XTRIM: Command = Command {
         name: "xtrim",
         since: "5.0.0",
         group: Group::Stream,
-        summary: "Removes the oldest entries of a stream until a length or a lowest id is reached.",
-        complexity: "O(N) in the entries that are removed; whole blocks go at once.",
+        summary: "Removes the oldest entries of a stream, down to a maximum length or a minimum ID.",
+        complexity: "O(N) in the entries removed; entire blocks are removed at once.",
         flags: &[Flag::Write],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete])],
         args: &[Arg::key("key"), Arg::block("trim", TRIM), CONDITION],
-        reply: &[ReplyShape::Integer("How many entries were removed.")],
+        reply: &[ReplyShape::Integer("The number of entries removed.")],
         tips: &["nondeterministic_output"],
         history: &[
             ("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option."),
@@ -54,7 +54,7 @@ fn xtrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut words: Vec<Cow<'_, [u8]>> = words.iter().map(|&word| Cow::Borrowed(word)).collect();
     let edited = cx.keys.edit::<Stream, _>(key, |stream| Ok(options.trim(stream, &mut words)))?;
     let trimmed = edited.map(|edited| edited.value).unwrap_or_default();
-    if trimmed.gone > 0 {
+    if trimmed.removed_count > 0 {
         let db = cx.keys.db;
         cx.effects.changed(db, key, Event::StreamTrim);
         if trimming.trim.approximate || options.condition_at.is_some() {
@@ -65,6 +65,6 @@ fn xtrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             trimmed.log(cx, key);
         }
     }
-    super::reply::write_count(&mut cx.reply, trimmed.gone);
+    super::reply::write_count(&mut cx.reply, trimmed.removed_count);
     Ok(())
 }

@@ -15,7 +15,7 @@ pub const APPEND: Command = Command {
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("value")],
-        reply: &[ReplyShape::Integer("The length of the string afterwards.")],
+        reply: &[ReplyShape::Integer("The new length of the string.")],
         ..CommandSpec::EMPTY
     },
     run: append,
@@ -43,9 +43,9 @@ mod tests {
         server.check("append k", "-ERR wrong number of arguments for 'append' command\r\n");
     }
 
-    /// The limit may be lowered between MULTI and EXEC. Stock looks at it only if there is a string.
+    /// The limit can be lowered between MULTI and EXEC. Redis checks it only if the string exists.
     #[test]
-    fn what_is_too_long_is_refused_behind_a_string() {
+    fn appending_beyond_the_length_limit_is_refused() {
         let mut server = Server::new();
         let long = "x".repeat((1 << 20) + 1);
         server.line("multi");

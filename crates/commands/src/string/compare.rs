@@ -1,33 +1,33 @@
-//! What IFEQ, IFNE, IFDEQ and IFDNE ask of a string before it is set or deleted.
+//! The IFEQ, IFNE, IFDEQ and IFDNE conditions for setting or deleting a string.
 
 use engine::{Args, CommandError};
 use spec::Arg;
 use values::string::{DIGEST_DIGITS, digest};
 
-/// A comparison with the string that is there.
+/// A comparison with the stored string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison<'a> {
-    /// It is this.
+    /// The string equals this value.
     Equal(&'a [u8]),
-    /// It is not this.
+    /// The string differs from this value.
     NotEqual(&'a [u8]),
-    /// Its digest is this.
+    /// The string has this digest.
     DigestEqual(&'a [u8]),
-    /// Its digest is not this.
+    /// The string does not have this digest.
     DigestNotEqual(&'a [u8]),
 }
 
-/// The arguments, in the documentation.
+/// The specifications of the arguments.
 pub(super) const IFEQ: Arg = Arg::bytes("ifeq-value").token("IFEQ");
 pub(super) const IFNE: Arg = Arg::bytes("ifne-value").token("IFNE");
 pub(super) const IFDEQ: Arg = Arg::bytes("ifdeq-digest").token("IFDEQ");
 pub(super) const IFDNE: Arg = Arg::bytes("ifdne-digest").token("IFDNE");
 
 impl<'a> Comparison<'a> {
-    /// Takes a comparison if one stands next.
+    /// Consumes a comparison if it is the next argument.
     ///
     /// # Errors
-    /// `Syntax` if its value is missing.
+    /// Returns `Syntax` if its value is missing.
     pub(super) fn take(args: &mut Args<'a>) -> Result<Option<Comparison<'a>>, CommandError> {
         let make: fn(&'a [u8]) -> Comparison<'a> = if args.take_token("IFEQ") {
             Comparison::Equal
@@ -43,28 +43,28 @@ impl<'a> Comparison<'a> {
         args.bytes().map(make).map(Some)
     }
 
-    /// Whether it holds for `text`.
+    /// Returns whether the comparison holds for `text`.
     ///
     /// # Errors
-    /// If the client's digest is no digest.
+    /// Returns an error if the client's digest is malformed.
     pub(super) fn holds(self, text: &[u8]) -> Result<bool, CommandError> {
         Ok(match self {
-            Comparison::Equal(wanted) => text == wanted,
-            Comparison::NotEqual(wanted) => text != wanted,
-            Comparison::DigestEqual(wanted) => has_digest(text, wanted)?,
-            Comparison::DigestNotEqual(wanted) => !has_digest(text, wanted)?,
+            Comparison::Equal(expected) => text == expected,
+            Comparison::NotEqual(expected) => text != expected,
+            Comparison::DigestEqual(expected) => has_digest(text, expected)?,
+            Comparison::DigestNotEqual(expected) => !has_digest(text, expected)?,
         })
     }
 
-    /// Whether it holds where no string is.
-    pub(super) fn holds_for_nothing(self) -> bool {
+    /// Returns whether the comparison holds for a missing key.
+    pub(super) fn holds_for_missing_key(self) -> bool {
         matches!(self, Comparison::NotEqual(_) | Comparison::DigestNotEqual(_))
     }
 }
 
-fn has_digest(text: &[u8], wanted: &[u8]) -> Result<bool, CommandError> {
-    if wanted.len() != DIGEST_DIGITS {
+fn has_digest(text: &[u8], expected: &[u8]) -> Result<bool, CommandError> {
+    if expected.len() != DIGEST_DIGITS {
         return Err(CommandError::text("ERR must be exactly 16 hexadecimal characters"));
     }
-    Ok(digest(text).as_bytes().eq_ignore_ascii_case(wanted))
+    Ok(digest(text).as_bytes().eq_ignore_ascii_case(expected))
 }

@@ -1,7 +1,7 @@
-//! DELEX key [IFEQ | IFNE | IFDEQ | IFDNE value] and DELIFEQ key value: delete a key if its string is
-//! what the client thinks it is.
+//! DELEX key [IFEQ | IFNE | IFDEQ | IFDNE value] and DELIFEQ key value: delete a key if its string satisfies a
+//! condition.
 //!
-//! They are logged as DEL, since the condition held.
+//! They are replicated as DEL, because the condition has already been checked.
 
 use super::compare::{Comparison, IFDEQ, IFDNE, IFEQ, IFNE};
 use engine::effects::Event;
@@ -22,7 +22,7 @@ pub const DELEX: Command = Command {
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Delete, KeyFlag::VariableFlags])],
         args: &[Arg::key("key"), Arg::one_of("condition", &[IFEQ, IFNE, IFDEQ, IFDNE]).optional()],
-        reply: &[ReplyShape::Integer("1 if the key was deleted, else 0.")],
+        reply: &[ReplyShape::Integer("1 if the key was deleted, otherwise 0.")],
         ..CommandSpec::EMPTY
     },
     run: delex,
@@ -77,14 +77,14 @@ fn delete_if(
     key: &[u8],
     comparison: Option<Comparison<'_>>,
 ) -> CommandResult {
-    let behind = cx.node.settings.lazyfree_lazy_user_del.get();
+    let in_background = cx.node.settings.lazyfree_lazy_user_del.get();
     let holds = |entry: &Entry| {
         let Some(comparison) = comparison else { return Ok(true) };
         comparison.holds(Text::of(entry)?.bytes(&mut itoa::Buffer::new()))
     };
     let deletes = cx.keys.peek(key).map_or(Ok(false), holds)?;
     if let Some(entry) = deletes.then(|| cx.keys.remove(key)).flatten() {
-        cx.node.lazyfree.entry(entry, behind);
+        cx.node.lazyfree.entry(entry, in_background);
         cx.effects.changed(cx.keys.db, key, Event::Delete);
         cx.effects.log_instead(cx.keys.db, &[b"DEL", key]);
     }
@@ -100,7 +100,7 @@ mod tests {
     const DIGEST: &str = "-ERR must be exactly 16 hexadecimal characters\r\n";
     const ARITY: &str = "-ERR wrong number of arguments for 'delex' command\r\n";
 
-    /// Replies are those of the documentation.
+    /// The expected replies come from the documentation.
     #[test]
     fn deletes_what_the_condition_allows() {
         let mut server = Server::new();

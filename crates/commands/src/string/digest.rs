@@ -10,14 +10,14 @@ pub const DIGEST: Command = Command {
         name: "digest",
         since: "8.4.0",
         group: Group::String,
-        summary: "Answers the XXH3 digest of the string at a key, in hexadecimal.",
+        summary: "Computes the XXH3 digest of the string at a key, in hexadecimal.",
         complexity: "O(N) in the bytes of the string.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
         reply: &[
             ReplyShape::Bulk("The digest, 16 digits."),
-            ReplyShape::Null("There is no such key."),
+            ReplyShape::Null("The key does not exist."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -38,7 +38,7 @@ fn digest(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 mod tests {
     use crate::harness::Server;
 
-    /// The first value is the documentation's.
+    /// The first value comes from the documentation.
     #[test]
     fn digests_the_text_whatever_its_form() {
         let mut server = Server::new();

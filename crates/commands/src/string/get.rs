@@ -9,12 +9,12 @@ pub const GET: Command = Command {
         name: "get",
         since: "1.0.0",
         group: Group::String,
-        summary: "Answers the string at a key.",
+        summary: "Returns the string stored at a key.",
         complexity: "O(1)",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("There is no such key.")],
+        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("The key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: get,
@@ -23,17 +23,17 @@ pub const GET: Command = Command {
 
 fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    answer(cx, key)?;
+    reply_with_string(cx, key)?;
     Ok(())
 }
 
-/// Answers the string at `key`, or null; whether there is one.
+/// Replies with the string at `key`, or null. Returns whether the key exists.
 ///
 /// # Errors
-/// `WrongType` if the key holds another type.
-#[allow(clippy::inline_always, reason = "all that GET does: a call costs 30 instructions")]
+/// Returns `WrongType` if the key holds another type.
+#[allow(clippy::inline_always, reason = "this is all of GET, and a call costs 30 instructions")]
 #[inline(always)]
-pub(super) fn answer(cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
+pub(super) fn reply_with_string(cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
     let text = cx.keys.string(key)?;
     match &text {
         Some(text) => cx.reply.bulk(text.bytes(&mut itoa::Buffer::new())),
@@ -47,7 +47,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn get_answers_every_form() {
+    fn get_returns_every_encoding() {
         let mut server = Server::new();
         let long = "x".repeat(5000);
         server.check("get k", "$-1\r\n");

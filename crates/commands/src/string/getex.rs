@@ -1,8 +1,8 @@
 //! GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]: reads a string and changes its expiry.
 //!
-//! Logged as what it does: PEXPIREAT, PERSIST, or a deletion if the instant has passed.
+//! Replicated as its effect: PEXPIREAT, PERSIST, or a deletion if the time is in the past.
 
-use super::get::answer;
+use super::get::reply_with_string;
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT};
 use crate::generic::expire::{expire_key, persist_key};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -14,7 +14,7 @@ pub const GETEX: Command = Command {
         name: "getex",
         since: "6.2.0",
         group: Group::String,
-        summary: "Answers the string at a key after setting or removing its expiry.",
+        summary: "Returns the string at a key and sets or removes its expiry.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[
@@ -31,33 +31,35 @@ pub const GETEX: Command = Command {
             )
             .optional(),
         ],
-        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("There is no such key.")],
+        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("The key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: getex,
     subcommands: &[],
 };
 
-/// What becomes of the expiry; a stated number is read only once the key is known to be there.
+/// The change to the expiry. A given time is parsed only after the key is known to exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expiry<'a> {
-    Kept,
+    Unchanged,
     Removed,
-    Stated(Form, &'a [u8]),
+    Explicit(Form, &'a [u8]),
 }
 
 fn parse<'a>(args: &mut Args<'a>) -> Result<Expiry<'a>, CommandError> {
-    let mut expiry = Expiry::Kept;
+    let mut expiry = Expiry::Unchanged;
     while args.left() > 0 {
         let form = [("EX", EX), ("PX", PX), ("EXAT", EXAT), ("PXAT", PXAT)]
             .into_iter()
             .find(|(token, _)| args.take_token(token));
         expiry = match (form, expiry) {
-            (Some((_, form)), Expiry::Kept) => Expiry::Stated(form, args.bytes()?),
-            (Some((_, form)), Expiry::Stated(other, _)) if form == other => {
-                Expiry::Stated(form, args.bytes()?)
+            (Some((_, form)), Expiry::Unchanged) => Expiry::Explicit(form, args.bytes()?),
+            (Some((_, form)), Expiry::Explicit(other, _)) if form == other => {
+                Expiry::Explicit(form, args.bytes()?)
             }
-            (None, Expiry::Kept | Expiry::Removed) if args.take_token("PERSIST") => Expiry::Removed,
+            (None, Expiry::Unchanged | Expiry::Removed) if args.take_token("PERSIST") => {
+                Expiry::Removed
+            }
             _ => return Err(CommandError::Syntax),
         };
     }
@@ -67,17 +69,17 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Expiry<'a>, CommandError> {
 fn getex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let expiry = parse(args)?;
-    if !answer(cx, key)? {
+    if !reply_with_string(cx, key)? {
         return Ok(());
     }
     match expiry {
-        Expiry::Kept => {}
+        Expiry::Unchanged => {}
         Expiry::Removed => {
             if persist_key(cx, key) {
                 cx.effects.log_instead(cx.keys.db, &[b"PERSIST", key]);
             }
         }
-        Expiry::Stated(form, number) => {
+        Expiry::Explicit(form, number) => {
             let number = values::string::parse_i64(number).ok_or(CommandError::NotInteger)?;
             let at = form.positive(number, cx.now, "getex")?;
             expire_key(cx, key, at);
@@ -126,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_what_was_done() {
+    fn the_log_records_the_effects() {
         let mut server = Server::new();
         server.line("set k v");
         server.check_log("getex k", &[]);

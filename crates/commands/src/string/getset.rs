@@ -1,8 +1,8 @@
 //! GETSET and GETDEL: read a string while replacing or deleting it.
 //!
-//! They are logged as SET and DEL, since what they answer matters to nobody else.
+//! They are replicated as SET and DEL, because only the caller needs the old value.
 
-use super::get::answer;
+use super::get::reply_with_string;
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -13,13 +13,13 @@ pub const GETSET: Command = Command {
         name: "getset",
         since: "1.0.0",
         group: Group::String,
-        summary: "Sets the string at a key and answers the one before.",
+        summary: "Sets the string at a key and returns the old value.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::bytes("value")],
         reply: &[
-            ReplyShape::Bulk("The string before."),
-            ReplyShape::Null("There was no such key."),
+            ReplyShape::Bulk("The previous string."),
+            ReplyShape::Null("The key did not exist."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -33,11 +33,11 @@ pub const GETDEL: Command = Command {
         name: "getdel",
         since: "6.2.0",
         group: Group::String,
-        summary: "Answers the string at a key and deletes the key.",
+        summary: "Returns the string at a key and deletes the key.",
         flags: &[Flag::Write, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Delete])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("There was no such key.")],
+        reply: &[ReplyShape::Bulk("The string."), ReplyShape::Null("The key did not exist.")],
         ..CommandSpec::EMPTY
     },
     run: getdel,
@@ -46,7 +46,7 @@ pub const GETDEL: Command = Command {
 
 fn getset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, value) = (args.key()?, args.bytes()?);
-    answer(cx, key)?;
+    reply_with_string(cx, key)?;
     cx.keys.put_string(key, value, None);
     cx.effects.changed(cx.keys.db, key, Event::Set);
     cx.effects.log_instead(cx.keys.db, &[b"SET", key, value]);
@@ -55,7 +55,7 @@ fn getset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn getdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    if answer(cx, key)? {
+    if reply_with_string(cx, key)? {
         cx.keys.remove(key);
         cx.effects.changed(cx.keys.db, key, Event::Delete);
         cx.effects.log_instead(cx.keys.db, &[b"DEL", key]);

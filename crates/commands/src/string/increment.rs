@@ -1,7 +1,7 @@
-//! INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT: numbers in strings.
+//! INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT: arithmetic on numbers stored in strings.
 //!
-//! The integers are changed in place and logged as they came. A floating-point sum is logged as the
-//! text that was stored, for another machine may round otherwise.
+//! Integers are changed in place and the commands are replicated verbatim. A floating-point result is replicated as the
+//! stored text, because another host may round differently.
 
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -15,11 +15,11 @@ pub const INCR: Command = Command {
         name: "incr",
         since: "1.0.0",
         group: Group::String,
-        summary: "Adds one to the integer at a key, which counts as 0 if absent.",
+        summary: "Adds 1 to the integer at a key. A missing key counts as 0.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("The integer afterwards.")],
+        reply: &[ReplyShape::Integer("The new value.")],
         ..CommandSpec::EMPTY
     },
     run: |cx, args| add(cx, args.key()?, 1),
@@ -30,7 +30,7 @@ pub const INCR: Command = Command {
 pub const DECR: Command = Command {
     spec: CommandSpec {
         name: "decr",
-        summary: "Takes one from the integer at a key, which counts as 0 if absent.",
+        summary: "Subtracts 1 from the integer at a key. A missing key counts as 0.",
         ..INCR.spec
     },
     run: |cx, args| add(cx, args.key()?, -1),
@@ -41,7 +41,7 @@ pub const DECR: Command = Command {
 pub const INCRBY: Command = Command {
     spec: CommandSpec {
         name: "incrby",
-        summary: "Adds to the integer at a key, which counts as 0 if absent.",
+        summary: "Adds an amount to the integer at a key. A missing key counts as 0.",
         args: &[Arg::key("key"), Arg::integer("increment")],
         ..INCR.spec
     },
@@ -56,7 +56,7 @@ pub const INCRBY: Command = Command {
 pub const DECRBY: Command = Command {
     spec: CommandSpec {
         name: "decrby",
-        summary: "Takes from the integer at a key, which counts as 0 if absent.",
+        summary: "Subtracts an amount from the integer at a key. A missing key counts as 0.",
         args: &[Arg::key("key"), Arg::integer("decrement")],
         ..INCR.spec
     },
@@ -74,9 +74,9 @@ pub const INCRBYFLOAT: Command = Command {
     spec: CommandSpec {
         name: "incrbyfloat",
         since: "2.6.0",
-        summary: "Adds to the floating-point number at a key, which counts as 0 if absent.",
+        summary: "Adds an amount to the floating-point number at a key. A missing key counts as 0.",
         args: &[Arg::key("key"), Arg::double("increment")],
-        reply: &[ReplyShape::Bulk("The number afterwards.")],
+        reply: &[ReplyShape::Bulk("The new value.")],
         ..INCR.spec
     },
     run: add_float,
@@ -101,10 +101,10 @@ fn add(cx: &mut Context<'_>, key: &[u8], by: i64) -> CommandResult {
 fn add_float(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, by) = (args.key()?, args.bytes()?);
     let before = cx.keys.peek_string(key)?;
-    let mut room = itoa::Buffer::new();
-    let number = before.as_ref().map_or(&b"0"[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let number = before.as_ref().map_or(&b"0"[..], |text| text.bytes(&mut digits));
     let sum = increment_float(number, by)?;
-    // Never as an integer, even if it spells one: stock's OBJECT ENCODING tells.
+    // Never stored as an integer, even if it is one, to match OBJECT ENCODING in Redis.
     cx.keys.write_string(key)?.set_bytes(&sum);
     cx.effects.changed(cx.keys.db, key, Event::IncrementByFloat);
     cx.effects.log_instead(cx.keys.db, &[b"SET", key, &sum, b"KEEPTTL"]);

@@ -11,7 +11,7 @@ pub const LCS: Command = Command {
         name: "lcs",
         since: "7.0.0",
         group: Group::String,
-        summary: "Answers the longest common subsequence of two strings.",
+        summary: "Computes the longest common subsequence of two strings.",
         complexity: "O(N*M) in the lengths of the strings.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::range(1, 1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -25,8 +25,8 @@ pub const LCS: Command = Command {
         ],
         reply: &[
             ReplyShape::Bulk("The subsequence."),
-            ReplyShape::Integer("Its length, with LEN."),
-            ReplyShape::Map("`matches`, the runs, last first, and `len`, with IDX."),
+            ReplyShape::Integer("With LEN: the length of the subsequence."),
+            ReplyShape::Map("With IDX: `matches` (the matching ranges, last first) and `len`."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -82,7 +82,7 @@ fn lcs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if options.idx {
         let least = usize::try_from(options.minmatchlen).unwrap_or(0);
         let common = common_idx(&one, &other, least, bytes_max)?;
-        answer_runs(cx, &common, options.withmatchlen);
+        write_matches(cx, &common, options.withmatchlen);
     } else if options.len {
         cx.reply.integer(count(common_len(&one, &other, bytes_max)?));
     } else {
@@ -91,7 +91,7 @@ fn lcs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-fn answer_runs(cx: &mut Context<'_>, common: &Common, with_len: bool) {
+fn write_matches(cx: &mut Context<'_>, common: &Common, with_len: bool) {
     let reply = &mut cx.reply;
     reply.map(2);
     reply.bulk("matches");

@@ -1,7 +1,7 @@
 //! MGET, MSET and MSETNX: several keys at once, all their shards locked together.
 
 use engine::effects::Event;
-use engine::growth::Growth;
+use engine::reply_size::ReplySizeLimit;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 
@@ -11,7 +11,7 @@ pub const MGET: Command = Command {
         name: "mget",
         since: "1.0.0",
         group: Group::String,
-        summary: "Answers the strings at several keys; null where there is none.",
+        summary: "Returns the strings at several keys, with null for each key that holds no string.",
         complexity: "O(N) in the keys.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::range(1, -1, 1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
@@ -49,7 +49,7 @@ pub const MSETNX: Command = Command {
         name: "msetnx",
         since: "1.0.1",
         group: Group::String,
-        summary: "Sets the strings at several keys if none of the keys is there.",
+        summary: "Sets the strings at several keys, only if none of the keys exists.",
         complexity: "O(N) in the keys.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::range(1, -1, 2, &[KeyFlag::Overwrite, KeyFlag::Insert])],
@@ -66,7 +66,7 @@ const PAIRS: &[Arg] =
     &[Arg::block("key_value", &[Arg::key("key"), Arg::bytes("value")]).multiple()];
 
 fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let mut growth = Growth::from(cx.reply.position());
+    let mut growth = ReplySizeLimit::from(cx.reply.position());
     cx.reply.array(args.left());
     while let Some(key) = args.next() {
         growth.check(cx.node, &cx.session.info, cx.reply.position())?;

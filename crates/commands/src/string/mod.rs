@@ -1,4 +1,4 @@
-//! Strings: the commands that know them as bytes or as numbers.
+//! String commands, which treat values as bytes or as numbers.
 
 mod append;
 mod compare;

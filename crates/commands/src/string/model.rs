@@ -1,8 +1,7 @@
-//! Random commands against a model: a plain map, whose answers are worked out word by word from the
-//! commands' documentation. What the commands log is applied by a replica, which must come to hold the
-//! same, expired keys included.
+//! Checks random commands against a model: a plain map whose replies follow the commands' documentation literally. A
+//! replica applies the replication log and must end up with the same data, including expired keys.
 //!
-//! Expiries are absolute and either long past or far ahead, so that no clock decides a reply.
+//! Expiries are absolute and either long past or far in the future, so that no reply depends on the clock.
 
 use crate::harness::Server;
 use base::Millis;
@@ -11,9 +10,9 @@ use std::collections::BTreeMap;
 
 /// Commands in one run.
 const COMMANDS: usize = 20_000;
-/// Unix milliseconds that have passed.
+/// A Unix time in milliseconds that is in the past.
 const PAST: &str = "1";
-/// Unix milliseconds far ahead.
+/// A Unix time in milliseconds that is far in the future.
 const AHEAD: &str = "99999999999000";
 
 const NOT_INTEGER: &str = "-ERR value is not an integer or out of range\r\n";
@@ -41,7 +40,7 @@ fn len(n: usize) -> String {
     format!(":{n}\r\n")
 }
 
-/// An integer as INCR accepts it: exactly as it would be written.
+/// Parses an integer as INCR does: only the canonical form is accepted.
 fn integer(text: &str) -> Option<i64> {
     text.parse().ok().filter(|n: &i64| n.to_string() == text)
 }
@@ -51,7 +50,7 @@ impl Model {
         self.0.get(key).map(|value| value.text.as_str())
     }
 
-    fn answer_text(&self, key: &str) -> String {
+    fn text_reply(&self, key: &str) -> String {
         self.text(key).map_or("$-1\r\n".into(), bulk)
     }
 
@@ -70,15 +69,15 @@ impl Model {
 
     fn set(&mut self, key: &str, text: &str, options: &[&str]) -> String {
         let (has, there) = (|word: &str| options.contains(&word), self.0.contains_key(key));
-        let before = self.answer_text(key);
-        let answered = |fallback: &str| if has("GET") { before.clone() } else { fallback.into() };
+        let before = self.text_reply(key);
+        let reply_or = |fallback: &str| if has("GET") { before.clone() } else { fallback.into() };
         if (has("NX") && there) || (has("XX") && !there) {
-            return answered("$-1\r\n");
+            return reply_or("$-1\r\n");
         }
         let kept = self.0.get(key).and_then(|value| value.until).filter(|_| has("KEEPTTL"));
         let until = if has(PAST) { Some(PAST) } else { has(AHEAD).then_some(AHEAD) };
         self.put(key, text, until.or(kept));
-        answered("+OK\r\n")
+        reply_or("+OK\r\n")
     }
 
     fn add(&mut self, key: &str, by: i64) -> String {
@@ -121,10 +120,10 @@ impl Model {
     fn strings(&mut self, words: &[&str]) -> Option<String> {
         Some(match *words {
             ["set", key, text, ref options @ ..] => self.set(key, text, options),
-            ["get", key] => self.answer_text(key),
+            ["get", key] => self.text_reply(key),
             ["getset", key, text] => self.set(key, text, &["GET"]),
             ["getdel", key] => {
-                let before = self.answer_text(key);
+                let before = self.text_reply(key);
                 self.0.remove(key);
                 before
             }
@@ -133,7 +132,7 @@ impl Model {
                 number(i64::from(set))
             }
             ["getex", key, ref options @ ..] => {
-                let before = self.answer_text(key);
+                let before = self.text_reply(key);
                 match (options, self.0.get_mut(key)) {
                     (["persist"], Some(value)) => value.until = None,
                     (["pxat", at], Some(_)) => {
@@ -157,7 +156,7 @@ impl Model {
                 number(i64::from(free))
             }
             ["mget", one, other] => {
-                format!("*2\r\n{}{}", self.answer_text(one), self.answer_text(other))
+                format!("*2\r\n{}{}", self.text_reply(one), self.text_reply(other))
             }
             ["append", key, tail] => {
                 let after = self.text(key).unwrap_or_default().to_owned() + tail;
@@ -235,11 +234,11 @@ impl Model {
     }
 }
 
-/// Draws commands.
-pub(crate) struct Draw(pub(crate) Random);
+/// Generates random commands.
+pub(crate) struct CommandGenerator(pub(crate) Random);
 
-impl Draw {
-    /// One of `choices`.
+impl CommandGenerator {
+    /// Returns a random element of `choices`.
     pub(crate) fn one<'a>(&mut self, choices: &[&'a str]) -> &'a str {
         choices[usize::try_from(self.0.below(choices.len() as u64)).expect("an index")]
     }
@@ -259,7 +258,7 @@ impl Draw {
         }
     }
 
-    /// A command of the model.
+    /// Generates a command that the model supports.
     pub(crate) fn command(&mut self) -> Vec<String> {
         let name = self.one(&[
             "set",
@@ -333,21 +332,21 @@ fn run(seed: u64) {
     let (mut server, mut replica) = (Server::new(), Server::new());
     replica.follow("127.0.0.1", 1);
     let mut link = replica.session_of_primary();
-    let (mut model, mut draw) = (Model::default(), Draw(Random::from_seed(seed)));
+    let (mut model, mut generator) = (Model::default(), CommandGenerator(Random::from_seed(seed)));
     for step in 0..COMMANDS {
-        let owned = draw.command();
+        let owned = generator.command();
         let words: Vec<&str> = owned.iter().map(String::as_str).collect();
         let bytes: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         let expected =
             model.strings(&words).or_else(|| model.keys(&words)).expect("a known command");
         let reply = String::from_utf8(server.run(&bytes).0).expect("only ASCII is used");
         assert_eq!(reply, expected, "seed {seed}, step {step}: {words:?}");
-        replica.apply_stream(&mut link, &server.logged_words());
+        replica.apply_stream(&mut link, &server.logged_args());
     }
     let held = server.contents();
     let live = held.values().filter(|(_, at)| at.is_none_or(|at| at > Millis(1))).count();
     assert_eq!(live, model.0.len(), "seed {seed}");
-    assert_eq!(replica.contents(), held, "seed {seed}: what the log makes of a replica");
+    assert_eq!(replica.contents(), held, "seed {seed}: the replica differs from the primary");
 }
 
 #[test]

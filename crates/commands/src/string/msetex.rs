@@ -1,7 +1,7 @@
 //! MSETEX numkeys key value [key value ...] [NX | XX] [EX | PX | EXAT | PXAT | KEEPTTL]: sets several
 //! strings with one expiry, all or none.
 //!
-//! Logged as the MSET or the SETs it amounts to, which every replica knows.
+//! Replicated as the equivalent MSET or SETs, which every replica supports.
 
 use super::set::{Expiries, Expiry};
 use base::Millis;
@@ -72,30 +72,30 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Request<'a>, CommandError> {
 
 fn msetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let Request { pairs, must_exist, expiry } = parse(args)?;
-    let stated = expiry.stated(cx.now, "msetex")?;
+    let explicit = expiry.explicit(cx.now, "msetex")?;
     let mut held = pairs.iter().map(|(key, _)| cx.keys.peek(key).is_some());
-    if must_exist.is_some_and(|wanted| !held.all(|held| held == wanted)) {
+    if must_exist.is_some_and(|required| !held.all(|held| held == required)) {
         cx.reply.integer(0);
         return Ok(());
     }
     for &(key, value) in &pairs {
         let kept = cx.keys.peek(key).and_then(keyspace::Entry::expire_at);
-        let kept = kept.filter(|_| expiry == Expiry::Kept);
-        cx.keys.put_string(key, value, stated.or(kept));
+        let kept = kept.filter(|_| expiry == Expiry::Unchanged);
+        cx.keys.put_string(key, value, explicit.or(kept));
         cx.effects.changed(cx.keys.db, key, Event::Set);
-        if stated.is_some() {
+        if explicit.is_some() {
             cx.effects.notify(cx.keys.db, key, Event::Expire);
         }
     }
-    log(cx, &pairs, stated, expiry == Expiry::Kept);
+    log(cx, &pairs, explicit, expiry == Expiry::Unchanged);
     cx.reply.integer(1);
     Ok(())
 }
 
-fn log(cx: &mut Context<'_>, pairs: &[(&[u8], &[u8])], stated: Option<Millis>, keeps: bool) {
+fn log(cx: &mut Context<'_>, pairs: &[(&[u8], &[u8])], explicit: Option<Millis>, keeps: bool) {
     let db = cx.keys.db;
-    let mut room = itoa::Buffer::new();
-    let at = stated.map(|at| room.format(at.0).as_bytes());
+    let mut digits = itoa::Buffer::new();
+    let at = explicit.map(|at| digits.format(at.0).as_bytes());
     if at.is_none() && !keeps {
         let mut words: Vec<&[u8]> = vec![b"MSET"];
         words.extend(pairs.iter().flat_map(|&(key, value)| [key, value]));

@@ -12,12 +12,14 @@ pub const GETRANGE: Command = Command {
         name: "getrange",
         since: "2.4.0",
         group: Group::String,
-        summary: "Answers a part of the string at a key; both ends count.",
-        complexity: "O(N) in the bytes answered.",
+        summary: "Returns the bytes of a string between two offsets, both inclusive.",
+        complexity: "O(N) in the bytes returned.",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access])],
         args: &[Arg::key("key"), Arg::integer("start"), Arg::integer("end")],
-        reply: &[ReplyShape::Bulk("The bytes, none if there is no such key or part.")],
+        reply: &[ReplyShape::Bulk(
+            "The bytes, or an empty string if the key does not exist or the range is empty.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: getrange,
@@ -29,7 +31,7 @@ pub const SUBSTR: Command = Command {
     spec: CommandSpec {
         name: "substr",
         since: "1.0.0",
-        summary: "Answers a part of the string at a key: the old name of GETRANGE.",
+        summary: "Returns part of the string at a key. This is the old name of GETRANGE.",
         ..GETRANGE.spec
     },
     run: getrange,
@@ -42,12 +44,12 @@ pub const SETRANGE: Command = Command {
         name: "setrange",
         since: "2.2.0",
         group: Group::String,
-        summary: "Overwrites a part of the string at a key, zeros filling a gap.",
+        summary: "Overwrites part of the string at a key, padding any gap with zero bytes.",
         complexity: "O(N) in the bytes written, the gap included.",
         flags: &[Flag::Write, Flag::DenyOom],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("offset"), Arg::bytes("value")],
-        reply: &[ReplyShape::Integer("The length of the string afterwards.")],
+        reply: &[ReplyShape::Integer("The new length of the string.")],
         ..CommandSpec::EMPTY
     },
     run: setrange,
@@ -57,8 +59,8 @@ pub const SETRANGE: Command = Command {
 fn getrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, start, end) = (args.key()?, args.integer()?, args.integer()?);
     let text = cx.keys.string(key)?;
-    let mut room = itoa::Buffer::new();
-    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut room));
+    let mut digits = itoa::Buffer::new();
+    let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
     cx.reply.bulk(bytes.get(substring(bytes.len(), start, end)).unwrap_or_default());
     Ok(())
 }
@@ -142,9 +144,9 @@ mod tests {
         server.check_log("setrange s -1 J", &[]);
     }
 
-    /// What the primary could hold is held.
+    /// A replica stores whatever its primary accepted.
     #[test]
-    fn the_primary_is_held_to_no_limit() {
+    fn the_length_limit_does_not_apply_to_the_primary() {
         let mut server = Server::new();
         server.node().settings.proto_max_bulk_len.set(1 << 20);
         server.follow("127.0.0.1", 1);

@@ -1,17 +1,19 @@
 //! SET key value [NX | XX | IFEQ v | IFNE v | IFDEQ d | IFDNE d] [GET]
 //! [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL].
 //!
-//! An expiry is logged as the absolute millisecond and without the condition, which held; GET is not
-//! logged, since it changes nothing.
+//! With an expiry, the command is replicated with the absolute time in milliseconds and without the condition, which
+//! has already been checked. GET is not replicated, because it has no effect on the data.
 
 use super::compare::{Comparison, IFDEQ, IFDNE, IFEQ, IFNE};
-use super::get::answer;
+use super::get::reply_with_string;
 use crate::expire_time::{EX, EXAT, Form, PX, PXAT};
 use base::Millis;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use smallvec::SmallVec;
-use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, OptionWords, ReplyShape, Unless};
+use spec::{
+    Arg, CommandSpec, Flag, FlagOverride, Group, KeyFlag, KeySpec, OptionWords, ReplyShape,
+};
 
 /// SET.
 pub const SET: Command = Command {
@@ -19,14 +21,14 @@ pub const SET: Command = Command {
         name: "set",
         since: "1.0.0",
         group: Group::String,
-        summary: "Sets the string at a key, whatever was there; its expiry goes unless kept.",
+        summary: "Sets the string at a key, replacing a value of any type. Clears the expiry unless KEEPTTL is given.",
         complexity: "O(1)",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Quick],
         keys: &[KeySpec::one(
             1,
             &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update, KeyFlag::VariableFlags],
         )
-        .unless(Unless {
+        .unless(FlagOverride {
             from: 3,
             options: OptionWords::Without("GET"),
             flags: &[KeyFlag::Overwrite, KeyFlag::Update],
@@ -44,8 +46,8 @@ pub const SET: Command = Command {
         ],
         reply: &[
             ReplyShape::Status("OK"),
-            ReplyShape::Bulk("The string before, with GET."),
-            ReplyShape::Null("The condition did not hold; with GET: there was no such key."),
+            ReplyShape::Bulk("With GET: the previous string."),
+            ReplyShape::Null("The condition was not met or, with GET, the key did not exist."),
         ],
         history: &[
             ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
@@ -60,7 +62,7 @@ pub const SET: Command = Command {
     subcommands: &[],
 };
 
-/// The options that say what becomes of the expiry, in the documentation.
+/// The specification of the expiry options.
 pub(super) const EXPIRATION: Arg = Arg::one_of(
     "expiration",
     &[
@@ -73,72 +75,76 @@ pub(super) const EXPIRATION: Arg = Arg::one_of(
 )
 .optional();
 
-/// What becomes of the expiry.
+/// The change to the expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Expiry {
     #[default]
     Cleared,
-    Kept,
-    Stated(Form, i64),
+    Unchanged,
+    Explicit(Form, i64),
 }
 
 impl Expiry {
-    /// The instant, if one is stated.
+    /// Returns the absolute expiration time, if one was given.
     ///
     /// # Errors
-    /// `InvalidExpire` for `command` if it is not positive or too large.
-    pub(super) fn stated(self, now: Millis, command: &str) -> Result<Option<Millis>, CommandError> {
+    /// Returns `InvalidExpire` for `command` if the time is not positive or is too large.
+    pub(super) fn explicit(
+        self,
+        now: Millis,
+        command: &str,
+    ) -> Result<Option<Millis>, CommandError> {
         match self {
-            Expiry::Stated(form, number) => form.positive(number, now, command).map(Some),
-            Expiry::Cleared | Expiry::Kept => Ok(None),
+            Expiry::Explicit(form, number) => form.positive(number, now, command).map(Some),
+            Expiry::Cleared | Expiry::Unchanged => Ok(None),
         }
     }
 }
 
-/// The options on the expiry, as they are taken.
+/// The expiry options parsed so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiries<'a> {
     keeps: bool,
-    stated: Option<(Form, &'a [u8])>,
+    explicit: Option<(Form, &'a [u8])>,
 }
 
 impl<'a> Expiries<'a> {
-    /// Takes an option on the expiry; false if none stands next.
+    /// Consumes an expiry option. Returns false if the next argument is not one.
     ///
     /// # Errors
-    /// `Syntax` if it contradicts one before it, or its number is missing.
+    /// Returns `Syntax` if it conflicts with an earlier option or its number is missing.
     pub(super) fn take(&mut self, args: &mut Args<'a>) -> Result<bool, CommandError> {
         if args.take_token("KEEPTTL") {
             self.keeps = true;
-            return if self.stated.is_none() { Ok(true) } else { Err(CommandError::Syntax) };
+            return if self.explicit.is_none() { Ok(true) } else { Err(CommandError::Syntax) };
         }
         let form = [("EX", EX), ("PX", PX), ("EXAT", EXAT), ("PXAT", PXAT)]
             .into_iter()
             .find(|(token, _)| args.take_token(token));
         let Some((_, form)) = form else { return Ok(false) };
-        if self.keeps || self.stated.is_some_and(|(other, _)| other != form) {
+        if self.keeps || self.explicit.is_some_and(|(other, _)| other != form) {
             return Err(CommandError::Syntax);
         }
-        self.stated = Some((form, args.bytes()?));
+        self.explicit = Some((form, args.bytes()?));
         Ok(true)
     }
 
-    /// What they say together.
+    /// Combines the parsed options.
     ///
     /// # Errors
-    /// `NotInteger` if the number is none.
+    /// Returns `NotInteger` if the time is not an integer.
     pub(super) fn finish(self) -> Result<Expiry, CommandError> {
-        match self.stated {
+        match self.explicit {
             Some((form, number)) => values::string::parse_i64(number)
-                .map(|number| Expiry::Stated(form, number))
+                .map(|number| Expiry::Explicit(form, number))
                 .ok_or(CommandError::NotInteger),
-            None if self.keeps => Ok(Expiry::Kept),
+            None if self.keeps => Ok(Expiry::Unchanged),
             None => Ok(Expiry::Cleared),
         }
     }
 }
 
-/// On what the string is set.
+/// The condition under which the string is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition<'a> {
     Absent,
@@ -168,7 +174,7 @@ impl<'a> Options<'a> {
             } else {
                 Comparison::take(args)?.map(Condition::Compares)
             };
-            // NX and XX may be said again, what compares may not.
+            // NX and XX may be repeated; comparisons may not.
             let agrees = match (options.condition, condition) {
                 (None, _) | (_, None) => true,
                 (Some(Condition::Compares(_)), _) => false,
@@ -183,7 +189,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Whether the condition holds for `key`.
+    /// Returns whether the condition holds for `key`.
     fn allow(&self, cx: &mut Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
         Ok(match self.condition {
             None => true,
@@ -191,7 +197,7 @@ impl<'a> Options<'a> {
             Some(Condition::Present) => cx.keys.peek(key).is_some(),
             Some(Condition::Compares(comparison)) => match cx.keys.peek_string(key)? {
                 Some(text) => comparison.holds(text.bytes(&mut itoa::Buffer::new()))?,
-                None => comparison.holds_for_nothing(),
+                None => comparison.holds_for_missing_key(),
             },
         })
     }
@@ -215,12 +221,12 @@ fn set_with_options(
     value: &[u8],
 ) -> CommandResult {
     let options = Options::parse(args)?;
-    let stated = options.expiry.stated(cx.now, "set")?;
-    // First of all, so that a key that has expired is gone before it is read and set again.
+    let explicit = options.expiry.explicit(cx.now, "set")?;
+    // Look up the key first, so that an expired key is removed before it is read and set again.
     let before = cx.keys.peek(key).map(keyspace::Entry::expire_at);
     let allowed = options.allow(cx, key)?;
     if options.get {
-        answer(cx, key)?;
+        reply_with_string(cx, key)?;
     }
     if !allowed {
         if !options.get {
@@ -228,15 +234,15 @@ fn set_with_options(
         }
         return Ok(());
     }
-    let kept = before.flatten().filter(|_| options.expiry == Expiry::Kept);
-    cx.keys.put_string(key, value, stated.or(kept));
+    let kept = before.flatten().filter(|_| options.expiry == Expiry::Unchanged);
+    cx.keys.put_string(key, value, explicit.or(kept));
     cx.effects.changed(cx.keys.db, key, Event::Set);
-    if let Some(at) = stated {
+    if let Some(at) = explicit {
         cx.effects.notify(cx.keys.db, key, Event::Expire);
         log_expiring(cx, key, value, at);
     } else if let Some(Condition::Compares(_)) = options.condition {
         let words: [&[u8]; 4] = [b"SET", key, value, b"KEEPTTL"];
-        let len = if options.expiry == Expiry::Kept { 4 } else { 3 };
+        let len = if options.expiry == Expiry::Unchanged { 4 } else { 3 };
         cx.effects.log_instead(cx.keys.db, &words[..len]);
     } else if options.get {
         log_without_get(cx, args);
@@ -247,10 +253,10 @@ fn set_with_options(
     Ok(())
 }
 
-/// Logs a string that expires, whichever command set it.
+/// Replicates a string with an expiry as SET with PXAT, regardless of which command set it.
 pub(super) fn log_expiring(cx: &mut Context<'_>, key: &[u8], value: &[u8], at: Millis) {
-    let mut room = itoa::Buffer::new();
-    let at = room.format(at.0).as_bytes();
+    let mut digits = itoa::Buffer::new();
+    let at = digits.format(at.0).as_bytes();
     cx.effects.log_instead(cx.keys.db, &[b"SET", key, value, b"PXAT", at]);
 }
 
@@ -322,7 +328,7 @@ mod tests {
         }
     }
 
-    /// Replies are those of the documentation.
+    /// The expected replies come from the documentation.
     #[test]
     fn comparisons() {
         let mut server = Server::new();
@@ -381,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_something_absolute() {
+    fn the_log_records_absolute_times() {
         let mut server = Server::new();
         server.check_log("set k v", &["set k v"]);
         server.check_log("set k v get", &["set k v"]);

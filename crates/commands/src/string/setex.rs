@@ -1,4 +1,4 @@
-//! SETEX, PSETEX and SETNX: what SET's options say, as commands of their own.
+//! SETEX, PSETEX and SETNX: standalone commands for the EX, PX and NX options of SET.
 
 use super::set::log_expiring;
 use crate::expire_time::{EX, Form, PX};
@@ -42,11 +42,11 @@ pub const SETNX: Command = Command {
         name: "setnx",
         since: "1.0.0",
         group: Group::String,
-        summary: "Sets the string at a key if there is no such key.",
+        summary: "Sets the string at a key, unless the key already exists.",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::Overwrite, KeyFlag::Insert])],
         args: &[Arg::key("key"), Arg::bytes("value")],
-        reply: &[ReplyShape::Integer("1 if the string was set, 0 if the key was there.")],
+        reply: &[ReplyShape::Integer("1 if the string was set, 0 if the key already exists.")],
         ..CommandSpec::EMPTY
     },
     run: setnx,
@@ -114,7 +114,7 @@ mod tests {
         server.check_log("setnx other 3", &["setnx other 3"]);
         server.line("set k v pxat 1");
         server.check_log("setnx k 4", &["MULTI", "DEL k", "setnx k 4", "EXEC"]);
-        // What is overwritten has expired nevertheless.
+        // An expired key is deleted first, even if the command overwrites it.
         for (line, logged) in [
             ("set k 5", "set k 5"),
             ("getset k 5", "SET k 5"),

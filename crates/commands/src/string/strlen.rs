@@ -10,11 +10,11 @@ pub const STRLEN: Command = Command {
         name: "strlen",
         since: "2.2.0",
         group: Group::String,
-        summary: "Answers the length of the string at a key.",
+        summary: "Returns the length of the string at a key.",
         flags: &[Flag::ReadOnly, Flag::Fast],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key")],
-        reply: &[ReplyShape::Integer("The length in bytes, 0 if there is no such key.")],
+        reply: &[ReplyShape::Integer("The length in bytes, or 0 if the key does not exist.")],
         ..CommandSpec::EMPTY
     },
     run: strlen,

@@ -1,7 +1,7 @@
-//! MULTI, EXEC, DISCARD: queue commands, then run them as one, or forget them.
+//! MULTI, EXEC and DISCARD: queue commands, then run them atomically or discard them.
 //!
-//! The pipeline queues and executes; what stands here begins a transaction, ends one unexecuted, and
-//! answers when there is none.
+//! The pipeline queues and executes the commands. The handlers in this file start a transaction, discard one, and
+//! report an error if there is none.
 
 use engine::error::CommandError;
 use engine::{Args, Command, CommandResult, Context, transaction};
@@ -13,7 +13,7 @@ pub const MULTI: Command = Command {
         name: "multi",
         since: "1.2.0",
         group: Group::Transactions,
-        summary: "Begins a transaction: the commands that follow are queued.",
+        summary: "Starts a transaction, in which subsequent commands are queued.",
         flags: &[
             Flag::NoScript,
             Flag::Loading,
@@ -35,8 +35,8 @@ pub const EXEC: Command = Command {
         name: "exec",
         since: "1.2.0",
         group: Group::Transactions,
-        summary: "Runs the queued commands as one.",
-        complexity: "That of the commands.",
+        summary: "Runs the queued commands atomically.",
+        complexity: "The cost of the queued commands.",
         flags: &[
             Flag::NoScript,
             Flag::Loading,
@@ -62,7 +62,7 @@ pub const DISCARD: Command = Command {
         name: "discard",
         since: "2.0.0",
         group: Group::Transactions,
-        summary: "Ends a transaction without running it, and all watching.",
+        summary: "Aborts the transaction without running it, and unwatches all keys.",
         complexity: "O(N) in the commands queued.",
         flags: &[
             Flag::NoScript,
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_about_the_server_may_stand_among_others() {
+    fn server_commands_can_be_mixed_with_others() {
         let mut server = Server::new();
         server.node().settings.enable_debug_command.set(conf::ProtectedAction::Yes);
         server.check("watch other", "+OK\r\n");

@@ -1,12 +1,11 @@
-//! WATCH key ..., UNWATCH: EXEC runs only if no watched key has changed in between.
+//! WATCH key ... and UNWATCH: EXEC runs only if no watched key has changed in the meantime.
 //!
-//! The connection's flag is registered under the lock of each key's shard, so that no change slips
-//! by. A key that expires while it is watched counts as changed; one that had expired before does not,
-//! and may go.
+//! The connection's flag is registered under the lock of each key's shard, so no change is missed. A key that expires
+//! while it is watched counts as changed. A key that had already expired does not, even when it is removed.
 
 use engine::error::CommandError;
-use engine::keys::Place;
-use engine::session::{Watched, name_bytes};
+use engine::keys::KeyLocation;
+use engine::session::{WatchedKeys, name_bytes};
 use engine::{Args, Command, CommandResult, Context, transaction};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use std::sync::atomic::Ordering;
@@ -17,7 +16,7 @@ pub const WATCH: Command = Command {
         name: "watch",
         since: "2.2.0",
         group: Group::Transactions,
-        summary: "Lets EXEC run only if these keys do not change.",
+        summary: "Makes the next EXEC conditional on these keys not changing.",
         complexity: "O(1) for each key.",
         flags: &[
             Flag::NoScript,
@@ -42,7 +41,7 @@ pub const UNWATCH: Command = Command {
         name: "unwatch",
         since: "2.2.0",
         group: Group::Transactions,
-        summary: "Ends all watching.",
+        summary: "Stops watching all keys.",
         complexity: "O(N) in the keys watched.",
         flags: &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy],
         reply: &[ReplyShape::Status("OK")],
@@ -57,9 +56,9 @@ fn watch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
     }
     let (db, now) = (cx.session.db, cx.now);
-    let watched: &mut Watched = cx.session.watched.get_or_insert_default();
+    let watched: &mut WatchedKeys = cx.session.watched.get_or_insert_default();
     while let Some(key) = args.next() {
-        let shard = cx.keys.shard_at(Place::of(key).shard()).ok_or(CommandError::Internal)?;
+        let shard = cx.keys.shard_at(KeyLocation::of(key).shard()).ok_or(CommandError::Internal)?;
         if shard.watch(db, key, &watched.flag, now) {
             watched.keys.push((db, key.into()));
             watched.len_bytes += name_bytes(key.len());
@@ -105,7 +104,7 @@ mod tests {
         exec_after("unwatch", "append k x", "*1\r\n$2\r\nax\r\n");
     }
 
-    /// Whether EXEC runs if `k` is watched after `before`, and `between` comes between.
+    /// Runs `before`, watches `k`, runs `between`, and returns whether EXEC then succeeds.
     fn runs_after(before: &[&str], between: &[&str]) -> bool {
         let mut server = Server::new();
         for line in before {
@@ -131,9 +130,9 @@ mod tests {
         }
     }
 
-    /// As stock 7.0.15 does without its active expiry.
+    /// Matches Redis 7.0.15 with active expiry disabled.
     #[test]
-    fn a_key_that_had_expired_may_go() {
+    fn removing_an_already_expired_key_is_not_a_change() {
         let expired = "set k v px 1";
         let (there, both) = (["select 1", expired], [expired, "select 1", expired]);
         for (before, between, runs) in [

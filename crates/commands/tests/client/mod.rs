@@ -1,4 +1,4 @@
-//! A client without a socket, on whatever thread calls it.
+//! A client without a socket, which runs commands on the calling thread.
 
 use engine::args::OwnedRequest;
 use engine::client::Origin;
@@ -7,7 +7,7 @@ use engine::pipeline::{Worker, prepare};
 use engine::{Node, Session};
 use std::thread;
 
-/// A session of a node, with a worker to itself.
+/// A session on a node, with its own worker.
 pub struct Client<'n> {
     pub node: &'n Node,
     pub session: Session,
@@ -17,10 +17,10 @@ pub struct Client<'n> {
 impl<'n> Client<'n> {
     pub fn new(node: &'n Node) -> Client<'n> {
         let session = Session::new(node.connect(Origin::default()));
-        Client { node, session, worker: Worker::new(node).expect("a seat") }
+        Client { node, session, worker: Worker::new(node).expect("a reader slot") }
     }
 
-    /// Runs a line; the reply does not wait for the barrier.
+    /// Runs a line and returns the reply without waiting for the reply barrier.
     pub fn run(&mut self, line: &str) -> String {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
         let prepared = prepare(&self.node.table, owned.request());

@@ -1,4 +1,4 @@
-//! CONFIG GET and SET. Expected texts and values were observed with Redis 7.0.15.
+//! Tests of CONFIG GET and CONFIG SET. The expected messages and values were observed with Redis 7.0.15.
 
 use super::*;
 use proptest::prelude::*;
@@ -14,7 +14,7 @@ fn shown(settings: &Settings, name: &str) -> String {
 }
 
 #[test]
-fn values_are_shown_as_stock_shows_them() {
+fn values_are_formatted_as_in_redis() {
     let settings = Settings::new();
     for (name, given, expected) in [
         ("maxmemory", "1k", "1000"),
@@ -31,7 +31,7 @@ fn values_are_shown_as_stock_shows_them() {
             "normal 0 0 0 slave 1073741824 536870912 10 pubsub 33554432 8388608 60",
         ),
         ("notify-keyspace-events", "KEA", "AKE"),
-        // Stock 7.0.15 forgets the n here.
+        // Redis 7.0.15 omits the `n` in this case.
         ("notify-keyspace-events", "KEAn", "AnKE"),
         ("notify-keyspace-events", "g$lshzxetdKm", "AKm"),
         ("notify-keyspace-events", "nmKElx", "lxnKEm"),
@@ -55,8 +55,8 @@ fn values_are_shown_as_stock_shows_them() {
     assert_eq!(settings.loglevel.get(), crate::LogLevel::Verbose);
 }
 
-/// Setting, value, reason.
-const REFUSALS: &[(&str, &str, &str)] = &[
+/// Invalid values: the setting, the value and the expected error.
+const INVALID_VALUES: &[(&str, &str, &str)] = &[
     ("maxclients", "abc", "argument couldn't be parsed into an integer"),
     ("timeout", "010", "argument couldn't be parsed into an integer"),
     ("timeout", "+1", "argument couldn't be parsed into an integer"),
@@ -130,16 +130,16 @@ const REFUSALS: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn refusals_have_the_texts_of_stock() {
+fn errors_have_the_messages_of_redis() {
     let settings = Settings::new();
-    for (name, given, reason) in REFUSALS {
+    for (name, given, reason) in INVALID_VALUES {
         let text = format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}");
         assert_eq!(set(&settings, &[(name, given)]), Err(text));
     }
 }
 
 #[test]
-fn several_pairs_are_set_together_or_not_at_all() {
+fn several_pairs_are_set_atomically() {
     let settings = Settings::new();
     let rows =
         settings.set(&[("maxmemory", "3mb"), ("SLAVE-priority", "2"), ("save", "")]).unwrap();
@@ -175,7 +175,7 @@ fn a_change_can_be_undone() {
 }
 
 #[test]
-fn protected_settings_open_to_whom_they_should() {
+fn protected_settings_depend_on_the_caller() {
     for (mode, local, remote) in [
         (ProtectedAction::No, false, false),
         (ProtectedAction::Local, true, false),
@@ -206,7 +206,7 @@ fn patterns_find_visible_names_and_names_find_everything() {
 
 proptest! {
     #[test]
-    fn what_is_shown_can_be_set_again(at in 0..ROWS.len(), value in "[a-z0-9% ]{0,12}|[0-9]{1,6}(kb)?") {
+    fn values_round_trip_through_get_and_set(at in 0..ROWS.len(), value in "[a-z0-9% ]{0,12}|[0-9]{1,6}(kb)?") {
         let row = &ROWS[at];
         let settings = Settings::new();
         settings.enable_protected_configs.set(ProtectedAction::Yes);

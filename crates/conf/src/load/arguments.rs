@@ -1,29 +1,29 @@
-//! The command line of a server: `[FILE|-] [--name value ...] [-]`.
+//! The server's command line: `[FILE|-] [--name value ...] [-]`.
 //!
-//! Arguments become lines of configuration that are read after the file. `--maxmemory 700mb` may be
-//! one argument or two; Dragonfly's `--maxmemory=12gb` works for every known name; `--save` and
-//! `--sentinel` need no value.
+//! Arguments are converted to configuration lines, which are read after the file. `--maxmemory 700mb` may be one
+//! argument or two. Dragonfly's `--maxmemory=12gb` form works for every known setting. `--save` and `--sentinel` need
+//! no value.
 
 use crate::split::quote;
 use crate::table;
 use std::path::PathBuf;
 
-/// What to read.
+/// The sources from which to load a configuration.
 #[derive(Clone, Debug, Default)]
 pub struct LoadRequest {
     /// The main file.
     pub path: Option<PathBuf>,
-    /// Lines that came through standard input, read after the file.
+    /// Lines from standard input, which are read after the file.
     pub stdin: Option<String>,
-    /// Options as on the command line, read last.
+    /// Command-line options, which are read last.
     pub arguments: Vec<String>,
-    /// Whether to be a stand-alone sentinel.
+    /// Whether to run as a standalone sentinel.
     pub sentinel_mode: bool,
 }
 
 impl LoadRequest {
-    /// Splits the arguments of a server program: a first argument that is no option is the file; a
-    /// `-` there or at the end asks the caller (by the second value) to read standard input into
+    /// Parses the server's command line. The first argument is the configuration file unless it is an option. If the
+    /// first or last argument is `-`, the returned flag is true, and the caller must read standard input into
     /// [`stdin`](LoadRequest::stdin).
     pub fn from_command_line(arguments: &[String]) -> (LoadRequest, bool) {
         let mut rest = arguments;
@@ -49,13 +49,13 @@ impl LoadRequest {
         (request, wants_stdin)
     }
 
-    /// Whether a stand-alone sentinel is asked for, by field or by argument.
+    /// Returns whether `sentinel_mode` or an argument selects a standalone sentinel.
     pub(super) fn wants_sentinel(&self) -> bool {
         self.sentinel_mode
             || self.arguments.iter().any(|argument| argument.eq_ignore_ascii_case("--sentinel"))
     }
 
-    /// The arguments as lines of configuration.
+    /// Converts the arguments to configuration lines.
     pub(super) fn argument_lines(&self) -> Vec<Vec<u8>> {
         let mut lines: Vec<Vec<u8>> = Vec::new();
         let mut expects_value = false;
@@ -77,11 +77,11 @@ impl LoadRequest {
             }
             let mut line = [option.as_bytes(), b" "].concat();
             expects_value = !option.trim_end().contains(' ');
-            let alone = self.arguments.get(at + 1).is_none_or(|next| next.starts_with("--"));
-            if expects_value && alone && option.trim_end().eq_ignore_ascii_case("save") {
+            let has_no_value = self.arguments.get(at + 1).is_none_or(|next| next.starts_with("--"));
+            if expects_value && has_no_value && option.trim_end().eq_ignore_ascii_case("save") {
                 line.extend(b"\"\"");
                 expects_value = false;
-            } else if alone && option.trim_end().eq_ignore_ascii_case("sentinel") {
+            } else if has_no_value && option.trim_end().eq_ignore_ascii_case("sentinel") {
                 expects_value = false;
             }
             lines.push(line);
@@ -90,7 +90,7 @@ impl LoadRequest {
     }
 }
 
-/// `name=value` where `name` is a setting.
+/// Splits `name=value` if `name` is a known setting.
 fn assignment(option: &str) -> Option<(&str, &str)> {
     let (name, value) = option.split_once('=')?;
     table::row(name.as_bytes()).map(|_| (name, value))

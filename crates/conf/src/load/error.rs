@@ -1,4 +1,4 @@
-//! What stops loading, and what is only worth a warning.
+//! Errors and warnings from loading a configuration.
 
 use super::Origin;
 use crate::plain::ValueError;
@@ -6,23 +6,23 @@ use crate::row::Part;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Why a configuration is refused.
+/// The reason why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// A line.
+    /// A line is invalid.
     #[error(
         "\n*** FATAL CONFIG FILE ERROR (Redoubt {}) ***\n{}, at line {line_number}\n>>> '{line}'\n{reason}",
         env!("CARGO_PKG_VERSION"),
-        Reading(origin)
+        OriginDisplay(origin)
     )]
     Line {
-        /// Where the line stands.
+        /// The source of the line.
         origin: Origin,
-        /// Its number there, from 1.
+        /// The line number, starting at 1.
         line_number: usize,
-        /// Its text.
+        /// The text of the line.
         line: String,
-        /// What is wrong with it.
+        /// The reason why the line is invalid.
         reason: LineError,
     },
     /// The main file cannot be read.
@@ -30,48 +30,48 @@ pub enum LoadError {
     Open {
         /// The file.
         path: PathBuf,
-        /// The answer of the system.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
-struct Reading<'a>(&'a Origin);
+struct OriginDisplay<'a>(&'a Origin);
 
-impl fmt::Display for Reading<'_> {
+impl fmt::Display for OriginDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Origin::File(path) => write!(f, "Reading the configuration file {}", path.display()),
             Origin::Stdin => f.write_str("Reading the configuration from standard input"),
-            Origin::Arguments => f.write_str("Reading the configuration in the arguments"),
+            Origin::Arguments => f.write_str("Reading the configuration from the command line"),
         }
     }
 }
 
-/// What is wrong with a line.
+/// The reason why a line is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
-    /// A quote without its partner.
+    /// A quote is not closed.
     #[error("Unbalanced quotes in configuration line")]
     Quotes,
-    /// Nobody knows the directive, or it takes other arguments.
+    /// The directive is unknown or has the wrong number of arguments.
     #[error("Bad directive or wrong number of arguments")]
     Directive,
-    /// A setting of this module.
+    /// The directive is a setting of the named module.
     #[error(
         "Cannot apply a setting of the module '{0}': Redoubt does not load modules. Remove the line if \
          the server can run without the module"
     )]
     Module(String),
-    /// The value.
+    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] ValueError),
-    /// A sentinel line in a server that is no sentinel.
+    /// A `sentinel` line is given to a server that runs no sentinel.
     #[error("sentinel directive while not in sentinel mode")]
     NotSentinel,
-    /// Another part refuses it, with these words.
+    /// Another component rejected the line with this message.
     #[error("{0}")]
     Refused(String),
-    /// A file that includes itself, or too many files.
+    /// Includes are recursive or too numerous.
     #[error("too many included files")]
     Includes,
     /// An included file cannot be read.
@@ -79,36 +79,36 @@ pub enum LineError {
     Include {
         /// The file.
         path: PathBuf,
-        /// The answer of the system.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
-/// What the user should hear about, though the server starts.
+/// A problem that is reported to the user but does not prevent startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// The part of the product that a directive steers does not exist yet.
+    /// The directive configures a feature that is not implemented.
     NotBuilt {
-        /// The directive, by its own name.
+        /// The canonical name of the directive.
         directive: &'static str,
-        /// The part.
+        /// The unimplemented feature.
         part: Part,
-        /// The line.
+        /// The line number.
         line_number: usize,
     },
-    /// Nobody knows the directive, but it is clear what was meant.
+    /// The directive is obsolete or a known misspelling.
     Retired {
-        /// The directive as it stands.
+        /// The directive as written.
         directive: &'static str,
-        /// What to write instead.
+        /// A hint on what to use instead.
         advice: &'static str,
-        /// The line.
+        /// The line number.
         line_number: usize,
     },
 }
 
 impl Warning {
-    /// The directive it is about.
+    /// Returns the directive that caused the warning.
     pub fn directive(&self) -> &'static str {
         match self {
             Warning::NotBuilt { directive, .. } | Warning::Retired { directive, .. } => directive,
@@ -121,7 +121,7 @@ impl fmt::Display for Warning {
         match self {
             Warning::NotBuilt { directive, part, line_number } => {
                 write!(f, "Configuration line {line_number}: '{directive}' has no effect: ")?;
-                write!(f, "not built yet ({part})")
+                write!(f, "not implemented ({part})")
             }
             Warning::Retired { directive, advice, line_number } => {
                 write!(f, "Configuration line {line_number}: '{directive}' is ignored: {advice}")

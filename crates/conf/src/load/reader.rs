@@ -1,4 +1,4 @@
-//! Lines into settings: the state of one load.
+//! Parses configuration lines into settings, and holds the state of one load.
 
 use super::error::{LineError, LoadError, Warning};
 use super::{ForeignLine, LoadRequest, Loaded, Origin, RawLine, include, retired};
@@ -10,20 +10,19 @@ use crate::table::{ROWS, Settings, position};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How deep files may include files.
+/// Maximum nesting depth of includes.
 pub const INCLUDE_DEPTH_MAX: usize = 16;
-/// How many files one configuration may consist of.
+/// Maximum number of included files in one configuration.
 pub const INCLUDE_FILES_MAX: usize = 4096;
 
-/// The port of a stand-alone sentinel when nothing is said.
+/// The default port of a standalone sentinel.
 const SENTINEL_PORT: i64 = 26379;
 
 struct Reader {
     loaded: Loaded,
-    save_said: bool,
+    has_save_line: bool,
     first_sentinel: Option<LoadError>,
-    /// Whether lines that are wrong are passed over: for finding out what a file says, not for
-    /// starting.
+    /// Whether invalid lines are skipped. Used to inspect a file, never at startup.
     lenient: bool,
 }
 
@@ -50,12 +49,12 @@ pub(super) fn load(request: &LoadRequest) -> Result<Loaded, LoadError> {
     reader.finish()
 }
 
-/// What the file at `path` says, wrong lines passed over. For comparing, not for starting.
+/// Returns the settings in the file at `path`, skipping invalid lines. Used for comparisons, never at startup.
 pub(crate) fn replay(path: &Path) -> Settings {
     reread(path).settings
 }
 
-/// The `sentinel ...` lines of the file at `path` and of what it includes, in order.
+/// Returns the `sentinel ...` lines of the file at `path` and its includes, in order.
 pub(crate) fn sentinel_lines(path: &Path) -> Vec<ForeignLine> {
     reread(path).sentinel
 }
@@ -63,13 +62,13 @@ pub(crate) fn sentinel_lines(path: &Path) -> Vec<ForeignLine> {
 fn reread(path: &Path) -> Loaded {
     let mut reader = Reader::new(true);
     if let Ok(bytes) = include::read(path) {
-        // A lenient reader has no errors to give.
+        // A lenient reader never fails.
         let _ = reader.lines(&Origin::File(path.to_path_buf()), &bytes, 0);
     }
     reader.loaded
 }
 
-/// What a line of a file is about, for CONFIG REWRITE.
+/// Returns the arguments of a line, splitting a single quoted argument as CONFIG SET does.
 pub(crate) fn words_of_line(row: &Row, arguments: &[Vec<u8>]) -> Vec<Vec<u8>> {
     match arguments {
         [word] if !word.is_empty() => words_of(row, word),
@@ -77,7 +76,7 @@ pub(crate) fn words_of_line(row: &Row, arguments: &[Vec<u8>]) -> Vec<Vec<u8>> {
     }
 }
 
-/// The error for an unknown directive. Module settings have the form `module.name`.
+/// Returns the error for an unknown directive. Module settings have the form `module.name`.
 fn unknown(directive: &str) -> LineError {
     match directive.split_once('.') {
         Some((module, _)) if !module.is_empty() => LineError::Module(module.to_owned()),
@@ -98,9 +97,9 @@ impl Reader {
             modules: Vec::new(),
             directives: Vec::new(),
             includes: Vec::new(),
-            said: Vec::new(),
+            explicit: Vec::new(),
         };
-        Reader { loaded, save_said: false, first_sentinel: None, lenient }
+        Reader { loaded, has_save_line: false, first_sentinel: None, lenient }
     }
 
     fn finish(self) -> Result<Loaded, LoadError> {
@@ -165,7 +164,7 @@ impl Reader {
         if name.eq_ignore_ascii_case(b"user")
             && let Some(user) = arguments.first()
         {
-            // What stands behind the name may be a password.
+            // Omit the rules after the name, because they may contain a password.
             let user = String::from_utf8_lossy(user);
             let text = format!("user {} ...", user.split(' ').next().unwrap_or_default());
             let (origin, arguments) = (origin.clone(), arguments.to_vec());
@@ -217,17 +216,17 @@ impl Reader {
         let row = ROWS.get(at).ok_or(LineError::Directive)?;
         let cells = self.loaded.settings.cells();
         let cell = cells.get(at).ok_or(LineError::Directive)?;
-        // The first `save` of a configuration replaces the default rules, later ones add to it.
+        // The first `save` line replaces the default save points, and later lines add to them.
         let before = match row.kind {
-            Kind::SaveRules if !self.save_said => Plain::SaveRules(Arc::default()),
+            Kind::SaveRules if !self.has_save_line => Plain::SaveRules(Arc::default()),
             _ => cell.plain(),
         };
         let value = parse::value(row, &words_of_line(row, arguments), &before)?;
         let is_off = value.is_off(&row.kind) && row.default_value().is_off(&row.kind);
         cell.store(value);
-        self.save_said |= matches!(row.kind, Kind::SaveRules);
-        if !self.loaded.said.contains(&row.name) {
-            self.loaded.said.push(row.name);
+        self.has_save_line |= matches!(row.kind, Kind::SaveRules);
+        if !self.loaded.explicit.contains(&row.name) {
+            self.loaded.explicit.push(row.name);
         }
         if let Status::NotBuilt(part) = row.status
             && !is_off
@@ -237,7 +236,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Warns once for each directive.
+    /// Warns about an unimplemented feature, once per directive.
     fn not_built(&mut self, directive: &'static str, part: Part, line_number: usize) {
         if !self.loaded.warnings.iter().any(|warning| warning.directive() == directive) {
             self.loaded.warnings.push(Warning::NotBuilt { directive, part, line_number });
@@ -251,10 +250,10 @@ impl Reader {
         error: impl Fn(LineError) -> LoadError,
     ) -> Result<(), LoadError> {
         for path in include::files(pattern) {
-            let enough =
+            let is_over_limit =
                 depth >= INCLUDE_DEPTH_MAX || self.loaded.includes.len() >= INCLUDE_FILES_MAX;
             let bytes = match include::read(&path) {
-                _ if enough => Err(LineError::Includes),
+                _ if is_over_limit => Err(LineError::Includes),
                 Ok(bytes) => Ok(bytes),
                 Err(source) => Err(LineError::Include { path: path.clone(), source }),
             };

@@ -1,8 +1,8 @@
-//! Directives that older servers or modules knew, and misspellings that go around: ignored with a warning that
-//! names the right one. They are not applied, for nobody can know that the value was meant for another name. A
-//! misspelling of what protects is none of these: nothing may start open that was to be closed.
+//! Directives of older servers and of modules, and common misspellings. They are ignored with a warning that names the
+//! correct directive. They are not applied, because the value might not suit the correct directive. Misspellings of
+//! security settings are deliberately not listed, so that a server never starts unprotected by mistake.
 
-/// The advice for a directive that is known to be wrong, with its name.
+/// Returns the name and the hint for a directive that is known to be obsolete or misspelled.
 pub fn advice(directive: &str) -> Option<(&'static str, &'static str)> {
     let is_that =
         |name: &str| name == directive || name.ends_with(['-', '.']) && directive.starts_with(name);
@@ -17,23 +17,23 @@ const RETIRED: &[(&str, &str)] = &[
     ("max-clients", "did you mean 'maxclients'?"),
     ("append-only", "did you mean 'appendonly'?"),
     ("append-fsync", "did you mean 'appendfsync'?"),
-    ("repl-diskless-sync-period", "there is none; the wait is 'repl-diskless-sync-delay'"),
-    ("active-defrag-enabled", "the switch is 'activedefrag'"),
-    ("active-defrag", "the switch is 'activedefrag'"),
-    ("hash-max-zipmap-entries", "it is 'hash-max-listpack-entries' now"),
-    ("hash-max-zipmap-value", "it is 'hash-max-listpack-value' now"),
-    ("list-max-ziplist-entries", "it is 'list-max-listpack-size' now"),
-    ("list-max-ziplist-value", "it is 'list-max-listpack-size' now"),
+    ("repl-diskless-sync-period", "no such setting; did you mean 'repl-diskless-sync-delay'?"),
+    ("active-defrag-enabled", "did you mean 'activedefrag'?"),
+    ("active-defrag", "did you mean 'activedefrag'?"),
+    ("hash-max-zipmap-entries", "use 'hash-max-listpack-entries' instead"),
+    ("hash-max-zipmap-value", "use 'hash-max-listpack-value' instead"),
+    ("list-max-ziplist-entries", "use 'list-max-listpack-size' instead"),
+    ("list-max-ziplist-value", "use 'list-max-listpack-size' instead"),
     ("lua-replicate-commands", "scripts always replicate their effects"),
     ("slave-serve-stale", "did you mean 'replica-serve-stale-data'?"),
-    ("glueoutputbuf", "replies are always put together"),
-    ("vm-enabled", "virtual memory is gone; see 'maxmemory'"),
-    ("vm-swap-file", "virtual memory is gone; see 'maxmemory'"),
-    ("vm-max-memory", "virtual memory is gone; see 'maxmemory'"),
-    ("vm-page-size", "virtual memory is gone; see 'maxmemory'"),
-    ("vm-pages", "virtual memory is gone; see 'maxmemory'"),
-    ("vm-max-threads", "virtual memory is gone; see 'maxmemory'"),
-    // All that begin so.
+    ("glueoutputbuf", "replies are always coalesced"),
+    ("vm-enabled", "virtual memory is no longer supported; see 'maxmemory'"),
+    ("vm-swap-file", "virtual memory is no longer supported; see 'maxmemory'"),
+    ("vm-max-memory", "virtual memory is no longer supported; see 'maxmemory'"),
+    ("vm-page-size", "virtual memory is no longer supported; see 'maxmemory'"),
+    ("vm-pages", "virtual memory is no longer supported; see 'maxmemory'"),
+    ("vm-max-threads", "virtual memory is no longer supported; see 'maxmemory'"),
+    // These entries match any directive with the given prefix.
     ("search-", "it belongs to a module; see 'loadmodule'"),
     ("ts-", "it belongs to a module; see 'loadmodule'"),
     ("bf-", "it belongs to a module; see 'loadmodule'"),
@@ -50,7 +50,7 @@ mod tests {
     use crate::table;
 
     #[test]
-    fn no_retired_name_is_a_setting_and_every_advice_names_one() {
+    fn retired_names_are_not_settings_and_hints_name_settings() {
         for (name, advice) in RETIRED {
             assert!(table::row(name.as_bytes()).is_none(), "{name}");
             if let Some((_, rest)) = advice.split_once('\'') {

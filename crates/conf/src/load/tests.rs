@@ -1,4 +1,4 @@
-//! Loading: errors, includes, order. Error texts were observed with Redis 7.0.15.
+//! Tests of loading: errors, includes and precedence. The error messages were observed with Redis 7.0.15.
 
 use super::*;
 use crate::{Plain, table};
@@ -43,7 +43,7 @@ fn an_error_names_file_line_and_reason() {
 }
 
 #[test]
-fn reasons_have_the_texts_of_stock() {
+fn errors_have_the_messages_of_redis() {
     for (lines, expected) in [
         ("port", "wrong number of arguments"),
         ("port 1 2", "wrong number of arguments"),
@@ -53,7 +53,7 @@ fn reasons_have_the_texts_of_stock() {
         ("user", "Bad directive or wrong number of arguments"),
         (
             "unixsocketgroup redis",
-            "not built yet (this option of sockets): the setting protects data or access, so it cannot be \
+            "not implemented (this socket option): the setting protects data or access, so it cannot be \
              ignored; remove it to continue without that protection",
         ),
         ("require-pass secret", "Bad directive or wrong number of arguments"),
@@ -95,7 +95,7 @@ fn the_arguments_come_last_and_are_named_in_errors() {
     assert_eq!(loaded.settings.port.get(), 2);
     assert_eq!(loaded.settings.maxmemory.get(), 700 << 20);
     let error = Settings::load(&request(&["--hz", "10", "--port", "x"])).unwrap_err().to_string();
-    assert!(error.contains("in the arguments, at line 2\n>>> 'port \"x\"'\n"), "{error}");
+    assert!(error.contains("from the command line, at line 2\n>>> 'port \"x\"'\n"), "{error}");
     assert!(Settings::load(&request(&["--port"])).is_err());
     assert!(Settings::load(&request(&["--nothing", "1"])).is_err());
 }
@@ -177,7 +177,7 @@ fn files_are_included_by_arguments() {
 }
 
 #[test]
-fn lines_for_other_parts_are_handed_over() {
+fn lines_for_other_components_are_returned() {
     let loaded =
         load("rename-command FLUSHALL \"\"\nRENAME-COMMAND config cfg\nloadmodule /m.so a b")
             .unwrap();
@@ -188,7 +188,7 @@ fn lines_for_other_parts_are_handed_over() {
 }
 
 #[test]
-fn users_are_handed_over_and_shown_without_their_passwords() {
+fn users_are_returned_and_shown_without_passwords() {
     let loaded = load("port 1\nuser alice on >secret ~* +@all\nUSER bob").unwrap();
     let [alice, bob] = &loaded.users[..] else { panic!("{:?}", loaded.users) };
     let words = ["alice", "on", ">secret", "~*", "+@all"].map(|word| word.as_bytes().to_vec());
@@ -198,7 +198,7 @@ fn users_are_handed_over_and_shown_without_their_passwords() {
 }
 
 #[test]
-fn a_file_means_the_same_however_it_was_saved() {
+fn file_encoding_does_not_affect_settings() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("r.conf");
     let text = "# cache\ndir /\nmaxmemory 100mb\nrequirepass secret\nsave \"\"\n";
@@ -213,7 +213,7 @@ fn a_file_means_the_same_however_it_was_saved() {
         let settings = load_file(&path).unwrap_or_else(|error| panic!("{what}: {error}")).settings;
         assert_eq!(&*settings.requirepass.get(), b"secret", "{what}");
         assert_eq!((settings.maxmemory.get(), settings.save.get().len()), (100 << 20, 0), "{what}");
-        // A rewrite says the same in plain text.
+        // A rewrite stores the same settings as plain UTF-8.
         settings.maxmemory.set(200 << 20);
         settings.rewrite(&path, &crate::RewriteContext::default()).unwrap();
         let expected = text.replace("100mb", "200mb");
@@ -225,9 +225,9 @@ fn a_file_means_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn processors_and_formats_are_looked_at() {
+fn cpu_lists_and_formats_are_validated() {
     for name in ["server-cpulist", "bio_cpulist", "aof-rewrite-cpulist", "bgsave_cpulist"] {
-        for (list, is_taken) in [
+        for (list, is_accepted) in [
             ("0,2-4", true),
             ("0-7:2", true),
             ("\"\"", true),
@@ -237,12 +237,12 @@ fn processors_and_formats_are_looked_at() {
         ] {
             let loaded = load(&format!("{name} {list}"));
             let warnings = loaded.ok().map(|loaded| loaded.warnings.len());
-            assert_eq!(warnings, is_taken.then_some(0), "{name} {list}");
+            assert_eq!(warnings, is_accepted.then_some(0), "{name} {list}");
         }
         let text = reason(&format!("{name} x"));
-        assert!(text.contains("argument must be a list of processors"), "{text}");
+        assert!(text.contains("argument must be a CPU list"), "{text}");
     }
-    for (value, is_taken) in [
+    for (value, is_accepted) in [
         ("false", true),
         ("no", true),
         ("0", true),
@@ -252,7 +252,7 @@ fn processors_and_formats_are_looked_at() {
     ] {
         let loaded = load(&format!("df_snapshot_format {value}"));
         let warnings = loaded.ok().map(|loaded| loaded.warnings.len());
-        assert_eq!(warnings, is_taken.then_some(0), "{value}");
+        assert_eq!(warnings, is_accepted.then_some(0), "{value}");
     }
     let text = reason("df_snapshot_format true");
     assert!(text.contains("snapshots are RDB files"), "{text}");
@@ -260,7 +260,7 @@ fn processors_and_formats_are_looked_at() {
 
 #[test]
 fn files_of_newer_versions_load() {
-    // What changes something that is not built warns, the others do not.
+    // Only directives that enable an unimplemented feature cause a warning.
     for (version, silent, warned) in [
         (
             "Valkey 9",
@@ -337,7 +337,7 @@ fn newer_values_that_cannot_be_honored_are_refused_with_a_reason() {
 }
 
 #[test]
-fn what_is_not_built_warns_once_and_not_when_switched_off() {
+fn unimplemented_settings_warn_once_unless_disabled() {
     let warnings = |lines: &str| -> Vec<&'static str> {
         load(lines).unwrap().warnings.iter().map(Warning::directive).collect()
     };
@@ -348,7 +348,7 @@ fn what_is_not_built_warns_once_and_not_when_switched_off() {
     assert_eq!(warnings("lua-replicate-commands yes"), ["lua-replicate-commands"]);
 }
 
-/// What the test suite of Valkey writes for each server it starts.
+/// The directives that Valkey's test suite writes for each server that it starts.
 #[test]
 fn the_directives_of_the_peer_suite_load() {
     let lines = "always-show-logo yes\nnotify-keyspace-events KEA\ndaemonize no\npidfile /x.pid\n\

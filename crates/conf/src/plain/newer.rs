@@ -37,8 +37,8 @@ pub(crate) fn slot_statistics(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueEr
     Ok(if is_selection { vec![b"yes".to_vec()] } else { words.to_vec() })
 }
 
-/// Removes the event class of arrays (`a`), which no command changes, and refuses the other classes of
-/// Redis 8, for which subscribers would wait in vain.
+/// Removes the array event class (`a`), because no command changes arrays. Rejects the other classes of Redis 8,
+/// because subscribers would never receive their events.
 pub(crate) fn event_classes(classes: &[u8]) -> Result<Vec<u8>, ValueError> {
     if classes.iter().any(|class| b"ocSTIV".contains(class)) {
         return Err(ValueError::Rule(
@@ -48,6 +48,6 @@ pub(crate) fn event_classes(classes: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(classes.iter().copied().filter(|class| *class != b'a').collect())
 }
 
-fn has(words: &[Vec<u8>], wanted: &str) -> bool {
-    words.iter().any(|word| word.eq_ignore_ascii_case(wanted.as_bytes()))
+fn has(words: &[Vec<u8>], keyword: &str) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(keyword.as_bytes()))
 }

@@ -1,4 +1,4 @@
-//! From words to values. Foreign input: nothing here panics.
+//! Parses arguments into setting values. The input is untrusted and must never cause a panic.
 
 use super::{Plain, ValueError};
 use crate::cell::ClassLimit;
@@ -9,15 +9,14 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// How many addresses `bind` takes.
+/// Maximum number of addresses in `bind`.
 pub const BIND_ADDRESSES_MAX: usize = 16;
 
-/// Reads `words` as a value of `row`. `before` is what the words add to: the limits of classes they
-/// do not name, and the save rules of earlier lines (empty on CONFIG SET and on the first line of a
-/// file).
+/// Parses `words` as a value of `row`. `before` is the value to extend: it supplies the limits of classes that are not
+/// named, and the save points of earlier lines (empty for CONFIG SET and for the first `save` line).
 ///
 /// # Errors
-/// The [`ValueError`] whose text stock gives.
+/// Returns a [`ValueError`] with the same message as Redis.
 pub fn value(row: &Row, words: &[Vec<u8>], before: &Plain) -> Result<Plain, ValueError> {
     let translated = row.translation.map(|translate| translate(words)).transpose()?;
     let value = value_of_kind(&row.kind, translated.as_deref().unwrap_or(words), before)?;
@@ -50,7 +49,7 @@ fn one(words: &[Vec<u8>]) -> Result<&[u8], ValueError> {
     }
 }
 
-/// A single empty word stands for no words at all: `bind ""`, `save ""`.
+/// Treats a single empty argument as an empty list, as in `bind ""` and `save ""`.
 fn without_lone_blank(words: &[Vec<u8>]) -> &[Vec<u8>] {
     match words {
         [word] if word.is_empty() => &[],
@@ -70,7 +69,7 @@ fn flag(word: &[u8]) -> Result<bool, ValueError> {
 
 fn number(word: &[u8], unit: Unit, min: i64, max: i64) -> Result<i64, ValueError> {
     let value = match unit {
-        // What may be below zero says something by that.
+        // Negative values are accepted only by settings that give them a special meaning.
         Unit::Bytes => {
             bytes(word).or_else(|| integer(word).filter(|_| min < 0)).ok_or(ValueError::Memory)?
         }
@@ -94,7 +93,7 @@ fn number(word: &[u8], unit: Unit, min: i64, max: i64) -> Result<i64, ValueError
     Ok(value)
 }
 
-/// A decimal integer in its shortest notation: no blanks, no `+`, no leading zeros.
+/// Parses a canonical decimal integer, without whitespace, `+` or leading zeros.
 pub fn integer(word: &[u8]) -> Option<i64> {
     let digits = word.strip_prefix(b"-").unwrap_or(word);
     let shortest = match digits {
@@ -108,7 +107,7 @@ pub fn integer(word: &[u8]) -> Option<i64> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// An amount of memory: digits and a unit, `k` for a thousand, `kb` for 1024.
+/// Parses a memory size: digits with an optional unit, such as `k` (1000) or `kb` (1024).
 pub fn bytes(word: &[u8]) -> Option<i64> {
     let end = word.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(word.len());
     let (digits, unit) = word.split_at_checked(end)?;
@@ -140,10 +139,10 @@ fn choice(word: &[u8], known: &'static [&'static str]) -> Result<u8, ValueError>
 fn shutdown(words: &[Vec<u8>]) -> Result<ShutdownOn, ValueError> {
     let mut options = ShutdownOn::default();
     if words.is_empty() {
-        return Err(ValueError::Choice(ShutdownOn::WORDS));
+        return Err(ValueError::Choice(ShutdownOn::KEYWORDS));
     }
     for word in words {
-        match choice(word, ShutdownOn::WORDS)? {
+        match choice(word, ShutdownOn::KEYWORDS)? {
             1 => options.save = true,
             2 => options.nosave = true,
             3 => options.now = true,
@@ -220,12 +219,12 @@ fn address(words: &[Vec<u8>]) -> Result<Option<Arc<HostPort>>, ValueError> {
     }
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "one of the checks that rows name")]
+#[allow(clippy::unnecessary_wraps, reason = "all validators in the table share this signature")]
 pub(crate) fn any_text(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(word.to_vec())
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "one of the checks that rows name")]
+#[allow(clippy::unnecessary_wraps, reason = "all validators in the table share this signature")]
 pub(crate) fn any_words(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
     Ok(words.to_vec())
 }
@@ -242,24 +241,24 @@ pub(crate) fn db_file_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
 }
 
 pub(crate) fn processors(word: &[u8]) -> Result<Vec<u8>, ValueError> {
-    if word.is_empty() || base::Processors::parse(word).is_some() {
+    if word.is_empty() || base::CpuList::parse(word).is_some() {
         return Ok(word.to_vec());
     }
-    Err(ValueError::Rule("argument must be a list of processors, as 0,2-4 or 0-7:2, or empty"))
+    Err(ValueError::Rule("argument must be a CPU list, such as 0,2-4 or 0-7:2, or empty"))
 }
 
 pub(crate) fn dragonfly_format(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     if matches!(word, b"" | b"false" | b"no" | b"0") {
         return Ok(word.to_vec());
     }
-    Err(ValueError::Rule("snapshots are RDB files, so that df_snapshot_format can only be false"))
+    Err(ValueError::Rule("snapshots are RDB files, so df_snapshot_format must be false"))
 }
 
 pub(crate) fn schedule(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     if word.is_empty() || crate::Schedule::parse(word).is_some() {
         return Ok(word.to_vec());
     }
-    Err(ValueError::Rule("argument must be a cron expression of five fields, or empty"))
+    Err(ValueError::Rule("argument must be a cron expression with 5 fields, or empty"))
 }
 
 pub(crate) fn append_file_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
@@ -316,7 +315,7 @@ pub(crate) fn host_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(word.to_vec())
 }
 
-/// An IP address or a host name that fits the address field of a cluster bus message.
+/// Validates an IP address or host name, which must fit the address field of a cluster bus message.
 pub(crate) fn announced_address(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     const LEN_MAX: usize = 45;
     if word.len() > LEN_MAX {
@@ -336,7 +335,7 @@ pub(crate) fn announced_address(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     if parts.all(is_name) { Ok(word.to_vec()) } else { Err(ValueError::Rule(rule)) }
 }
 
-/// A name without the characters that separate the fields of nodes.conf.
+/// Validates a node name, which must not contain the field separators of nodes.conf.
 pub(crate) fn node_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     let separates = |byte: &u8| byte.is_ascii_control() || b" ,".contains(byte);
     if word.iter().any(separates) {
@@ -353,21 +352,21 @@ pub(crate) fn ipv6(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     ip::<Ipv6Addr>(word, "Invalid IPv6 address")
 }
 
-/// An address of that kind, or nothing.
+/// Validates an IP address of type `T`. An empty value is allowed.
 fn ip<T: FromStr>(word: &[u8], rule: &'static str) -> Result<Vec<u8>, ValueError> {
     let is_one = std::str::from_utf8(word).is_ok_and(|word| word.parse::<T>().is_ok());
     if word.is_empty() || is_one { Ok(word.to_vec()) } else { Err(ValueError::Rule(rule)) }
 }
 
-/// Classes of `notify-keyspace-events` that `A` stands for, in the order they are shown.
+/// The `notify-keyspace-events` classes that `A` includes, in display order.
 const EVENTS_OF_ALL: &[u8] = b"g$lshzxetd";
-/// The other classes, in the order they are shown.
-const EVENTS_BESIDE: &[u8] = b"nKEm";
+/// The other classes, in display order.
+const OTHER_EVENTS: &[u8] = b"nKEm";
 
 pub(crate) fn keyspace_events(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     let word = &*super::newer::event_classes(word)?;
     let known =
-        |byte: &u8| *byte == b'A' || EVENTS_OF_ALL.contains(byte) || EVENTS_BESIDE.contains(byte);
+        |byte: &u8| *byte == b'A' || EVENTS_OF_ALL.contains(byte) || OTHER_EVENTS.contains(byte);
     if !word.iter().all(known) {
         return Err(ValueError::Rule("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."));
     }
@@ -378,7 +377,7 @@ pub(crate) fn keyspace_events(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     } else {
         shown.extend(EVENTS_OF_ALL.iter().copied().filter(given));
     }
-    shown.extend(EVENTS_BESIDE.iter().copied().filter(given));
+    shown.extend(OTHER_EVENTS.iter().copied().filter(given));
     Ok(shown)
 }
 
@@ -399,7 +398,7 @@ pub(crate) fn percentiles(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError>
     words.iter().map(|word| percentile(word)).collect()
 }
 
-/// A percentage in its shortest notation.
+/// Validates a percentile and returns its shortest notation.
 fn percentile(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     let value: Option<f64> = std::str::from_utf8(word).ok().and_then(|text| text.parse().ok());
     match value {

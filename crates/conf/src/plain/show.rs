@@ -1,4 +1,4 @@
-//! From values to text: what CONFIG GET answers and what CONFIG REWRITE writes.
+//! Formats setting values for CONFIG GET and CONFIG REWRITE.
 
 use super::Plain;
 use crate::choice::ShutdownOn;
@@ -10,7 +10,7 @@ const CLASSES_SHOWN: [&str; 3] = ["normal", "slave", "pubsub"];
 /// The names of the client classes in files.
 const CLASSES_WRITTEN: [&str; 3] = ["normal", "replica", "pubsub"];
 
-/// The value as CONFIG GET shows it.
+/// Formats a value for CONFIG GET.
 pub fn shown(row: &Row, value: &Plain) -> Vec<u8> {
     match value {
         Plain::Flag(on) => if *on { "yes" } else { "no" }.into(),
@@ -34,15 +34,15 @@ pub fn shown(row: &Row, value: &Plain) -> Vec<u8> {
     }
 }
 
-/// The lines that set the value in a file, without line ends. None for a value that is said by
-/// silence, unless `must_say`, because something before would say otherwise.
-pub fn lines(row: &Row, value: &Plain, must_say: bool) -> Vec<Vec<u8>> {
+/// Returns the configuration lines for a value, without line endings. A value that is expressed by omitting the
+/// directive has no lines, unless `force` is set because an earlier line would otherwise apply.
+pub fn lines(row: &Row, value: &Plain, force: bool) -> Vec<Vec<u8>> {
     let name = row.name;
     let line = |text: String| vec![format!("{name} {text}").into_bytes()];
     let bytes = |text: Vec<u8>| vec![[name.as_bytes(), b" ", &text].concat()];
     match value {
         Plain::Number(number) => line(number_text(row, *number, true)),
-        Plain::Text(text) if text.is_empty() && silence_is_empty(row) && !must_say => Vec::new(),
+        Plain::Text(text) if text.is_empty() && defaults_to_empty(row) && !force => Vec::new(),
         Plain::Text(text) => bytes(quote(text)),
         Plain::List(words) if words.is_empty() => line("\"\"".to_owned()),
         Plain::List(words) => {
@@ -62,7 +62,7 @@ pub fn lines(row: &Row, value: &Plain, must_say: bool) -> Vec<Vec<u8>> {
                 .map(|(seconds, changes)| format!("{name} {seconds} {changes}").into_bytes())
                 .collect()
         }
-        Plain::Address(None) if must_say => line("no one".to_owned()),
+        Plain::Address(None) if force => line("no one".to_owned()),
         Plain::Address(None) => Vec::new(),
         Plain::Address(Some(at)) => {
             let host = bare(at.host.as_bytes());
@@ -72,11 +72,11 @@ pub fn lines(row: &Row, value: &Plain, must_say: bool) -> Vec<Vec<u8>> {
     }
 }
 
-fn silence_is_empty(row: &Row) -> bool {
+fn defaults_to_empty(row: &Row) -> bool {
     matches!(row.kind, Kind::Text { default: "", .. })
 }
 
-/// A word as it stands in a file: quoted only if it would not survive otherwise.
+/// Formats an argument for a configuration file, quoting it only if necessary.
 pub fn bare(word: &[u8]) -> Vec<u8> {
     let plain = |byte: &u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'#' | b'\\');
     if !word.is_empty() && word.iter().all(plain) { word.to_vec() } else { quote(word) }
@@ -91,7 +91,7 @@ fn choice_text(row: &Row, at: u8) -> &'static str {
 
 fn shutdown_text(options: ShutdownOn) -> String {
     let flags = [options.save, options.nosave, options.now, options.force];
-    let words = flags.iter().zip(&ShutdownOn::WORDS[1..]).filter(|(on, _)| **on);
+    let words = flags.iter().zip(&ShutdownOn::KEYWORDS[1..]).filter(|(on, _)| **on);
     let words: Vec<&str> = words.map(|(_, word)| *word).collect();
     if words.is_empty() { "default".to_owned() } else { words.join(" ") }
 }
@@ -106,7 +106,7 @@ fn number_text(row: &Row, number: i64, in_file: bool) -> String {
     }
 }
 
-/// An amount of memory in the largest unit that divides it.
+/// Formats a memory size in the largest unit that divides it.
 fn memory(bytes: u64) -> String {
     for (shift, unit) in [(30, "gb"), (20, "mb"), (10, "kb")] {
         if bytes != 0 && bytes.trailing_zeros() >= shift {

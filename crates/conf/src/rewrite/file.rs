@@ -1,13 +1,13 @@
-//! Replacing a file whole and durably.
+//! Replaces a file atomically and durably.
 //!
-//! The new bytes go to a temporary file in the same folder, are forced to disk, get the old file's
-//! permissions and its name; then the folder is forced to disk. A crash leaves the old file or the
-//! new one. A symbolic link is followed: the file behind it is replaced.
+//! The new contents are written to a temporary file in the same directory, which gets the old file's permissions, is
+//! synced, and is renamed over the old file. The directory is then synced. A crash leaves either the old file or the
+//! new one. If the path is a symbolic link, its target is replaced.
 //!
-//! A file that can be written but not replaced is written over ([`overwrite`]): because it is mounted alone
-//! into a container, because its folder is read-only, or because it belongs to somebody else, whose file it
-//! stays. Whoever is killed meanwhile leaves the old text or the new one there, too; only a power cut can
-//! leave parts of both.
+//! A file that is writable but cannot be replaced is overwritten in place ([`overwrite`]). This applies if the file is
+//! bind-mounted into a container, if its directory is read-only, or if it has another owner, which must be preserved. A
+//! process crash during the overwrite also leaves either the old or the new contents; only a power failure can leave a
+//! mix of both.
 
 use crate::load::read_file;
 use std::fs::{self, File, OpenOptions};
@@ -16,15 +16,15 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The permissions of a file that did not exist: configuration holds passwords.
+/// The permissions of a new file. They are restrictive because a configuration can contain passwords.
 const MODE_NEW: u32 = 0o600;
 
 static TEMPORARIES: AtomicU64 = AtomicU64::new(0);
 
-/// The bytes of the file at `path`, none if there is no such file.
+/// Reads the file at `path`. Returns no bytes if it does not exist.
 ///
 /// # Errors
-/// What the system says, except that the file is absent.
+/// Returns any other I/O error.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     match read_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -32,44 +32,43 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Makes `bytes` the content of the file at `path`. It is on disk when this returns.
+/// Replaces the contents of the file at `path` with `bytes`. The file is durable when this returns.
 ///
 /// # Errors
-/// What the system says; the path then holds the old file, or the new one if only forcing the
-/// folder to disk failed.
+/// Returns any I/O error. The path then holds the old file, or the new one if only the directory sync failed.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
-    let folder = path.parent().unwrap_or(Path::new("/"));
+    let directory = path.parent().unwrap_or(Path::new("/"));
     let temporary = temporary(&path);
     let replaced = write(&temporary, &path, bytes).and_then(|()| {
-        if is_given_away(&temporary, &path)? && overwrite(&path, bytes).is_ok() {
+        if changes_owner(&temporary, &path)? && overwrite(&path, bytes).is_ok() {
             return fs::remove_file(&temporary);
         }
         fs::rename(&temporary, &path)
     });
     if let Err(error) = replaced {
-        // The temporary file is of no use any more; the error that matters is the first one.
+        // Best-effort cleanup; the first error is the one to report.
         let _ = fs::remove_file(&temporary);
-        return if is_fixed(&error) && path.is_file() {
+        return if is_irreplaceable(&error) && path.is_file() {
             overwrite(&path, bytes)
         } else {
             Err(error)
         };
     }
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
-/// Forces the file at `path` to disk as it is.
+/// Syncs the file at `path` to disk.
 ///
 /// # Errors
-/// What the system says.
+/// Returns any I/O error.
 pub fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// True if the file at `path` would have another owner or group once `temporary` has taken its place. To keep
-/// them by `chown` is not for everybody, and filters of system calls end who tries.
-fn is_given_away(temporary: &Path, path: &Path) -> io::Result<bool> {
+/// Returns whether replacing the file at `path` with `temporary` would change its owner or group. Preserving them with
+/// `chown` requires privileges, and a system call filter may kill a process that calls it.
+fn changes_owner(temporary: &Path, path: &Path) -> io::Result<bool> {
     let of = |file: fs::Metadata| (file.uid(), file.gid());
     match fs::metadata(path) {
         Ok(old) => Ok(of(old) != of(fs::metadata(temporary)?)),
@@ -77,29 +76,28 @@ fn is_given_away(temporary: &Path, path: &Path) -> io::Result<bool> {
     }
 }
 
-/// True if the folder keeps the file's name from being given to another one.
-fn is_fixed(error: &io::Error) -> bool {
+/// Returns whether `error` means that the file's directory entry cannot be replaced.
+fn is_irreplaceable(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
     )
 }
 
-/// Writes `bytes` over the file at `path`, in one piece that covers all of the old text: what is too long
-/// of that becomes blank lines, which are cut off afterwards. If the disk does not take it, the old text
-/// is put back.
+/// Overwrites the file at `path` with a single write that covers all of the old contents. Any excess is filled with
+/// blank lines and then truncated. If the write fails, the old contents are restored.
 pub(super) fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let old = fs::read(path)?;
     let file = OpenOptions::new().write(true).open(path)?;
     let put = |text: &[u8], covered: usize| {
-        let mut whole = text.to_vec();
-        whole.resize(whole.len().max(covered), b'\n');
-        file.write_all_at(&whole, 0)?;
+        let mut padded = text.to_vec();
+        padded.resize(padded.len().max(covered), b'\n');
+        file.write_all_at(&padded, 0)?;
         file.set_len(text.len() as u64)?;
         file.sync_all()
     };
     put(bytes, old.len()).inspect_err(|_| {
-        // The first error is the one that matters.
+        // Best effort; the first error is the one to report.
         let _ = put(&old, old.len());
     })
 }

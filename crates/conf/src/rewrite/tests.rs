@@ -1,6 +1,6 @@
-//! CONFIG REWRITE.
+//! Tests of CONFIG REWRITE.
 //!
-//! The sentinel's file has its own: [`sentinel`].
+//! The tests of the sentinel's file are in [`sentinel`].
 
 use super::*;
 use crate::choice::ProtectedAction;
@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 mod sentinel;
 
-/// Settings as loaded from `old`, with `pairs` set: the file after a rewrite.
+/// Loads `old`, sets `pairs`, and returns the rewritten file.
 fn after(old: &str, pairs: &[(&str, &str)], context: &RewriteContext) -> String {
     after_all(old, |settings| drop(settings.set(pairs).unwrap()), context)
 }
 
-/// The same after a change of role, which no CONFIG SET makes.
-fn after_following(old: &str, primary: Option<(&str, u16)>) -> String {
+/// Loads `old`, changes the primary (which CONFIG SET cannot do), and returns the rewritten file.
+fn after_replicaof(old: &str, primary: Option<(&str, u16)>) -> String {
     let primary = primary.map(|(host, port)| Arc::new(HostPort::new(host, port)));
     after_all(old, |settings| settings.replicaof.set(primary), &RewriteContext::default())
 }
@@ -48,8 +48,8 @@ fn check(old: &str, pairs: &[(&str, &str)], expected: &str) {
 }
 
 #[test]
-fn a_file_that_is_right_stays_as_it_is() {
-    let old = "# head\n\nport 7000   # ours\nrepl-backlog-size 1048576 # Size\nSAVE 3600 1\n\
+fn up_to_date_file_is_unchanged() {
+    let old = "# head\n\nport 7000   # custom\nrepl-backlog-size 1048576 # Size\nSAVE 3600 1\n\
                save 300 100\nsave 60 10000\nslave-priority 5\nuser a off #0123\nlogevel x";
     check(&format!("{old}\n"), &[], &format!("{old}\n"));
 }
@@ -65,11 +65,11 @@ fn changed_lines_change_in_place_and_keep_their_comments() {
 }
 
 #[test]
-fn lines_of_users_say_the_users_of_now() {
+fn user_lines_match_the_current_users() {
     let (open, closed) = ("default on nopass ~* &* +@all", "default on #12ab ~* &* +@all");
     let alice = "alice on (~a\"b +get)";
     for (old, lines, usual, expected) in [
-        // The usual default user needs no line, but one that is there does not lie.
+        // An unmodified default user needs no line, but an existing line is corrected.
         ("hz 10\n", &[][..], Some(open), "hz 10\n"),
         (
             "user default off\nhz 10\n",
@@ -115,7 +115,7 @@ fn lines_of_users_say_the_users_of_now() {
 }
 
 #[test]
-fn what_is_new_goes_to_the_end_under_the_signature() {
+fn new_lines_are_appended_under_the_signature() {
     check(
         "port 1\n",
         &[("maxmemory", "1000"), ("masterauth", "a\"b"), ("loglevel", "verbose")],
@@ -149,23 +149,23 @@ fn save_rules_and_limits_are_rewritten_as_groups() {
 }
 
 #[test]
-fn what_is_unset_leaves_the_file() {
+fn unset_settings_are_removed() {
     check("requirepass x # c\nhz 10\n", &[("requirepass", "")], "hz 10\n");
-    assert_eq!(after_following("dir /\nslaveof a 1\nhz 9\n", None), "dir /\nhz 9\n");
-    let moved = after_following("dir /\nslaveof a 1 # p\n", Some(("::1", 2)));
+    assert_eq!(after_replicaof("dir /\nslaveof a 1\nhz 9\n", None), "dir /\nhz 9\n");
+    let moved = after_replicaof("dir /\nslaveof a 1 # p\n", Some(("::1", 2)));
     assert_eq!(moved, "dir /\nreplicaof ::1 2 # p\n");
-    assert_eq!(after_following("dir /\nhz 9\n", None), "dir /\nhz 9\n");
+    assert_eq!(after_replicaof("dir /\nhz 9\n", None), "dir /\nhz 9\n");
 }
 
 #[test]
-fn the_directory_is_written_as_in_stock() {
+fn the_directory_is_written_as_in_redis() {
     let here = std::env::current_dir().unwrap();
     let expected = format!("hz 9\n{SIGNATURE}\ndir \"{}\"\n", here.display());
     assert_eq!(after("hz 9\n", &[], &RewriteContext::default()), expected);
 }
 
 #[test]
-fn what_the_program_worked_out_is_not_written() {
+fn computed_settings_are_not_written() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("r.conf");
     fs::write(&path, "dir /\n").unwrap();
@@ -205,7 +205,7 @@ fn a_value_of_an_include_is_overruled_even_by_a_default() {
 }
 
 #[test]
-fn a_missing_file_is_made_and_permissions_and_links_stay() {
+fn missing_file_is_created_and_permissions_and_links_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("r.conf");
     Settings::new().rewrite(&path, &RewriteContext::default()).unwrap();
@@ -226,11 +226,11 @@ fn a_missing_file_is_made_and_permissions_and_links_stay() {
 }
 
 #[test]
-fn a_file_stays_its_owners() {
+fn file_owner_is_preserved() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("r.conf");
     fs::write(&path, "port 7000\n").unwrap();
-    // Only root can give files away; whoever else has none but its own here.
+    // Only root can change the owner. For other users, the test runs on their own file.
     let _ = std::os::unix::fs::chown(&path, Some(4321), Some(8765));
     let owner = || fs::metadata(&path).map(|file| (file.uid(), file.gid())).unwrap();
     let before = owner();
@@ -250,7 +250,7 @@ fn plains(settings: &Settings) -> Vec<(&'static str, Plain)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
     #[test]
-    fn a_start_from_the_rewritten_file_gives_the_values_of_now(
+    fn rewritten_file_reproduces_the_current_values(
         old in proptest::collection::vec((0..ROWS.len(), "yes|no|[0-9]{1,3}|[a-z ]{1,6}|"), 0..6),
         new in proptest::collection::vec((0..ROWS.len(), "yes|no|[0-9]{1,3}|[a-z ]{1,6}|"), 0..6),
         sets in "(# note\n|save 5 6\nsave 7 8\n|client-output-buffer-limit pubsub 1mb 2mb 3\n)?",

@@ -1,81 +1,84 @@
-//! Settings of cluster mode.
+//! Settings for cluster mode.
 
 macro_rules! cluster_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Cluster" {
-        /// Runs as a node of a cluster.
+        /// Runs the server as a cluster node.
         cluster_enabled: Flag =
             Row::flag("cluster-enabled", false).immutable();
-        /// Passes commands for keys of other nodes on to them, so that any client works with any node.
+        /// Forwards commands for keys on other nodes to those nodes, so that clients without cluster support can use
+        /// any node.
         cluster_forward: Flag = Row::flag("cluster-forward", false).hidden();
-        /// The file in which the node keeps the cluster's state.
+        /// File in which the node stores the cluster state.
         cluster_config_file: Text =
             Row::text("cluster-config-file", "nodes.conf").immutable();
-        /// The port of the cluster bus; 0 is the port of clients plus 10000.
+        /// TCP port of the cluster bus. 0 means the client port plus 10000 (`tls-port` plus 10000 with `tls-cluster`).
         cluster_port: Number =
             Row::number("cluster-port", 0, 0, 65535).immutable();
-        /// How long a node is unreachable before it counts as failing.
+        /// Milliseconds for which a node must be unreachable before it is considered failing.
         cluster_node_timeout: Number = Row::number("cluster-node-timeout", 15000, 0, LONG)
             .unit(Unit::Millis);
-        /// How often a node pings a random other.
+        /// Milliseconds between pings to a randomly chosen node.
         cluster_ping_interval: Number = Row::number("cluster-ping-interval", 1000, 0, LONG)
             .unit(Unit::Millis).hidden();
-        /// How long a forgotten node stays unknown.
+        /// Seconds for which a node removed with CLUSTER FORGET is not added back through gossip.
         cluster_blacklist_ttl: Number = Row::number("cluster-blacklist-ttl", 60, 0, LONG)
             .unit(Unit::Seconds).hidden();
-        /// How old the data of a replica may be for a failover, in node timeouts; 0 is any age.
+        /// Maximum age of a replica's data for an automatic failover, as a multiple of `cluster-node-timeout`, plus
+        /// `repl-ping-replica-period`. 0 allows any age.
         cluster_replica_validity_factor: Number =
             Row::number("cluster-replica-validity-factor", 10, 0, INT)
             .aliases(&["cluster-slave-validity-factor"]);
-        /// How many replicas a primary keeps when others need one.
+        /// Minimum number of replicas that a primary must retain for one of its other replicas to migrate to a primary
+        /// without replicas.
         cluster_migration_barrier: Number =
             Row::number("cluster-migration-barrier", 1, 0, INT);
-        /// Lets replicas move to primaries without one.
+        /// Allows replicas to migrate automatically to primaries without replicas.
         cluster_allow_replica_migration: Flag =
             Row::flag("cluster-allow-replica-migration", true);
-        /// Serves nothing while a slot has no owner.
+        /// Marks the entire cluster as down while any slot is not served.
         cluster_require_full_coverage: Flag =
             Row::flag("cluster-require-full-coverage", true);
-        /// Never promotes this replica by itself.
+        /// Prevents automatic failover to this replica. Manual failover is still possible.
         cluster_replica_no_failover: Flag = Row::flag("cluster-replica-no-failover", false)
             .aliases(&["cluster-slave-no-failover"]);
-        /// Answers reads while the cluster is down.
+        /// Serves read commands while the cluster is down.
         cluster_allow_reads_when_down: Flag =
             Row::flag("cluster-allow-reads-when-down", false);
-        /// Serves sharded channels while the cluster is down.
+        /// Serves sharded Pub/Sub channels while the cluster is down.
         cluster_allow_pubsubshard_when_down: Flag =
             Row::flag("cluster-allow-pubsubshard-when-down", true);
-        /// How much may wait to be sent to another node; 0 is no limit.
+        /// Maximum bytes queued on a cluster bus link to another node. 0 means no limit.
         cluster_link_sendbuf_limit: Number =
             Row::bytes("cluster-link-sendbuf-limit", 0, 0, LONG);
-        /// The IP address or host name (at most 45 characters) announced to other nodes and clients.
+        /// IP address or host name (at most 45 characters) announced to other nodes and clients.
         cluster_announce_ip: Text =
             Row::text("cluster-announce-ip", "").canon(parse::announced_address);
-        /// The address that clients are told who come by IPv4, if it is another.
+        /// Address announced to clients that connect over IPv4. If empty, the node's address is used.
         cluster_announce_client_ipv4: Text =
             Row::text("cluster-announce-client-ipv4", "").canon(parse::ipv4);
-        /// The address that clients are told who come by IPv6, if it is another.
+        /// Address announced to clients that connect over IPv6. If empty, the node's address is used.
         cluster_announce_client_ipv6: Text =
             Row::text("cluster-announce-client-ipv6", "").canon(parse::ipv6);
-        /// The port that other nodes and clients are told; 0 is the port in use.
+        /// Client port announced to other nodes and clients. 0 means `port`.
         cluster_announce_port: Number =
             Row::number("cluster-announce-port", 0, 0, 65535);
-        /// The TLS port that other nodes and clients are told; 0 is the port in use.
+        /// TLS port announced to other nodes and clients. 0 means `tls-port`.
         cluster_announce_tls_port: Number =
             Row::number("cluster-announce-tls-port", 0, 0, 65535);
-        /// The port of the bus that other nodes are told; 0 is the port in use.
+        /// Cluster bus port announced to other nodes. 0 means the port that the bus listens on.
         cluster_announce_bus_port: Number =
             Row::number("cluster-announce-bus-port", 0, 0, 65535);
-        /// The host name that clients are told.
+        /// Host name announced to clients. See `cluster-preferred-endpoint-type`.
         cluster_announce_hostname: Text = Row::text("cluster-announce-hostname", "")
             .canon(parse::host_name);
-        /// The name of the node in logs.
+        /// Human-readable name of the node, for log messages.
         cluster_announce_human_nodename: Text =
             Row::text("cluster-announce-human-nodename", "").canon(parse::node_name);
-        /// What clients are given as the endpoint of a node.
+        /// Type of endpoint that clients receive in redirections and cluster topology replies.
         cluster_preferred_endpoint_type: Choice<EndpointType> = Row::choice(
-            "cluster-preferred-endpoint-type", EndpointType::WORDS, EndpointType::Ip.at(),
+            "cluster-preferred-endpoint-type", EndpointType::KEYWORDS, EndpointType::Ip.at(),
         );
-        /// Counts the use of each slot.
+        /// Collects per-slot usage statistics for CLUSTER SLOT-STATS.
         cluster_slot_stats_enabled: Flag =
             Row::flag("cluster-slot-stats-enabled", false).translated(newer::slot_statistics);
     } } };

@@ -1,27 +1,31 @@
-//! Settings for tests of the server.
+//! Settings for testing the server.
 
 macro_rules! debug_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Tests" {
-        /// Waits for each key that a save writes; negative is a part of a microsecond.
+        /// Delay for each key written to a snapshot, in microseconds. A negative value -N delays by 1 microsecond for
+        /// every N keys. 0 disables the delay.
         rdb_key_save_delay: Number =
             Row::number("rdb-key-save-delay", 0, -INT - 1, INT).unit(Unit::Micros).hidden();
-        /// Waits for each key that is loaded; negative is a part of a microsecond.
+        /// Delay for each key loaded, in microseconds. A negative value -N delays by 1 microsecond for every N keys. 0
+        /// disables the delay.
         key_load_delay: Number =
             Row::number("key-load-delay", 0, -INT - 1, INT).unit(Unit::Micros).hidden();
-        /// At startup, clients wait for data files smaller than this to load instead of getting a LOADING error.
+        /// If the data files are smaller than this many bytes, clients wait for them to load at startup instead of
+        /// receiving a LOADING error.
         loading_process_events_interval_bytes: Number =
             Row::number("loading-process-events-interval-bytes", 2 * MB, KB, INT).hidden();
-        /// Ends with an exit code instead of a signal after a bug. A bug costs the node its role, and does not end it, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. After an internal error, the node gives up its role instead of
+        /// exiting.
         use_exit_on_panic: Flag = Row::flag("use-exit-on-panic", false).hidden();
-        /// Lets DEBUG end the server. DEBUG has no such subcommand, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. DEBUG has no subcommand that crashes the server.
         enable_debug_assert: Flag =
             Row::flag("enable-debug-assert", false).immutable().hidden();
-        /// A period of the software watchdog; 0 switches it off. There is none, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. There is no software watchdog.
         watchdog_period: Number =
             Row::number("watchdog-period", 0, 0, INT).unit(Unit::Millis).hidden();
-        /// The file of requests and replies in a test. None is written, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Requests and replies are never logged to a file.
         req_res_logfile: Text = Row::text("req-res-logfile", "").immutable().hidden();
-        /// Words for tests. No test of ours needs any, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Redoubt's tests do not use a debug context.
         debug_context: Text = Row::text("debug-context", "").hidden();
     } } };
 }

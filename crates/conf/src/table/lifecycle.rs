@@ -1,51 +1,57 @@
-//! Settings of the process: starting, its periodic work, stopping.
+//! Settings for the server process: startup, periodic tasks and shutdown.
 
 macro_rules! lifecycle_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Process" {
-        /// Runs in the background.
+        /// Runs the server in the background as a daemon. Ignored under a supervisor (see `supervised`).
         daemonize: Flag = Row::flag("daemonize", false).immutable();
-        /// The supervisor that started the server.
+        /// Process supervisor to notify when the server is ready. `auto` detects it from the environment.
         supervised: Choice<Supervised> =
-            Row::choice("supervised", Supervised::WORDS, Supervised::No.at())
+            Row::choice("supervised", Supervised::KEYWORDS, Supervised::No.at())
             .immutable();
-        /// The file that holds the process id while the server runs.
+        /// File that contains the process ID while the server runs. If empty, a daemon uses `/var/run/redis.pid` and
+        /// other servers write no file.
         pidfile: Text = Row::text("pidfile", "").immutable();
-        /// How often periodic work is done in a second.
+        /// Accepted for compatibility; has no effect. INFO reports the value, but periodic tasks run at their own
+        /// intervals.
         hz: Number = Row::number("hz", 10, 0, INT);
-        /// Does periodic work more often while there are many clients. Each loop looks after its own clients, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Each event loop runs the periodic tasks for its own clients.
         dynamic_hz: Flag = Row::flag("dynamic-hz", true);
-        /// Shows the logo even when the log is not a terminal.
+        /// Prints the logo at startup even if standard output is not a terminal.
         always_show_logo: Flag = Row::flag("always-show-logo", false).immutable();
-        /// Changes the title of the process.
+        /// Sets the process title from `proc-title-template`.
         set_proc_title: Flag = Row::flag("set-proc-title", true).immutable();
-        /// The title of the process.
+        /// Template for the process title. Variables: `{title}`, `{listen-addr}`, `{server-mode}`, `{port}`,
+        /// `{tls-port}`, `{unixsocket}` and `{config-file}`.
         proc_title_template: Text =
             Row::text("proc-title-template", "{title} {listen-addr} {server-mode}")
             .canon(parse::title_template).acts(&[Program(Title)]);
-        /// How long a shutdown waits for replicas to catch up; 0 does not wait.
+        /// Maximum seconds that a shutdown waits for replicas to catch up. 0 disables waiting.
         shutdown_timeout: Number =
             Row::number("shutdown-timeout", 10, 0, INT).unit(Unit::Seconds);
-        /// What SIGINT does.
+        /// SHUTDOWN options to use when the server receives SIGINT.
         shutdown_on_sigint: Shutdown =
             Row::new("shutdown-on-sigint", Kind::Shutdown).translated(newer::shutdown_options);
-        /// What SIGTERM does.
+        /// SHUTDOWN options to use when the server receives SIGTERM.
         shutdown_on_sigterm: Shutdown =
             Row::new("shutdown-on-sigterm", Kind::Shutdown).translated(newer::shutdown_options);
-        /// How the kernel's choice of a process to kill is steered.
+        /// How `oom-score-adj-values` is applied to the kernel's OOM score adjustment: not at all (`no`), added to the
+        /// initial value (`yes` or `relative`), or as given (`absolute`).
         oom_score_adj: Choice<OomScoreAdj> =
-            Row::choice("oom-score-adj", OomScoreAdj::WORDS, OomScoreAdj::No.at())
+            Row::choice("oom-score-adj", OomScoreAdj::KEYWORDS, OomScoreAdj::No.at())
             .acts(&[Program(OomScore)]);
-        /// The scores of a primary, a replica and a background process.
+        /// OOM score adjustments, from -2000 to 2000, for a primary, a replica and a background process. The third
+        /// value is unused, because Redoubt does not fork.
         oom_score_adj_values: List =
             Row::list("oom-score-adj-values", &["0", "200", "800"], parse::oom_values)
             .acts(&[Program(OomScore)]);
-        /// Switches transparent huge pages off for this process. Redis does it for the sake of its forks. Nothing forks, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Redis disables transparent huge pages because it forks, and
+        /// Redoubt does not fork.
         disable_thp: Flag = Row::flag("disable-thp", true).immutable();
-        /// Warnings of the start that do not stop it. None does, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. No warning prevents the server from starting.
         ignore_warnings: Text = Row::text("ignore-warnings", "");
-        /// Grows and shrinks tables in the background. They grow and shrink a bucket at a time, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Hash tables are always resized incrementally.
         activerehashing: Flag = Row::flag("activerehashing", true);
-        /// Where the server stands, for clients that prefer a near one.
+        /// Availability zone of the server, for clients that prefer a nearby node.
         availability_zone: Text =
             Row::text("availability-zone", "").not_built(Part::AvailabilityZone);
     } } };

@@ -1,30 +1,30 @@
-//! Settings of the log.
+//! Settings for logging.
 
 macro_rules! logging_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Log" {
-        /// The least level that is logged.
+        /// Minimum level of logged messages.
         loglevel: Choice<LogLevel> =
-            Row::choice("loglevel", LogLevel::WORDS, LogLevel::Notice.at());
-        /// The log file; empty is the standard output.
+            Row::choice("loglevel", LogLevel::KEYWORDS, LogLevel::Notice.at());
+        /// Path to the log file. If empty, the server logs to standard output.
         logfile: Text = Row::text("logfile", "").immutable();
-        /// Logs to syslog too.
+        /// Also sends log messages to syslog.
         syslog_enabled: Flag = Row::flag("syslog-enabled", false).immutable();
-        /// The name in syslog.
+        /// Program name used in syslog messages.
         syslog_ident: Text = Row::text("syslog-ident", "redis").immutable();
-        /// The facility in syslog.
+        /// Facility used in syslog messages.
         syslog_facility: Choice<SyslogFacility> = Row::choice(
-            "syslog-facility", SyslogFacility::WORDS, SyslogFacility::Local0.at(),
+            "syslog-facility", SyslogFacility::KEYWORDS, SyslogFacility::Local0.at(),
         ).immutable();
         /// Format of log lines: that of Redis, `key=value` pairs, or one JSON object per line.
         log_format: Choice<LogFormat> =
-            Row::choice("log-format", LogFormat::WORDS, LogFormat::Legacy.at()).hidden();
+            Row::choice("log-format", LogFormat::KEYWORDS, LogFormat::Legacy.at()).hidden();
         /// Format of the timestamp in log lines.
         log_timestamp_format: Choice<LogTimestampFormat> = Row::choice(
-            "log-timestamp-format", LogTimestampFormat::WORDS, LogTimestampFormat::Legacy.at(),
+            "log-timestamp-format", LogTimestampFormat::KEYWORDS, LogTimestampFormat::Legacy.at(),
         ).hidden();
-        /// Reports a crash in the log. A panic is always logged, and a signal never, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Panics are always logged, and fatal signals are never logged.
         crash_log_enabled: Flag = Row::flag("crash-log-enabled", true);
-        /// Checks memory after a crash.
+        /// Runs a memory test after a crash.
         crash_memcheck_enabled: Flag =
             Row::flag("crash-memcheck-enabled", true).not_built(Part::CrashReport);
         /// Redacts key names in log lines about damaged values. Values are never logged.

@@ -1,32 +1,32 @@
-//! Settings of passwords, users and dangerous commands.
+//! Settings for passwords, users and dangerous commands.
 
 macro_rules! security_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Security" {
-        /// The password of the default user.
+        /// Password of the default user. If empty, no password is required.
         requirepass: Text = Row::text("requirepass", "").sensitive().acts(&[DefaultPassword]);
-        /// Whether CONFIG SET may change protected settings.
+        /// Allows CONFIG SET to change protected settings. `local` allows it only for loopback and Unix socket clients.
         enable_protected_configs: Choice<ProtectedAction> = Row::choice(
-            "enable-protected-configs", ProtectedAction::WORDS, ProtectedAction::No.at(),
+            "enable-protected-configs", ProtectedAction::KEYWORDS, ProtectedAction::No.at(),
         ).immutable();
-        /// Whether DEBUG may be used.
+        /// Allows the DEBUG command. `local` allows it only for loopback and Unix socket clients.
         enable_debug_command: Choice<ProtectedAction> = Row::choice(
-            "enable-debug-command", ProtectedAction::WORDS, ProtectedAction::No.at(),
+            "enable-debug-command", ProtectedAction::KEYWORDS, ProtectedAction::No.at(),
         ).immutable();
-        /// Whether MODULE may be used. No module can be loaded, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Redoubt cannot load modules.
         enable_module_command: Choice<ProtectedAction> = Row::choice(
-            "enable-module-command", ProtectedAction::WORDS, ProtectedAction::No.at(),
+            "enable-module-command", ProtectedAction::KEYWORDS, ProtectedAction::No.at(),
         ).immutable();
-        /// The file of users.
+        /// Path to the ACL file that defines users.
         aclfile: Text = Row::text("aclfile", "").immutable();
-        /// How many refused accesses are remembered.
+        /// Maximum number of entries in the ACL log.
         acllog_max_len: Number = Row::number("acllog-max-len", 128, 0, LONG);
-        /// Whether a new user may use every channel or none.
+        /// Initial Pub/Sub permissions of a new user: all channels (`allchannels`) or none (`resetchannels`).
         acl_pubsub_default: Choice<AclPubsubDefault> = Row::choice(
-            "acl-pubsub-default", AclPubsubDefault::WORDS, AclPubsubDefault::Resetchannels.at(),
+            "acl-pubsub-default", AclPubsubDefault::KEYWORDS, AclPubsubDefault::Resetchannels.at(),
         );
-        /// Whose values are checked throughout by RESTORE. All are, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. RESTORE always validates the entire payload.
         sanitize_dump_payload: Choice<SanitizeDumpPayload> = Row::choice(
-            "sanitize-dump-payload", SanitizeDumpPayload::WORDS, SanitizeDumpPayload::No.at(),
+            "sanitize-dump-payload", SanitizeDumpPayload::KEYWORDS, SanitizeDumpPayload::No.at(),
         );
     } } };
 }

@@ -1,62 +1,64 @@
-//! Settings of TLS.
+//! Settings for TLS.
 
 macro_rules! tls_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "TLS" {
-        /// The port for encrypted connections; 0 closes it.
+        /// TCP port for TLS connections. 0 disables the port.
         tls_port: Number = Row::number("tls-port", 0, 0, 65535)
             .acts(&[Program(Certificates), Program(Port), Program(Title)]);
-        /// The certificate, in PEM, and behind it those between it and the authority.
+        /// Path to the server certificate in PEM format, followed by any intermediate CA certificates.
         tls_cert_file: Text = Row::text("tls-cert-file", "").acts(&[Program(Certificates)]);
-        /// The key of the certificate, in PEM.
+        /// Path to the private key for `tls-cert-file`, in PEM format.
         tls_key_file: Text = Row::text("tls-key-file", "").acts(&[Program(Certificates)]);
-        /// The password of the key.
+        /// Passphrase of `tls-key-file`, if the key is encrypted.
         tls_key_file_pass: Text =
             Row::text("tls-key-file-pass", "").sensitive().acts(&[Program(Certificates)]);
-        /// The certificate of connections that the server opens; without one it is the same.
+        /// Path to the client certificate for outgoing connections. If empty, `tls-cert-file` is used.
         tls_client_cert_file: Text =
             Row::text("tls-client-cert-file", "").acts(&[Program(Certificates)]);
-        /// The key of that certificate.
+        /// Path to the private key for `tls-client-cert-file`.
         tls_client_key_file: Text =
             Row::text("tls-client-key-file", "").acts(&[Program(Certificates)]);
-        /// The password of that key.
+        /// Passphrase of `tls-client-key-file`, if the key is encrypted.
         tls_client_key_file_pass: Text =
             Row::text("tls-client-key-file-pass", "").sensitive().acts(&[Program(Certificates)]);
-        /// Parameters of Diffie-Hellman for old clients.
+        /// Path to Diffie-Hellman parameters for legacy DHE ciphers.
         tls_dh_params_file: Text =
             Row::text("tls-dh-params-file", "").not_built(Part::DiffieHellman);
-        /// The authorities whose certificates are trusted, in a file.
+        /// Path to a file of trusted CA certificates.
         tls_ca_cert_file: Text = Row::text("tls-ca-cert-file", "").acts(&[Program(Certificates)]);
-        /// The authorities whose certificates are trusted, in the files of a directory.
+        /// Path to a directory of trusted CA certificates.
         tls_ca_cert_dir: Text = Row::text("tls-ca-cert-dir", "").acts(&[Program(Certificates)]);
-        /// Whether clients need a certificate; with `optional` one that is shown must be good.
+        /// Whether TLS clients must present a valid certificate. With `optional`, a certificate is not required, but is
+        /// verified if presented.
         tls_auth_clients: Choice<TlsAuthClients> =
-            Row::choice("tls-auth-clients", TlsAuthClients::WORDS, TlsAuthClients::Yes.at())
+            Row::choice("tls-auth-clients", TlsAuthClients::KEYWORDS, TlsAuthClients::Yes.at())
             .acts(&[Program(Certificates)]);
-        /// Encrypts the links to the primary and to other sentinels.
+        /// Uses TLS for connections to the primary and for the connections that a sentinel opens. For the cluster bus,
+        /// see `tls-cluster`.
         tls_replication: Flag =
             Row::flag("tls-replication", false).acts(&[Program(Certificates)]);
-        /// Encrypts the connections of MIGRATE, as in stock.
+        /// Uses TLS for the cluster bus, slot migrations, commands forwarded between cluster nodes, and MIGRATE.
         tls_cluster: Flag = Row::flag("tls-cluster", false).acts(&[Program(Certificates)]);
-        /// The versions of TLS: `TLSv1.2`, `TLSv1.3` or both.
+        /// Allowed TLS versions: `TLSv1.2`, `TLSv1.3`, or both. An empty value allows both.
         tls_protocols: Text = Row::text("tls-protocols", "").acts(&[Program(Certificates)]);
-        /// The ciphers of TLS 1.2, as OpenSSL names and lists them.
+        /// Allowed TLS 1.2 ciphers, in OpenSSL cipher list syntax. An empty value selects the defaults.
         tls_ciphers: Text = Row::text("tls-ciphers", "").acts(&[Program(Certificates)]);
-        /// The ciphers of TLS 1.3.
+        /// Allowed TLS 1.3 cipher suites, separated by colons. An empty value selects the defaults.
         tls_ciphersuites: Text = Row::text("tls-ciphersuites", "").acts(&[Program(Certificates)]);
-        /// Lets the server choose the cipher.
+        /// Selects the cipher by the server's order of preference instead of the client's.
         tls_prefer_server_ciphers: Flag =
             Row::flag("tls-prefer-server-ciphers", false).acts(&[Program(Certificates)]);
-        /// Lets clients resume sessions.
+        /// Allows clients to resume TLS sessions.
         tls_session_caching: Flag =
             Row::flag("tls-session-caching", true).acts(&[Program(Certificates)]);
-        /// How many sessions are kept; 0 is no limit.
+        /// Maximum number of cached TLS sessions. 0 means the built-in maximum of 1,048,576.
         tls_session_cache_size: Number =
             Row::number("tls-session-cache-size", 20480, 0, INT).acts(&[Program(Certificates)]);
-        /// How long a session is kept.
+        /// Seconds for which a cached TLS session can be resumed.
         tls_session_cache_timeout: Number =
             Row::number("tls-session-cache-timeout", 300, 0, INT)
             .unit(Unit::Seconds).acts(&[Program(Certificates)]);
-        /// How many encrypted connections are accepted between two rounds of the other clients.
+        /// Maximum number of TLS connections accepted per event loop iteration.
         max_new_tls_connections_per_cycle: Number =
             Row::number("max-new-tls-connections-per-cycle", 1, 1, 1000);
     } } };

@@ -1,92 +1,96 @@
-//! Settings that Valkey has had since 8.1 and that stand nowhere else, so that its files load.
+//! Settings added in Valkey 8.1 or later that belong to no other section, so that Valkey configuration files load.
 
 macro_rules! valkey_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Valkey" {
-        /// Whether snapshots of unknown versions are tried. What can be read is loaded, whatever version it
-        /// names, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Any snapshot whose contents are readable is loaded, regardless of
+        /// its RDB version.
         rdb_version_check: Choice<RdbVersionCheck> = Row::choice(
-            "rdb-version-check", RdbVersionCheck::WORDS, RdbVersionCheck::Strict.at(),
+            "rdb-version-check", RdbVersionCheck::KEYWORDS, RdbVersionCheck::Strict.at(),
         ).hidden();
-        /// Expires and evicts nothing while another program writes data that it imports.
+        /// Suspends expiry and eviction while an external tool imports data.
         import_mode: Flag = Row::flag("import-mode", false).hidden().refused(Part::ImportMode);
-        /// From what the hash of keys is drawn, so that servers with one seed scan in one order.
+        /// Seed for hashing keys, so that servers with the same seed return keys in the same SCAN order.
         hash_seed: Text =
             Row::text("hash-seed", "").immutable().hidden().not_built(Part::ScanOrder);
-        /// How long one step of moving may take. Nobody waits for a step, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. Clients do not wait for a defragmentation cycle.
         active_defrag_cycle_us: Number =
             Row::number("active-defrag-cycle-us", 500, 0, 100_000).unit(Unit::Micros).hidden();
-        /// Prevents idle I/O threads from sleeping. Event loops always wait for their sockets, so this changes nothing.
+        /// Accepted for compatibility; has no effect. Idle event loops always sleep until a socket is ready.
         io_threads_always_active: Flag = Row::flag("io-threads-always-active", false).hidden();
-        /// Loops above which large replies are not copied.
+        /// Minimum number of I/O threads at which replies are sent without copying.
         min_io_threads_avoid_copy_reply: Number =
             Row::number("min-io-threads-avoid-copy-reply", 7, 0, INT)
             .hidden().not_built(Part::Threads);
-        /// Size above which a string is not copied into its reply.
+        /// Minimum size, in bytes, of a string that is sent without being copied into the reply.
         min_string_size_avoid_copy_reply: Number =
             Row::number("min-string-size-avoid-copy-reply", 16384, 0, INT)
             .hidden().not_built(Part::Threads);
-        /// The same with several loops.
+        /// Minimum size, in bytes, of a string that is sent without being copied when there are several I/O threads.
         min_string_size_avoid_copy_reply_threaded: Number =
             Row::number("min-string-size-avoid-copy-reply-threaded", 65536, 0, INT)
             .hidden().not_built(Part::Threads);
-        /// Takes connections over several paths at once (MPTCP).
+        /// Accepts Multipath TCP (MPTCP) connections.
         mptcp: Flag = Row::flag("mptcp", false).immutable().hidden().not_built(Part::Sockets);
-        /// Follows the primary over several paths at once.
+        /// Uses Multipath TCP (MPTCP) for the connection to the primary.
         repl_mptcp: Flag =
             Row::flag("repl-mptcp", false).immutable().hidden().not_built(Part::Sockets);
-        /// Addresses to listen on for RDMA.
+        /// Addresses to listen on for RDMA connections.
         rdma_bind: List =
             Row::list("rdma-bind", &[], parse::bind_addresses).hidden().not_built(Part::Rdma);
-        /// The port for RDMA; 0 closes it.
+        /// Port for RDMA connections. 0 disables the port.
         rdma_port: Number =
             Row::number("rdma-port", 0, 0, 65535).hidden().not_built(Part::Rdma);
-        /// The buffer that each RDMA connection receives into.
+        /// Size of the receive buffer of each RDMA connection, in bytes.
         rdma_rx_size: Number = Row::bytes("rdma-rx-size", MB, 64 * KB, 16 * MB)
             .immutable().hidden().not_built(Part::Rdma);
-        /// The interrupt that RDMA completions raise; -1 is any.
+        /// Completion vector (interrupt) for RDMA connections. -1 means any vector.
         rdma_completion_vector: Number = Row::number("rdma-completion-vector", -1, -1, 1024)
             .foreign(&["rdma-comp-vector"]).immutable().hidden().not_built(Part::Rdma);
-        /// How many databases a node of a cluster has. Either all nodes have one, or all have more.
+        /// Number of databases in cluster mode. Either all nodes must use 1, or all nodes must use more than 1. An
+        /// existing node cannot switch between the two.
         cluster_databases: Number =
             Row::number("cluster-databases", 1, 1, 1 << 30).immutable().hidden();
-        /// How long a failover by hand may take.
+        /// Maximum duration of a manual failover, in milliseconds.
         cluster_manual_failover_timeout: Number =
             Row::number("cluster-manual-failover-timeout", 5000, 1, INT)
             .unit(Unit::Millis).hidden();
-        /// What a node does that cannot save what it knows of the cluster. Ours serves on and promises nothing, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. A node that cannot save its cluster state continues to serve
+        /// clients, but makes no commitments to other nodes.
         cluster_config_save_behavior: Choice<ConfigSaveBehavior> = Row::choice(
-            "cluster-config-save-behavior", ConfigSaveBehavior::WORDS, ConfigSaveBehavior::Sync.at(),
+            "cluster-config-save-behavior", ConfigSaveBehavior::KEYWORDS, ConfigSaveBehavior::Sync.at(),
         ).hidden();
-        /// The port that clients are told; 0 is the port in use.
+        /// Port announced to clients only. 0 means the port announced to other nodes.
         cluster_announce_client_port: Number =
             Row::number("cluster-announce-client-port", 0, 0, 65535).hidden();
-        /// The TLS port that clients are told; 0 is the port in use.
+        /// TLS port announced to clients only. 0 means the TLS port announced to other nodes.
         cluster_announce_client_tls_port: Number =
             Row::number("cluster-announce-client-tls-port", 0, 0, 65535).hidden();
-        /// How many other nodes a message tells of, in percent.
+        /// Percentage of the known nodes that each gossip message describes.
         cluster_message_gossip_perc: Number =
             Row::number("cluster-message-gossip-perc", 10, 1, 100)
             .unit(Unit::Percent).hidden();
-        /// How many moves of slots are remembered.
+        /// Maximum number of finished slot migrations retained in the migration log.
         cluster_slot_migration_log_max_len: Number =
             Row::number("cluster-slot-migration-log-max-len", 1000, 0, LONG).hidden();
-        /// What may be left to be sent when a moving slot changes hands. Ours adapts that by itself, so that this changes nothing.
+        /// Accepted for compatibility; has no effect. The lag at which ownership of a migrating slot is transferred is
+        /// chosen automatically.
         slot_migration_max_failover_repl_bytes: Number =
             Row::bytes("slot-migration-max-failover-repl-bytes", 0, -1, LONG).hidden();
-        /// The field of a client's certificate that names its user.
+        /// Field of a client certificate that names the ACL user to authenticate as. `off` disables authentication by
+        /// certificate.
         tls_auth_clients_user: Choice<TlsClientUser> = Row::choice(
-            "tls-auth-clients-user", TlsClientUser::WORDS, TlsClientUser::Off.at(),
+            "tls-auth-clients-user", TlsClientUser::KEYWORDS, TlsClientUser::Off.at(),
         ).hidden();
-        /// How often it is looked whether certificates and keys have changed; 0 never.
+        /// Seconds between checks for changed certificate and key files. 0 disables automatic reloading.
         tls_auto_reload_interval: Number = Row::number("tls-auto-reload-interval", 2, 0, INT)
             .unit(Unit::Seconds).hidden();
-        /// A second certificate, of another kind of key.
+        /// Path to a second server certificate with a different key type.
         tls_alt_cert_file: Text =
             Row::text("tls-alt-cert-file", "").hidden().not_built(Part::SecondCertificate);
-        /// The key of that certificate.
+        /// Path to the private key for `tls-alt-cert-file`.
         tls_alt_key_file: Text =
             Row::text("tls-alt-key-file", "").hidden().not_built(Part::SecondCertificate);
-        /// The password of that key.
+        /// Passphrase of `tls-alt-key-file`, if the key is encrypted.
         tls_alt_key_file_pass: Text =
             Row::text("tls-alt-key-file-pass", "").sensitive().hidden()
             .not_built(Part::SecondCertificate);

@@ -1,54 +1,54 @@
-//! Memory that is at its end, or has none.
+//! Memory rules: `maxmemory` reached, no limit configured, and fragmentation.
 
 use super::{Finding, Step, group, set};
-use crate::seen::{Seen, Server};
+use crate::topology::{Server, Topology};
 use wireclient::bytes;
 
-/// Of the memory of a machine, what a server may take at most.
+/// The maximum share of a host's memory that a server should use.
 const SHARE_PERCENT: u64 = 75;
-/// So much of `maxmemory` is as good as all.
+/// The share of `maxmemory` above which a server counts as full.
 const FULL_PERCENT: u64 = 90;
 /// After OOM errors, a `volatile-*` policy counts as working only if more than this share of the keys can be evicted.
 const EVICTABLE_PERCENT: u64 = 1;
-/// Memory that lies idle between keys is told of from here on.
+/// The minimum amount of fragmented memory that is reported.
 const WASTE_BYTES_MIN: u64 = 100 << 20;
-/// `mem_fragmentation_ratio`, times 100.
+/// The minimum `mem_fragmentation_ratio` that is reported, times 100.
 const WASTE_RATIO_PERCENT: u64 = 150;
 
-fn is_above(part: u64, whole: u64, percent: u64) -> bool {
-    u128::from(part) * 100 > u128::from(whole) * u128::from(percent)
+fn is_above(part: u64, total: u64, percent: u64) -> bool {
+    u128::from(part) * 100 > u128::from(total) * u128::from(percent)
 }
 
-/// Writes are refused, or soon will be.
-pub(super) fn full(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in seen.primaries().filter(|server| is_full(server)) {
+/// Reports primaries that reject writes for lack of memory, or soon will.
+pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in topology.primaries().filter(|server| is_full(server)) {
         let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
         let policy = server.text("maxmemory_policy");
         let refused = refused(server);
         let mut evidence =
-            vec![format!("{} of {} are used, with {policy}", bytes(used), bytes(limit))];
+            vec![format!("{} of {} used, with policy {policy}", bytes(used), bytes(limit))];
         if refused > 0 {
-            evidence.push(format!("{refused} writes were refused with OOM"));
+            evidence.push(format!("{refused} writes were rejected with OOM"));
         }
         let raised = raised_limit(server);
-        let mut mend = Vec::new();
+        let mut fix = Vec::new();
         if let Some(raised) = raised {
             // A replica that has a higher limit, or none, is left unchanged.
             let is_lower = |node: &&Server| (1..raised).contains(&node.number("maxmemory"));
-            let nodes = group(seen, server).into_iter().filter(is_lower);
-            mend.extend(set("give it more", nodes, "maxmemory", &raised.to_string()));
+            let nodes = group(topology, server).into_iter().filter(is_lower);
+            fix.extend(set("raise the memory limit", nodes, "maxmemory", &raised.to_string()));
         }
-        mend.push(Step::ask("see which keys are large", server.at(), "--memkeys"));
+        fix.push(Step::run("find the largest keys", server.at(), "--memkeys"));
         if raised.is_none() {
-            let what = "add shards, or, if it is a cache, let it make room: CONFIG SET maxmemory-policy allkeys-lru";
-            mend.push(Step::by_hand(what));
+            let description = "add shards, or, if it is a cache, enable eviction: CONFIG SET maxmemory-policy allkeys-lru";
+            fix.push(Step::manual(description));
         }
         let cause = format!("{} has no memory left for writes", server.at());
-        findings.push(Finding { name: "memory-full", cause, evidence, mend });
+        findings.push(Finding { name: "memory-full", cause, evidence, fix });
     }
 }
 
-/// Whether the server is close to `maxmemory` and cannot evict. A cache that can evict is healthy when it is full.
+/// Returns whether the server is close to `maxmemory` and cannot evict. A full cache that can evict is healthy.
 fn is_full(server: &Server) -> bool {
     let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
     let (keys, expiring) = (server.keyspace("keys"), server.keyspace("expires"));
@@ -62,67 +62,67 @@ fn is_full(server: &Server) -> bool {
     limit > 0 && !can_evict && is_above(used, limit, FULL_PERCENT)
 }
 
-/// The higher `maxmemory` for a full server, if its host has enough memory.
+/// Returns a higher `maxmemory` for a full server, if its host has enough memory.
 fn raised_limit(server: &Server) -> Option<u64> {
     let raised = (server.counted_memory() * 2).next_multiple_of(1 << 20);
     (!is_above(raised, server.number("total_system_memory"), SHARE_PERCENT)).then_some(raised)
 }
 
-/// The `maxmemory` for a server that has none and is about to exhaust the memory of its host.
+/// Returns a `maxmemory` for a server that has none and is about to exhaust the memory of its host.
 fn missing_limit(server: &Server) -> Option<u64> {
-    let (taken, total) = (server.number("used_memory_rss"), server.number("total_system_memory"));
+    let (rss, total) = (server.number("used_memory_rss"), server.number("total_system_memory"));
     let is_needed =
-        server.number("maxmemory") == 0 && total > 0 && is_above(taken, total, SHARE_PERCENT);
+        server.number("maxmemory") == 0 && total > 0 && is_above(rss, total, SHARE_PERCENT);
     is_needed.then_some((total * SHARE_PERCENT / 100) & !((1 << 20) - 1))
 }
 
-/// The `maxmemory` of a primary after the fixes of this module. Other rules use it so that their fixes agree.
+/// Returns the `maxmemory` of a primary after the fixes of this module. Other rules use it so that their fixes agree.
 pub(super) fn proposed_limit(primary: &Server) -> u64 {
     let proposed = if is_full(primary) { raised_limit(primary) } else { missing_limit(primary) };
     proposed.unwrap_or_else(|| primary.number("maxmemory"))
 }
 
-/// How many commands were refused since there was no memory.
+/// Returns the number of commands rejected with an OOM error.
 fn refused(server: &Server) -> u64 {
     let count = server.text("errorstat_OOM").strip_prefix("count=");
     count.and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-/// Nothing keeps it from being killed by the system.
-pub(super) fn no_limit(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
-        let (taken, room) =
+/// Reports servers without `maxmemory` that are at risk from the OOM killer.
+pub(super) fn no_limit(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let (rss, host_memory) =
             (server.number("used_memory_rss"), server.number("total_system_memory"));
         let Some(limit) = missing_limit(server) else { continue };
-        let mut mend = set("refuse writes before that", [server], "maxmemory", &limit.to_string());
-        mend.push(Step::ask("see which keys are large", server.at(), "--memkeys"));
+        let mut fix = set("set a memory limit", [server], "maxmemory", &limit.to_string());
+        fix.push(Step::run("find the largest keys", server.at(), "--memkeys"));
         findings.push(Finding {
             name: "no-memory-limit",
-            cause: format!("{} grows until the system kills it", server.at()),
+            cause: format!("{} has no memory limit and risks an OOM kill", server.at()),
             evidence: vec![
-                format!("it takes {} of {}", bytes(taken), bytes(room)),
+                format!("it uses {} of the host's {}", bytes(rss), bytes(host_memory)),
                 "maxmemory is 0".to_owned(),
             ],
-            mend,
+            fix,
         });
     }
 }
 
-/// Much of what it takes lies idle.
-pub(super) fn fragmented(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
-        let (used, taken) = (server.number("used_memory"), server.number("used_memory_rss"));
-        let waste = taken.saturating_sub(used);
-        if waste < WASTE_BYTES_MIN || !is_above(taken, used, WASTE_RATIO_PERCENT) {
+/// Reports servers with high memory fragmentation.
+pub(super) fn fragmented(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let (used, rss) = (server.number("used_memory"), server.number("used_memory_rss"));
+        let waste = rss.saturating_sub(used);
+        if waste < WASTE_BYTES_MIN || !is_above(rss, used, WASTE_RATIO_PERCENT) {
             continue;
         }
         findings.push(Finding {
             name: "memory-fragmented",
-            cause: format!("{} of the memory of {} lie idle", bytes(waste), server.at()),
-            evidence: vec![format!("it takes {} for {}", bytes(taken), bytes(used))],
-            mend: vec![
-                Step::ask("give back what is free", server.at(), "MEMORY PURGE"),
-                Step::ask("move keys together", server.at(), "CONFIG SET activedefrag yes"),
+            cause: format!("{} of the memory of {} is fragmented", bytes(waste), server.at()),
+            evidence: vec![format!("RSS is {} for {} of used memory", bytes(rss), bytes(used))],
+            fix: vec![
+                Step::run("release free memory", server.at(), "MEMORY PURGE"),
+                Step::run("enable defragmentation", server.at(), "CONFIG SET activedefrag yes"),
             ],
         });
     }
@@ -132,17 +132,17 @@ pub(super) fn fragmented(seen: &Seen, findings: &mut Vec<Finding>) {
 mod tests {
     use super::super::tests::{found, names, words};
     use super::*;
-    use crate::seen::tests::{primary, replica};
+    use crate::topology::tests::{primary, replica};
 
-    fn seen(fields: &str) -> Seen {
-        Seen {
+    fn topology(fields: &str) -> Topology {
+        Topology {
             servers: vec![primary(1, fields, &[2]), replica(2, "maxmemory:100", 1)],
-            ..Seen::default()
+            ..Topology::default()
         }
     }
 
     #[test]
-    fn a_full_memory_is_told_unless_it_makes_room() {
+    fn full_memory_is_reported_unless_eviction_works() {
         for (fields, expected) in [
             ("used_memory:95\r\nmaxmemory:100\r\nmaxmemory_policy:noeviction", true),
             ("used_memory:80\r\nmaxmemory:100\r\nmaxmemory_policy:noeviction", false),
@@ -154,7 +154,7 @@ mod tests {
             ("used_memory:95\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction", false),
         ] {
             let fields = format!("{fields}\r\ntotal_system_memory:{}", 1u64 << 40);
-            let findings = found(full, &seen(&fields));
+            let findings = found(full, &topology(&fields));
             assert_eq!(findings.len(), usize::from(expected), "{fields}");
             if expected {
                 let more = [1, 2].map(|port| format!("{port}: CONFIG SET maxmemory 1048576"));
@@ -171,8 +171,8 @@ mod tests {
             "used_memory:101\r\nmaxmemory_policy:volatile-ttl\r\ndb3:keys=9,expires=5\r\nerrorstat_OOM:count=3",
             "used_memory:150\r\nmem_not_counted_for_evict:90\r\nmaxmemory_policy:noeviction",
         ] {
-            let seen = seen(&format!("maxmemory:100\r\n{fields}"));
-            assert_eq!(super::super::all(&seen), [], "{fields}");
+            let topology = topology(&format!("maxmemory:100\r\n{fields}"));
+            assert_eq!(super::super::all(&topology), [], "{fields}");
         }
     }
 
@@ -195,9 +195,9 @@ mod tests {
                 limit * MB,
                 host * MB
             );
-            let mut seen = seen(&fields);
-            seen.servers[1] = replica(2, &format!("maxmemory:{}", replica_limit * MB), 1);
-            let commands: Vec<_> = super::super::all(&seen).iter().flat_map(words).collect();
+            let mut topology = topology(&fields);
+            topology.servers[1] = replica(2, &format!("maxmemory:{}", replica_limit * MB), 1);
+            let commands: Vec<_> = super::super::all(&topology).iter().flat_map(words).collect();
             let limits =
                 commands.iter().filter_map(|line| line.strip_prefix("2: CONFIG SET maxmemory "));
             let limits: Vec<_> = limits.map(|limit| limit.parse::<u64>().unwrap() / MB).collect();
@@ -206,24 +206,26 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_a_limit_is_told_before_it_is_killed() {
-        let fields = |taken, limit| {
-            let (taken, room) = (taken * (1u64 << 30), 32u64 << 30);
-            format!("used_memory_rss:{taken}\r\nmaxmemory:{limit}\r\ntotal_system_memory:{room}")
+    fn missing_limit_is_reported_before_oom_kill() {
+        let fields = |rss, limit| {
+            let (rss, host_memory) = (rss * (1u64 << 30), 32u64 << 30);
+            format!(
+                "used_memory_rss:{rss}\r\nmaxmemory:{limit}\r\ntotal_system_memory:{host_memory}"
+            )
         };
-        assert_eq!(names(no_limit, &seen(&fields(20, 0))), [""; 0]);
-        assert_eq!(names(no_limit, &seen(&fields(25, 1))), [""; 0]);
-        let findings = found(no_limit, &seen(&fields(25, 0)));
+        assert_eq!(names(no_limit, &topology(&fields(20, 0))), [""; 0]);
+        assert_eq!(names(no_limit, &topology(&fields(25, 1))), [""; 0]);
+        let findings = found(no_limit, &topology(&fields(25, 0)));
         assert_eq!(words(&findings[0])[0], format!("1: CONFIG SET maxmemory {}", 24u64 << 30));
     }
 
     #[test]
-    fn much_idle_memory_is_told_and_little_is_not() {
-        for (used, taken, expected) in
+    fn only_high_fragmentation_is_reported() {
+        for (used, rss, expected) in
             [(1u64, 90u64, &[][..]), (300, 400, &[]), (200, 400, &["memory-fragmented"])]
         {
-            let fields = format!("used_memory:{}\r\nused_memory_rss:{}", used << 20, taken << 20);
-            assert_eq!(names(fragmented, &seen(&fields)), expected, "{fields}");
+            let fields = format!("used_memory:{}\r\nused_memory_rss:{}", used << 20, rss << 20);
+            assert_eq!(names(fragmented, &topology(&fields)), expected, "{fields}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Most rules read INFO fields that only Redoubt reports.
 
 use super::{Finding, Step, set};
-use crate::seen::{Seen, Server};
+use crate::topology::{Server, Topology};
 
 /// How long an apply error is reported after the replica has recovered, in seconds. An application that sent an
 /// unsupported command is likely to send it again.
@@ -15,8 +15,8 @@ const REPEATED_FULL_SYNCS_MIN: u64 = 2;
 const FULL_SYNC_INTERVAL_MAX_S: u64 = 3600;
 
 /// A replica could not apply a command from its primary.
-pub(super) fn apply_errors(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in seen.servers.iter().filter(|server| has_apply_errors(server)) {
+pub(super) fn apply_errors(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in topology.servers.iter().filter(|server| has_apply_errors(server)) {
         let is_incomplete = server.number("replica_data_incomplete") == 1;
         let mut evidence = vec![format!(
             "{} commands failed, and each one requires a full sync; the last one {} s ago: {}",
@@ -32,7 +32,7 @@ pub(super) fn apply_errors(seen: &Seen, findings: &mut Vec<Finding>) {
             name: "replica-apply-error",
             cause: format!("{} cannot apply commands from its primary", server.at()),
             evidence,
-            mend: vec![Step::by_hand(format!(
+            fix: vec![Step::manual(format!(
                 "stop the application from sending that command, and switch over only after \
                  {APPLY_ERROR_RECENT_S} s without an error"
             ))],
@@ -47,8 +47,8 @@ fn has_apply_errors(server: &Server) -> bool {
 }
 
 /// A replica copies all data repeatedly, and its link does not stay up.
-pub(super) fn repeated_full_syncs(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
+pub(super) fn repeated_full_syncs(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
         let repeated = server.number("master_link_repeated_full_syncs");
         // The finding about apply errors counts their full syncs.
         if repeated < REPEATED_FULL_SYNCS_MIN || has_apply_errors(server) {
@@ -62,7 +62,7 @@ pub(super) fn repeated_full_syncs(seen: &Seen, findings: &mut Vec<Finding>) {
             name: "repeated-full-syncs",
             cause: format!("{} repeatedly copies all data from its primary", server.at()),
             evidence,
-            mend: vec![Step::by_hand(
+            fix: vec![Step::manual(
                 "fix the error that the logs of the replica and the primary report",
             )],
         });
@@ -71,19 +71,19 @@ pub(super) fn repeated_full_syncs(seen: &Seen, findings: &mut Vec<Finding>) {
 
 /// A Redis or Valkey primary served repeated full syncs to a replica that was not found. Without sentinels or a
 /// cluster, a replica is found only while it is connected, which a replica in a sync loop rarely is.
-pub(super) fn full_syncs_of_absent_replica(seen: &Seen, findings: &mut Vec<Finding>) {
+pub(super) fn full_syncs_of_absent_replica(topology: &Topology, findings: &mut Vec<Finding>) {
     let is_standalone_redis = |server: &&Server| {
         server.text("redoubt_version").is_empty()
-            && seen.sentinels.is_empty()
-            && !server.is_of_cluster()
+            && topology.sentinels.is_empty()
+            && !server.is_cluster_node()
     };
-    for primary in seen.primaries().filter(is_standalone_redis) {
+    for primary in topology.primaries().filter(is_standalone_redis) {
         let (full, connected) = (primary.number("sync_full"), primary.number("connected_slaves"));
         // Each replica needs one full sync, and `full-resyncs` covers failed partial syncs.
         let unexplained = full.saturating_sub(connected + primary.number("sync_partial_err"));
         let is_frequent =
             primary.number("uptime_in_seconds") / FULL_SYNC_INTERVAL_MAX_S < unexplained;
-        let is_replica_found = seen.followers(primary).iter().any(|replica| {
+        let is_replica_found = topology.replicas_of(primary).iter().any(|replica| {
             has_apply_errors(replica) || replica.number("master_link_repeated_full_syncs") > 0
         });
         if unexplained <= REPEATED_FULL_SYNCS_MIN || !is_frequent || is_replica_found {
@@ -98,17 +98,17 @@ pub(super) fn full_syncs_of_absent_replica(seen: &Seen, findings: &mut Vec<Findi
             evidence: vec![format!(
                 "{full} full syncs, and {connected} replicas are connected now"
             )],
-            mend: vec![
-                Step::by_hand("run doctor with the address of every replica to find the cause"),
-                Step::ask("then reset the counters", primary.at(), "CONFIG RESETSTAT"),
+            fix: vec![
+                Step::manual("run doctor with the address of every replica to find the cause"),
+                Step::run("then reset the counters", primary.at(), "CONFIG RESETSTAT"),
             ],
         });
     }
 }
 
 /// The last load or full sync dropped keys.
-pub(super) fn dropped_keys(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
+pub(super) fn dropped_keys(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
         let dropped = server.number("rdb_last_load_keys_dropped");
         if dropped == 0 {
             continue;
@@ -120,9 +120,9 @@ pub(super) fn dropped_keys(seen: &Seen, findings: &mut Vec<Finding>) {
                 "their values are damaged, or belong to a module and rdb-keep-unknown-modules is no"
                     .to_owned(),
             ],
-            mend: vec![
-                Step::by_hand("list the keys: run redoubt check-rdb on the original snapshot"),
-                Step::by_hand(
+            fix: vec![
+                Step::manual("list the keys: run redoubt check-rdb on the original snapshot"),
+                Step::manual(
                     "load an intact snapshot with rdb-keep-unknown-modules yes; or, to accept the \
                      loss, run SAVE and restart the server",
                 ),
@@ -132,9 +132,9 @@ pub(super) fn dropped_keys(seen: &Seen, findings: &mut Vec<Finding>) {
 }
 
 /// Servers retain data that no command can read. One finding covers all servers.
-pub(super) fn opaque_data(seen: &Seen, findings: &mut Vec<Finding>) {
+pub(super) fn opaque_data(topology: &Topology, findings: &mut Vec<Finding>) {
     let having = |field: &str| -> Vec<&Server> {
-        seen.servers.iter().filter(|server| server.number(field) > 0).collect()
+        topology.servers.iter().filter(|server| server.number(field) > 0).collect()
     };
     let with_keys = having("opaque_keys");
     if !with_keys.is_empty() {
@@ -146,7 +146,7 @@ pub(super) fn opaque_data(seen: &Seen, findings: &mut Vec<Finding>) {
             name: "opaque-keys",
             cause: "Redoubt retains keys of types that it has no commands for".to_owned(),
             evidence: with_keys.iter().map(count).collect(),
-            mend: vec![Step::by_hand(
+            fix: vec![Step::manual(
                 "if applications use these keys, serve them from Redis or Valkey; otherwise find \
                  them with SCAN 0 TYPE name and delete them on the primary",
             )],
@@ -159,7 +159,7 @@ pub(super) fn opaque_data(seen: &Seen, findings: &mut Vec<Finding>) {
         let count = |server: &&Server| {
             format!("{} has {} records", server.at(), server.number("opaque_module_aux_records"))
         };
-        let what = "discard the data, unless you may return to a server with these modules";
+        let description = "discard the data, unless you may return to a server with these modules";
         findings.push(Finding {
             name: "opaque-module-data",
             cause:
@@ -167,7 +167,7 @@ pub(super) fn opaque_data(seen: &Seen, findings: &mut Vec<Finding>) {
                     and Valkey load its snapshots only with those modules"
                     .to_owned(),
             evidence: with_records.iter().map(count).collect(),
-            mend: set(what, with_records, "rdb-keep-unknown-modules", "no"),
+            fix: set(description, with_records, "rdb-keep-unknown-modules", "no"),
         });
     }
 }
@@ -177,13 +177,13 @@ mod tests {
     use super::super::all;
     use super::super::tests::words;
     use super::*;
-    use crate::seen::tests::{primary, replica};
+    use crate::topology::tests::{primary, replica};
 
     fn findings(on_primary: &str, on_replica: &str) -> Vec<Finding> {
         let fields = |list: &str| list.replace(' ', "\r\n");
         let servers =
             vec![primary(1, &fields(on_primary), &[2]), replica(2, &fields(on_replica), 1)];
-        all(&Seen { servers, ..Seen::default() })
+        all(&Topology { servers, ..Topology::default() })
     }
 
     #[test]

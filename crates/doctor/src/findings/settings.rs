@@ -1,39 +1,39 @@
-//! The usual mistakes of configuration, and what follows from them.
+//! Rules for common configuration mistakes and their consequences.
 
 use super::{Finding, Step, group, memory, set};
-use crate::seen::{Seen, Server};
+use crate::topology::{Server, Topology};
 use wireclient::bytes;
 
-/// So many connections are as good as all.
+/// The share of `maxclients` from which a server counts as full.
 const CONNECTIONS_PERCENT: u64 = 90;
 
-/// A primary that wants more replicas than it has refuses every write.
-pub(super) fn unwritable_primary(seen: &Seen, findings: &mut Vec<Finding>) {
-    for primary in seen.primaries() {
-        let wanted: u64 = primary.setting("min-replicas-to-write").parse().unwrap_or(0);
+/// Reports primaries that reject all writes because of `min-replicas-to-write`.
+pub(super) fn unwritable_primary(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
+        let required: u64 = primary.setting("min-replicas-to-write").parse().unwrap_or(0);
         let lag: u64 = primary.setting("min-replicas-max-lag").parse().unwrap_or(0);
         let Ok(good) = primary.text("min_slaves_good_slaves").parse::<u64>() else { continue };
-        if lag == 0 || good >= wanted {
+        if lag == 0 || good >= required {
             continue;
         }
-        let mut mend = vec![Step::by_hand("start the replicas that are lost")];
-        let what = "or take writes without them meanwhile";
-        mend.extend(set(what, [primary], "min-replicas-to-write", &good.to_string()));
+        let mut fix = vec![Step::manual("restart the failed replicas")];
+        let description = "or accept writes without them for now";
+        fix.extend(set(description, [primary], "min-replicas-to-write", &good.to_string()));
         findings.push(Finding {
             name: "too-few-replicas",
-            cause: format!("{} refuses all writes with NOREPLICAS", primary.at()),
+            cause: format!("{} rejects all writes with NOREPLICAS", primary.at()),
             evidence: vec![format!(
-                "min-replicas-to-write is {wanted}, and {good} replicas keep up"
+                "min-replicas-to-write is {required}, and {good} replicas are in sync"
             )],
-            mend,
+            fix,
         });
     }
 }
 
-/// What was written last is not on the disk, and writes may be refused for it.
-pub(super) fn failed_saves(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
-        for (field, what, command) in [
+/// Reports failed snapshots and AOF writes. Recent writes are not on disk, and new ones may be rejected.
+pub(super) fn failed_saves(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        for (field, description, command) in [
             ("rdb_last_bgsave_status", "snapshot", "BGSAVE"),
             ("aof_last_write_status", "append-only file", "BGREWRITEAOF"),
         ] {
@@ -42,100 +42,106 @@ pub(super) fn failed_saves(seen: &Seen, findings: &mut Vec<Finding>) {
             }
             let mut evidence = vec![format!("{field} is err")];
             if !server.setting("dir").is_empty() {
-                evidence.push(format!("its folder is {}", server.setting("dir")));
+                evidence.push(format!("its data directory is {}", server.setting("dir")));
             }
             findings.push(Finding {
                 name: "save-failed",
-                cause: format!("{} could not write its {what}", server.at()),
+                cause: format!("{} could not write its {description}", server.at()),
                 evidence,
-                mend: vec![
-                    Step::by_hand("make room there, or let it write there; its log says which"),
-                    Step::ask("then save again", server.at(), command),
+                fix: vec![
+                    Step::manual("free disk space or fix the permissions; its log shows the cause"),
+                    Step::run("then save again", server.at(), command),
                 ],
             });
         }
     }
 }
 
-/// A server that will have to log in at another, and does not know how. At a primary that shows after a failover.
-pub(super) fn missing_password(seen: &Seen, findings: &mut Vec<Finding>) {
-    for primary in seen.primaries() {
-        let servers = group(seen, primary);
+/// Reports servers that need `masterauth` but have none. On a primary, the problem appears only after a failover.
+pub(super) fn missing_password(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
+        let servers = group(topology, primary);
         for server in &servers {
             let others = servers.iter().filter(|other| other.at() != server.at());
             let mut guarded = others.filter(|other| !other.setting("requirepass").is_empty());
-            let lacks = !server.settings.is_empty() && server.setting("masterauth").is_empty();
-            let Some(other) = guarded.next().filter(|_| lacks) else { continue };
+            let is_missing = !server.settings.is_empty() && server.setting("masterauth").is_empty();
+            let Some(other) = guarded.next().filter(|_| is_missing) else { continue };
             let (at, other) = (server.at(), other.at());
             let words = "masterauth";
             findings.push(Finding {
                 name: "no-masterauth",
                 cause: if server.is_primary() {
-                    format!("{at} cannot follow another primary once it was replaced")
+                    format!("{at} cannot replicate from a new primary after a failover")
                 } else {
-                    format!("{at} cannot log in at {other}")
+                    format!("{at} cannot authenticate to {other}")
                 },
                 evidence: vec![format!("{other} has requirepass, and masterauth of {at} is empty")],
-                mend: set("tell it the password", [*server], words, "\"$REDISCLI_AUTH\""),
+                fix: set("set the password", [*server], words, "\"$REDISCLI_AUTH\""),
             });
         }
     }
 }
 
-/// What clients write there is lost at the next full sync.
-pub(super) fn writable_replica(seen: &Seen, findings: &mut Vec<Finding>) {
+/// Reports writable replicas, whose local writes are lost at the next full sync.
+pub(super) fn writable_replica(topology: &Topology, findings: &mut Vec<Finding>) {
     let is_writable =
         |server: &&Server| server.text("slave_read_only") == "0" && !server.is_primary();
-    for server in seen.servers.iter().filter(is_writable) {
+    for server in topology.servers.iter().filter(is_writable) {
         findings.push(Finding {
             name: "writable-replica",
-            cause: format!("{} takes writes that no other server will see", server.at()),
+            cause: format!("{} accepts writes that are not replicated", server.at()),
             evidence: vec!["replica-read-only is no".to_owned()],
-            mend: set("refuse them", [server], "replica-read-only", "yes"),
+            fix: set("make it read-only", [server], "replica-read-only", "yes"),
         });
     }
 }
 
-/// A replica that could not hold the data once it is the primary.
-pub(super) fn smaller_replica(seen: &Seen, findings: &mut Vec<Finding>) {
-    for primary in seen.primaries() {
+/// Reports replicas whose `maxmemory` is too low to hold the data after a promotion.
+pub(super) fn smaller_replica(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
         let (used, primary_limit) = (primary.counted_memory(), primary.number("maxmemory"));
-        for replica in seen.followers(primary) {
+        for replica in topology.replicas_of(primary) {
             let limit = replica.number("maxmemory");
             // A full primary is briefly above its own limit, so usage alone does not make a replica smaller.
             if limit == 0 || limit >= used || (1..=limit).contains(&primary_limit) {
                 continue;
             }
-            let wanted = memory::proposed_limit(primary).to_string();
+            let required = memory::proposed_limit(primary).to_string();
             findings.push(Finding {
                 name: "smaller-replica",
-                cause: format!("{} could not take the place of {}", replica.at(), primary.at()),
+                cause: format!(
+                    "{} has too little memory to replace {}",
+                    replica.at(),
+                    primary.at()
+                ),
                 evidence: vec![format!(
-                    "its maxmemory is {}, and {} are used",
+                    "its maxmemory is {}, and the primary uses {}",
                     bytes(limit),
                     bytes(used)
                 )],
-                mend: set("give it as much", [replica], "maxmemory", &wanted),
+                fix: set("match the primary's limit", [replica], "maxmemory", &required),
             });
         }
     }
 }
 
-/// Clients are turned away, or soon will be.
-pub(super) fn connections(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
+/// Reports servers that reject connections because of `maxclients`, or soon will.
+pub(super) fn connections(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
         let (now, most) = (server.number("connected_clients"), server.number("maxclients"));
         if most == 0 || now * 100 < most * CONNECTIONS_PERCENT {
             continue;
         }
         let rejected = server.text("rejected_connections");
-        let mut mend = set("allow more", [server], "maxclients", &(most * 2).to_string());
-        mend.push(Step::ask("see whose they are", server.at(), "CLIENT LIST"));
+        let mut fix = set("raise the limit", [server], "maxclients", &(most * 2).to_string());
+        fix.push(Step::run("list the clients", server.at(), "CLIENT LIST"));
         findings.push(Finding {
             name: "connections-full",
-            cause: format!("{} has no connections left", server.at()),
-            evidence: vec![format!("{now} of {most} are taken, and {rejected} were refused")],
-            mend,
+            cause: format!("{} is at or near its connection limit", server.at()),
+            evidence: vec![format!(
+                "{now} of {most} connections are in use, and {rejected} were rejected"
+            )],
+            fix,
         });
     }
 }
@@ -144,21 +150,21 @@ pub(super) fn connections(seen: &Seen, findings: &mut Vec<Finding>) {
 mod tests {
     use super::super::tests::{found, names, words};
     use super::*;
-    use crate::seen::tests::{group, primary};
+    use crate::topology::tests::{group, primary};
 
-    fn with(index: usize, settings: &[(&str, &str)], fields: &str) -> Seen {
-        let mut seen = group();
-        let server = &mut seen.servers[index];
+    fn with(index: usize, settings: &[(&str, &str)], fields: &str) -> Topology {
+        let mut topology = group();
+        let server = &mut topology.servers[index];
         let own = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         server.settings = own.collect();
         server.info = format!("{fields}\r\n{}", server.info);
-        seen
+        topology
     }
 
     #[test]
-    fn each_mistake_is_told_with_what_undoes_it() {
+    fn each_mistake_is_reported_with_its_fix() {
         let wants = [("min-replicas-to-write", "3"), ("min-replicas-max-lag", "10")];
-        let all: [(super::super::Rule, Seen, &str); 7] = [
+        let all: [(super::super::Rule, Topology, &str); 7] = [
             (
                 unwritable_primary,
                 with(0, &wants, "min_slaves_good_slaves:2"),
@@ -179,24 +185,25 @@ mod tests {
             (
                 missing_password,
                 {
-                    let mut seen = with(0, &[("requirepass", "x"), ("masterauth", "x")], "");
-                    seen.servers[1].settings = [("masterauth".to_owned(), String::new())].into();
-                    seen
+                    let mut topology = with(0, &[("requirepass", "x"), ("masterauth", "x")], "");
+                    topology.servers[1].settings =
+                        [("masterauth".to_owned(), String::new())].into();
+                    topology
                 },
                 "2: CONFIG SET masterauth \"$REDISCLI_AUTH\"",
             ),
             (
                 smaller_replica,
                 {
-                    let mut seen = with(1, &[], "maxmemory:50");
-                    seen.servers[0] = primary(1, "maxmemory:100\r\nused_memory:60", &[2, 3]);
-                    seen
+                    let mut topology = with(1, &[], "maxmemory:50");
+                    topology.servers[0] = primary(1, "maxmemory:100\r\nused_memory:60", &[2, 3]);
+                    topology
                 },
                 "2: CONFIG SET maxmemory 100",
             ),
         ];
-        for (rule, seen, expected) in all {
-            let findings = found(rule, &seen);
+        for (rule, topology, expected) in all {
+            let findings = found(rule, &topology);
             assert_eq!(findings.len(), 1, "{expected}");
             assert_eq!(words(&findings[0])[0], expected);
             assert_eq!(names(rule, &group()), [""; 0], "{expected}");

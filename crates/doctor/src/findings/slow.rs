@@ -1,14 +1,14 @@
-//! Commands that hold everybody up: clients, replicas and sentinels wait while one of them runs.
+//! The rule for slow commands, which delay clients, replicas and sentinels while they run.
 
 use super::{Finding, Step};
-use crate::seen::{Seen, Slow};
+use crate::topology::{SlowLogEntry, Topology};
 use std::collections::BTreeMap;
 
-/// From here on others notice.
+/// The reporting threshold for commands in `UNBOUNDED`.
 const SLOW_US: u64 = 10_000;
-/// Any command may take this long on a busy machine.
+/// The reporting threshold for other commands, which can be slow merely because the host is busy.
 const VERY_SLOW_US: u64 = 100_000;
-/// Those that look at everything, or at all of a value, however large that is.
+/// Commands whose cost grows with the keyspace or with the size of a value.
 const UNBOUNDED: &[&str] = &[
     "keys",
     "flushall",
@@ -42,22 +42,22 @@ const UNBOUNDED: &[&str] = &[
     "save",
     "debug",
 ];
-/// What to use in their place.
+/// Recommended alternatives to slow commands.
 const INSTEAD: &[(&str, &str)] = &[
-    ("keys", "use SCAN in its place"),
-    ("smembers", "use SSCAN in its place"),
-    ("hgetall", "use HSCAN in its place"),
-    ("del", "use UNLINK in its place"),
-    ("flushall", "use FLUSHALL ASYNC in its place"),
-    ("flushdb", "use FLUSHDB ASYNC in its place"),
-    ("save", "use BGSAVE in its place"),
+    ("keys", "use SCAN instead"),
+    ("smembers", "use SSCAN instead"),
+    ("hgetall", "use HSCAN instead"),
+    ("del", "use UNLINK instead"),
+    ("flushall", "use FLUSHALL ASYNC instead"),
+    ("flushdb", "use FLUSHDB ASYNC instead"),
+    ("save", "use BGSAVE instead"),
 ];
 
-/// Commands in the slow log of a server, one finding each.
-pub(super) fn commands(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in &seen.servers {
-        let mut commands: BTreeMap<&str, Vec<&Slow>> = BTreeMap::new();
-        let is_slow = |entry: &&Slow| {
+/// Reports one finding for each command in a server's slow log.
+pub(super) fn commands(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let mut commands: BTreeMap<&str, Vec<&SlowLogEntry>> = BTreeMap::new();
+        let is_slow = |entry: &&SlowLogEntry| {
             let is_unbounded = UNBOUNDED.contains(&entry.command.as_str());
             entry.micros >= if is_unbounded { SLOW_US } else { VERY_SLOW_US }
         };
@@ -69,23 +69,24 @@ pub(super) fn commands(seen: &Seen, findings: &mut Vec<Finding>) {
             let Some(longest) = longest else { continue };
             let name = command.to_uppercase();
             let instead = INSTEAD.iter().find(|(known, _)| *known == command);
-            let what = instead.map_or("ask for less at a time", |(_, what)| what);
-            let mut mend = vec![Step::by_hand(what)];
+            let description =
+                instead.map_or("process less data per call", |(_, description)| description);
+            let mut fix = vec![Step::manual(description)];
             if command == "keys" {
-                let what = "or forbid it";
-                mend.push(Step::ask(what, server.at(), "ACL SETUSER default -keys"));
+                let description = "or disable the command";
+                fix.push(Step::run(description, server.at(), "ACL SETUSER default -keys"));
             }
-            mend.push(Step::ask("then begin a new log", server.at(), "SLOWLOG RESET"));
+            fix.push(Step::run("then reset the slow log", server.at(), "SLOWLOG RESET"));
             findings.push(Finding {
                 name: "slow-commands",
-                cause: format!("{name} holds up {}", server.at()),
+                cause: format!("{name} is blocking {}", server.at()),
                 evidence: vec![format!(
-                    "it took {} ms, and was slow {} times; {} has sent it",
+                    "it took up to {} ms and was slow {} times; the slowest call came from {}",
                     longest.micros / 1000,
                     entries.len(),
                     longest.client
                 )],
-                mend,
+                fix,
             });
         }
     }
@@ -95,22 +96,23 @@ pub(super) fn commands(seen: &Seen, findings: &mut Vec<Finding>) {
 mod tests {
     use super::super::tests::{found, words};
     use super::*;
-    use crate::seen::tests::group;
+    use crate::topology::tests::group;
 
     #[test]
-    fn what_holds_everybody_up_is_told_once_for_each_command() {
-        let mut seen = group();
-        let entry = |command: &str, ms: u64| Slow {
+    fn each_slow_command_is_reported_once() {
+        let mut topology = group();
+        let entry = |command: &str, ms: u64| SlowLogEntry {
             command: command.to_owned(),
             micros: ms * 1000,
             client: "10.0.0.9:4000".to_owned(),
         };
         let entries = [("keys", 20), ("keys", 300), ("ping", 50), ("get", 120), ("smembers", 9)];
-        seen.servers[0].slow = entries.map(|(command, ms)| entry(command, ms)).into();
-        let findings = found(commands, &seen);
+        topology.servers[0].slow = entries.map(|(command, ms)| entry(command, ms)).into();
+        let findings = found(commands, &topology);
         let causes: Vec<_> = findings.iter().map(|finding| finding.cause.as_str()).collect();
-        assert_eq!(causes, ["GET holds up 10.0.0.1:1", "KEYS holds up 10.0.0.1:1"]);
-        let evidence = "it took 300 ms, and was slow 2 times; 10.0.0.9:4000 has sent it";
+        assert_eq!(causes, ["GET is blocking 10.0.0.1:1", "KEYS is blocking 10.0.0.1:1"]);
+        let evidence =
+            "it took up to 300 ms and was slow 2 times; the slowest call came from 10.0.0.9:4000";
         assert_eq!(findings[1].evidence, [evidence]);
         assert_eq!(words(&findings[1]), ["1: ACL SETUSER default -keys", "1: SLOWLOG RESET"]);
     }

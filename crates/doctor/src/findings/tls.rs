@@ -1,16 +1,16 @@
 //! Servers that are running but cannot be queried with the TLS options of the command line.
 
 use super::{Finding, Step};
-use crate::seen::{Seen, TlsProblem, Why};
+use crate::topology::{FailureCause, TlsProblem, Topology};
 
 const CLIENT_CERTIFICATE: &str =
     "if the server requires a client certificate (tls-auth-clients), add --cert FILE --key FILE";
 
 /// Reports each server with which no TLS connection, or no plaintext connection, is possible.
-pub(super) fn mismatch(seen: &Seen, findings: &mut Vec<Finding>) {
-    for silent in &seen.silent {
-        let Why::Tls(problem) = &silent.why else { continue };
-        let at = &silent.at;
+pub(super) fn mismatch(topology: &Topology, findings: &mut Vec<Finding>) {
+    for failed in &topology.failed {
+        let FailureCause::Tls(problem) = &failed.cause else { continue };
+        let at = &failed.at;
         let (name, cause, evidence, steps): (_, _, _, &[&str]) = match problem {
             TlsProblem::Required => (
                 "tls-required",
@@ -49,7 +49,7 @@ pub(super) fn mismatch(seen: &Seen, findings: &mut Vec<Finding>) {
                 ],
             ),
         };
-        let mend = steps.iter().copied().map(Step::by_hand).collect();
-        findings.push(Finding { name, cause, evidence: vec![evidence.to_owned()], mend });
+        let fix = steps.iter().copied().map(Step::manual).collect();
+        findings.push(Finding { name, cause, evidence: vec![evidence.to_owned()], fix });
     }
 }

@@ -1,37 +1,37 @@
-//! The thread that defragments: when it begins, and its way through all shards.
+//! The defragmentation thread: its start condition and its pass over all shards.
 
 use crate::memory::{sparse_bytes, used_memory};
 use crate::node::Node;
 use conf::Settings;
-use keyspace::{Keyspace, SHARD_COUNT, Shard, Unmoved};
+use keyspace::{Keyspace, PendingRelocation, SHARD_COUNT, Shard};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 use structures::{Hints, Mover};
 
-/// Microseconds of one step.
+/// The duration of one step, in microseconds.
 const STEP_US: u64 = 250;
-/// Elements of a large value between two looks at the clock.
+/// Elements of a large value to process between clock checks.
 const PIECE_ELEMENTS: usize = 64;
-/// Milliseconds between two looks at the fragmentation.
-const LOOK_MS: u64 = 1_000;
-/// How many times longer than a step a shard is left to others who have tried in vain to lock it.
-const WANTED_REST: u64 = 3;
+/// Milliseconds between fragmentation checks.
+const CHECK_INTERVAL_MS: u64 = 1_000;
+/// How long a contended shard is left unlocked, as a multiple of the step duration.
+const CONTENDED_SLEEP_FACTOR: u64 = 3;
 
-/// Begins if there is reason to; ten times a second, on one thread.
+/// Starts the thread if needed. Called 10 times per second from a single thread.
 pub(crate) fn tick(node: &Arc<Node>) {
     let defrag = &node.defrag;
     let now_ms = base::clock::monotonic().0;
-    let due = now_ms >= defrag.looked_at_ms.load(Ordering::Relaxed) + LOOK_MS;
+    let due = now_ms >= defrag.checked_at_ms.load(Ordering::Relaxed) + CHECK_INTERVAL_MS;
     if !is_wanted(node) || !due {
         return;
     }
-    defrag.looked_at_ms.store(now_ms, Ordering::Relaxed);
+    defrag.checked_at_ms.store(now_ms, Ordering::Relaxed);
     let Some(hints) = defrag.hints() else { return };
     let effort = effort_now(&node.settings);
     if defrag.running.load(Ordering::Relaxed) > 0 {
-        // Until it is through it may become more, not less.
+        // During a pass, the effort can only increase.
         defrag.running.fetch_max(effort, Ordering::Relaxed);
     } else if effort > 0 {
         defrag.began_us.store(base::clock::monotonic_us(), Ordering::Relaxed);
@@ -39,7 +39,7 @@ pub(crate) fn tick(node: &Arc<Node>) {
         let shared = Arc::downgrade(node);
         let thread = thread::Builder::new().name("defrag".into());
         if let Err(error) = thread.spawn(move || run(&shared, hints)) {
-            tracing::warn!("There is no thread to defragment memory: {error}");
+            tracing::warn!("Failed to start the defragmentation thread: {error}");
             defrag.end();
         }
     }
@@ -49,14 +49,14 @@ fn is_wanted(node: &Node) -> bool {
     node.settings.activedefrag.get() && !node.loading.load(Ordering::Acquire)
 }
 
-/// The least and the most percent of the time that may be spent.
+/// Returns the minimum and maximum CPU percentage.
 fn bounds(settings: &Settings) -> (u64, u64) {
     let least = settings.active_defrag_cycle_min.count();
     (least, settings.active_defrag_cycle_max.count().max(least))
 }
 
-/// Percent of the time to be spent with `sparse` bytes of slabs not used and `used` bytes in use: zero
-/// below the limits, then from the least to the most effort as it rises from one threshold to the other.
+/// Returns the CPU percentage for `sparse` unused slab bytes and `used` allocated bytes. It is 0 below the limits, and
+/// rises linearly from the minimum to the maximum between the two thresholds.
 fn effort(settings: &Settings, sparse: u64, used: u64) -> u64 {
     let percent = sparse.saturating_mul(100) / used.max(1);
     let lower = settings.active_defrag_threshold_lower.count();
@@ -76,7 +76,7 @@ fn effort_now(settings: &Settings) -> u64 {
     effort(settings, sparse_bytes(), used)
 }
 
-/// The thread.
+/// Runs the defragmentation thread.
 fn run(shared: &Weak<Node>, hints: Hints) {
     let mut mover = Mover::new(hints);
     let mut pass = Pass::default();
@@ -102,36 +102,35 @@ fn run(shared: &Weak<Node>, hints: Hints) {
         }
         let (least, most) = bounds(&node.settings);
         let share = defrag.running.load(Ordering::Relaxed).clamp(least, most);
-        // Whoever has changed the settings wants that now, and not when all is done.
+        // Apply changed settings immediately, not at the end of the pass.
         defrag.running.store(share, Ordering::Relaxed);
         let mut rest = spent * (100 - share) / share;
-        if node.keyspace.is_wanted(pass.shard) {
-            rest = rest.max(WANTED_REST * spent);
+        if node.keyspace.is_contended(pass.shard) {
+            rest = rest.max(CONTENDED_SLEEP_FACTOR * spent);
         }
         drop(node);
         thread::sleep(Duration::from_micros(rest));
     }
 }
 
-/// How far the thread has come.
+/// The progress of a pass.
 #[derive(Debug, Default)]
 struct Pass {
     shard: u16,
     db: u32,
     cursor: u64,
-    /// Values of the last bucket that have more elements than may be moved at once.
-    left: Vec<Unmoved>,
+    /// Values in the last bucket that have too many elements to move at once.
+    left: Vec<PendingRelocation>,
 }
 
 impl Pass {
-    /// Moves what should be moved for about [`STEP_US`]. True if everything has been looked at; the next
-    /// step begins anew.
+    /// Defragments for about [`STEP_US`]. Returns true if the pass is complete; the next step starts a new one.
     fn step(&mut self, node: &Node, mover: &mut Mover) -> bool {
         let end = base::clock::monotonic_us() + STEP_US;
         (mover.moved, mover.kept) = (0, 0);
         while self.shard < SHARD_COUNT && base::clock::monotonic_us() < end {
             let mut shard = node.keyspace.lock(self.shard);
-            while self.look(node, &mut shard, mover) && base::clock::monotonic_us() < end {}
+            while self.process_next(node, &mut shard, mover) && base::clock::monotonic_us() < end {}
         }
         node.defrag.hits.fetch_add(mover.moved, Ordering::Relaxed);
         node.defrag.misses.fetch_add(mover.kept, Ordering::Relaxed);
@@ -142,8 +141,8 @@ impl Pass {
         is_over
     }
 
-    /// Looks at a bucket, or at some elements of a value. False if the shard is done.
-    fn look(&mut self, node: &Node, shard: &mut Shard, mover: &mut Mover) -> bool {
+    /// Processes one bucket, or some elements of a large value. Returns false when the shard is finished.
+    fn process_next(&mut self, node: &Node, shard: &mut Shard, mover: &mut Mover) -> bool {
         if let Some(value) = self.left.last_mut() {
             let hash = Keyspace::hash(&value.key);
             if !shard.relocate_more(hash, value, PIECE_ELEMENTS, mover) {
@@ -180,7 +179,7 @@ mod tests {
     #[test]
     fn effort_rises_between_the_thresholds() {
         const MB: u64 = 1 << 20;
-        // With the defaults: 100 MB and 10 % at least; 1 % of the time at 10 %, 25 % at 100 %.
+        // Defaults: at least 100 MB and 10% fragmentation; 1% CPU at 10%, 25% CPU at 100%.
         let rows = [
             (99 * MB, 100 * MB, 0),
             (100 * MB, 1_001 * MB, 0),

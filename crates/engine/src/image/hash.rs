@@ -1,6 +1,6 @@
-//! Hashes outside the keyspace.
+//! Loading, saving and digests of hashes.
 
-use super::{BadValue, Image, Mended, Mending};
+use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
 use conf::Settings;
 use rdb::{HashField, SavedField, SavedValue};
@@ -8,7 +8,7 @@ use structures::listpack::{Item, Listpack};
 use values::digest::ValueDigest;
 use values::{Hash, HashLimits, HashRef};
 
-/// The limits of packed hashes.
+/// Returns the listpack limits for hashes.
 pub(super) fn limits(settings: &Settings) -> HashLimits {
     HashLimits {
         entries: settings.hash_max_listpack_entries.size(),
@@ -16,8 +16,11 @@ pub(super) fn limits(settings: &Settings) -> HashLimits {
     }
 }
 
-/// The hash of `fields`.
-pub(super) fn build(fields: &[HashField], limits: HashLimits) -> Result<Mending<Hash>, BadValue> {
+/// Builds a hash from `fields`.
+pub(super) fn build(
+    fields: &[HashField],
+    limits: HashLimits,
+) -> Result<WithRepair<Hash>, BadValue> {
     if fields.is_empty() {
         return Err(BadValue::Empty);
     }
@@ -28,16 +31,19 @@ pub(super) fn build(fields: &[HashField], limits: HashLimits) -> Result<Mending<
     if fields.iter().all(|field| set(&mut hash, field)) {
         return Ok((hash, None));
     }
-    // Each takes the place of those set before it, so that the first one stays.
+    // Insert in reverse order, so that the first duplicate wins.
     let mut hash = Hash::default();
     for field in fields.iter().rev() {
         set(&mut hash, field);
     }
-    Ok((hash, Some(Mended::Duplicates)))
+    Ok((hash, Some(Repair::Duplicates)))
 }
 
-/// The hash of a sound pack of pairs.
-pub(super) fn build_packed(bytes: Vec<u8>, limits: HashLimits) -> Result<Mending<Hash>, BadValue> {
+/// Builds a hash from a valid listpack of field-value pairs.
+pub(super) fn build_packed(
+    bytes: Vec<u8>,
+    limits: HashLimits,
+) -> Result<WithRepair<Hash>, BadValue> {
     if Listpack::of(&bytes).is_empty() {
         return Err(BadValue::Empty);
     }

@@ -1,4 +1,4 @@
-//! Lists outside the keyspace.
+//! Loading, saving and digests of lists.
 
 use super::{BadValue, Image};
 use conf::Settings;
@@ -7,7 +7,7 @@ use values::digest::ValueDigest;
 use values::list::{End, Part};
 use values::{List, ListLimits, ListRef, Value};
 
-/// The limits of the nodes of lists.
+/// Returns the limits for list nodes.
 pub(super) fn limits(settings: &Settings) -> ListLimits {
     ListLimits {
         size: settings.list_max_listpack_size.get(),
@@ -16,7 +16,7 @@ pub(super) fn limits(settings: &Settings) -> ListLimits {
     }
 }
 
-/// The list of `nodes`.
+/// Builds a list from `nodes`.
 pub(super) fn build(nodes: Vec<LoadedNode>, limits: ListLimits) -> Result<List, BadValue> {
     let mut list = List::default();
     for node in nodes {
@@ -49,9 +49,9 @@ impl Image for List {
     }
 
     fn digest(list: ListRef<'_>, begun: ValueDigest) -> ValueDigest {
-        let (mut room, mut digest) = (itoa::Buffer::new(), begun);
+        let (mut buffer, mut digest) = (itoa::Buffer::new(), begun);
         list.walk(0, |item| {
-            digest = digest.part(item.bytes(&mut room));
+            digest = digest.part(item.bytes(&mut buffer));
             true
         });
         digest
@@ -64,17 +64,17 @@ mod tests {
     use crate::image::tests::check;
 
     #[test]
-    fn payloads_of_stock_are_understood_and_written_alike() {
+    fn redis_payloads_round_trip() {
         let digest = "d534d326d9b263d7a054399474d03e9f0248dd95";
         check("120102141400000004008161020101c12c028361626304ff0a005d85e0aff88fd21e", digest, true);
-        // Three elements in two nodes become one listpack, as with stock's newer releases.
+        // Three elements in two nodes become one listpack, as in newer Redis releases.
         let digest = "8bf72d812571eea9b927f3c11beb0c4165a6ff89";
         let two = "1202020d0d0000000200816102816202ff020a0a0000000100816302ff0a00a60192a8f736b5c0";
         check(two, digest, false);
     }
 
     #[test]
-    fn no_list_is_empty() {
+    fn empty_list_is_rejected() {
         assert_eq!(build(Vec::new(), ListLimits::default()), Err(BadValue::Empty));
     }
 }

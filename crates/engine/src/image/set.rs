@@ -1,6 +1,6 @@
-//! Sets outside the keyspace.
+//! Loading, saving and digests of sets.
 
-use super::{BadValue, Image, Mended, Mending};
+use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
 use conf::Settings;
 use rdb::SavedValue;
@@ -9,7 +9,7 @@ use structures::listpack::{Item, Listpack};
 use values::digest::ValueDigest;
 use values::{Set, SetLimits, SetRef};
 
-/// The limits of packed sets.
+/// Returns the intset and listpack limits for sets.
 pub(super) fn limits(settings: &Settings) -> SetLimits {
     SetLimits {
         intset_entries: settings.set_max_intset_entries.size(),
@@ -18,38 +18,38 @@ pub(super) fn limits(settings: &Settings) -> SetLimits {
     }
 }
 
-/// The set of `members`.
-pub(super) fn build(members: &[Vec<u8>], limits: SetLimits) -> Result<Mending<Set>, BadValue> {
+/// Builds a set from `members`.
+pub(super) fn build(members: &[Vec<u8>], limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
     if members.is_empty() {
         return Err(BadValue::Empty);
     }
     let mut set = Set::default();
     set.reserve(members.len(), limits);
     let added = members.iter().filter(|member| set.add(member, limits)).count();
-    Ok((set, (added < members.len()).then_some(Mended::Duplicates)))
+    Ok((set, (added < members.len()).then_some(Repair::Duplicates)))
 }
 
-/// The set of `members` that end at those times.
+/// Builds a set from `members` with their expiration times.
 pub(super) fn build_expiring(
     members: &[(Vec<u8>, Option<Millis>)],
     limits: SetLimits,
-) -> Result<Mending<Set>, BadValue> {
+) -> Result<WithRepair<Set>, BadValue> {
     if members.is_empty() {
         return Err(BadValue::Empty);
     }
-    let (mut set, mut mended) = (Set::default(), None);
+    let (mut set, mut repaired) = (Set::default(), None);
     for (member, expire_at) in members {
         if !set.add(member, limits) {
-            mended = Some(Mended::Duplicates);
+            repaired = Some(Repair::Duplicates);
         } else if expire_at.is_some() {
             set.set_expire_at(member, *expire_at);
         }
     }
-    Ok((set, mended))
+    Ok((set, repaired))
 }
 
-/// The set of a sound pack.
-pub(super) fn build_packed(bytes: Vec<u8>, limits: SetLimits) -> Result<Mending<Set>, BadValue> {
+/// Builds a set from a valid listpack.
+pub(super) fn build_packed(bytes: Vec<u8>, limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
     if Listpack::of(&bytes).is_empty() {
         return Err(BadValue::Empty);
     }
@@ -59,8 +59,8 @@ pub(super) fn build_packed(bytes: Vec<u8>, limits: SetLimits) -> Result<Mending<
     })
 }
 
-/// The set of a sound intset.
-pub(super) fn build_intset(bytes: Vec<u8>, limits: SetLimits) -> Result<Mending<Set>, BadValue> {
+/// Builds a set from a valid intset.
+pub(super) fn build_intset(bytes: Vec<u8>, limits: SetLimits) -> Result<WithRepair<Set>, BadValue> {
     if Intset::of(&bytes).is_empty() {
         return Err(BadValue::Empty);
     }
@@ -89,7 +89,7 @@ impl Image for Set {
     }
 
     fn digest(set: SetRef<'_>, begun: ValueDigest) -> ValueDigest {
-        let mut room = itoa::Buffer::new();
-        set.iter().fold(begun, |digest, member| digest.unordered(&[member.bytes(&mut room)]))
+        let mut buffer = itoa::Buffer::new();
+        set.iter().fold(begun, |digest, member| digest.unordered(&[member.bytes(&mut buffer)]))
     }
 }

@@ -1,15 +1,15 @@
-//! Sorted sets outside the keyspace.
+//! Loading, saving and digests of sorted sets.
 
-use super::{BadValue, Image, Mended, Mending};
+use super::{BadValue, Image, Repair, WithRepair};
 use conf::Settings;
 use rdb::SavedValue;
 use structures::listpack::Listpack;
 use values::digest::ValueDigest;
 use values::{Collection as _, SortedSet, SortedSetLimits, SortedSetRef};
 
-const NO_NUMBER: &str = "a score that is no number";
+const INVALID_SCORE: &str = "a score that is not a number";
 
-/// The limits of packed sorted sets.
+/// Returns the listpack limits for sorted sets.
 pub(super) fn limits(settings: &Settings) -> SortedSetLimits {
     SortedSetLimits {
         entries: settings.zset_max_listpack_entries.size(),
@@ -17,31 +17,31 @@ pub(super) fn limits(settings: &Settings) -> SortedSetLimits {
     }
 }
 
-/// The sorted set of `members`, in whatever order they come.
+/// Builds a sorted set from `members`, which may be in any order.
 pub(super) fn build(
     members: &[(Vec<u8>, f64)],
     limits: SortedSetLimits,
-) -> Result<Mending<SortedSet>, BadValue> {
+) -> Result<WithRepair<SortedSet>, BadValue> {
     if members.is_empty() {
         return Err(BadValue::Empty);
     }
     if members.iter().any(|(_, score)| score.is_nan()) {
-        return Err(BadValue::Damaged(NO_NUMBER));
+        return Err(BadValue::Damaged(INVALID_SCORE));
     }
     let each = members.iter().map(|(member, score)| (&member[..], *score));
     let set = SortedSet::of_members(each.clone(), limits);
     if set.as_ref().len() == members.len() {
         return Ok((set, None));
     }
-    // Each takes the place of those put in before it, so that the first one stays.
-    Ok((SortedSet::of_members(each.rev(), limits), Some(Mended::Duplicates)))
+    // Insert in reverse order, so that the first duplicate wins.
+    Ok((SortedSet::of_members(each.rev(), limits), Some(Repair::Duplicates)))
 }
 
-/// The sorted set of a sound pack of members and scores.
+/// Builds a sorted set from a valid listpack of members and scores.
 pub(super) fn build_packed(
     bytes: Vec<u8>,
     limits: SortedSetLimits,
-) -> Result<Mending<SortedSet>, BadValue> {
+) -> Result<WithRepair<SortedSet>, BadValue> {
     if Listpack::of(&bytes).is_empty() {
         return Err(BadValue::Empty);
     }
@@ -50,7 +50,7 @@ pub(super) fn build_packed(
         while let (Some(member), Some(score)) = (elements.next(), elements.next()) {
             let score = score.to_vec();
             let score = std::str::from_utf8(&score).ok().and_then(|text| text.trim().parse().ok());
-            members.push((member.to_vec(), score.ok_or(BadValue::Damaged(NO_NUMBER))?));
+            members.push((member.to_vec(), score.ok_or(BadValue::Damaged(INVALID_SCORE))?));
         }
         build(&members, limits)
     })
@@ -74,11 +74,11 @@ impl Image for SortedSet {
     }
 
     fn digest(set: SortedSetRef<'_>, begun: ValueDigest) -> ValueDigest {
-        let mut room = itoa::Buffer::new();
+        let mut buffer = itoa::Buffer::new();
         set.iter(0..set.len()).fold(begun, |digest, (member, score)| {
             let mut text = Vec::new();
             base::double::write(&mut text, score);
-            digest.unordered(&[member.bytes(&mut room), &text])
+            digest.unordered(&[member.bytes(&mut buffer), &text])
         })
     }
 }

@@ -1,19 +1,19 @@
-//! Streams outside the keyspace.
+//! Loading, saving and digests of streams.
 //!
-//! Blocks are saved as they lie in memory. What comes in is checked entry by entry; counters are
-//! taken on trust where stock does so, but none that the blocks contradict.
+//! Blocks are saved in their in-memory format. Input is validated entry by entry. Counters are trusted where Redis
+//! trusts them, unless the blocks contradict them.
 
-use super::{BadValue, Image, Mended, Mending};
+use super::{BadValue, Image, Repair, WithRepair};
 use base::Millis;
 use rdb::{SavedValue, StreamConsumer, StreamGroup, StreamImage, StreamPending};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use values::digest::ValueDigest;
-use values::foreign;
+use values::import;
 use values::stream::{Group, Stream, StreamId};
 
-/// Who holds what no consumer does.
-const NOBODY: &[u8] = b"";
+/// The name of the consumer that receives unowned pending entries.
+const UNNAMED_CONSUMER: &[u8] = b"";
 
 const fn pair(id: StreamId) -> (u64, u64) {
     (id.ms, id.seq)
@@ -23,15 +23,15 @@ const fn id_of((ms, seq): (u64, u64)) -> StreamId {
     StreamId::new(ms, seq)
 }
 
-/// The stream of `image`.
-pub(super) fn build(image: StreamImage) -> Result<Mending<Stream>, BadValue> {
-    let (mut stream, mut mended) = entries(image.blocks)?;
+/// Builds a stream from `image`.
+pub(super) fn build(image: StreamImage) -> Result<WithRepair<Stream>, BadValue> {
+    let (mut stream, mut repaired) = entries(image.blocks)?;
     if stream.len() != image.len {
-        mended = mended.or(Some(Mended::Length));
+        repaired = repaired.or(Some(Repair::Length));
     }
     let mut last_id = id_of(image.last_id);
     if let Some(last) = stream.last().filter(|last| last.id > last_id) {
-        (last_id, mended) = (last.id, mended.or(Some(Mended::Order)));
+        (last_id, repaired) = (last.id, repaired.or(Some(Repair::Order)));
     }
     stream.set_last_id(last_id);
     stream.max_deleted_id = id_of(image.max_deleted_id);
@@ -39,35 +39,35 @@ pub(super) fn build(image: StreamImage) -> Result<Mending<Stream>, BadValue> {
     for group in &image.groups {
         let (mut built, wrong) = build_group(group);
         if !image.is_counted {
-            // Older servers did not count; what can be told of the count is told.
+            // Older servers did not store this counter, so derive it where possible.
             built.entries_read = stream.added_up_to(built.last_id);
         }
         let is_new = stream.add_group(&group.name, built);
-        mended = mended.or(wrong).or((!is_new).then_some(Mended::Pending));
+        repaired = repaired.or(wrong).or((!is_new).then_some(Repair::Pending));
     }
-    Ok((stream, mended.or((image.producers > 0).then_some(Mended::Producers))))
+    Ok((stream, repaired.or((image.producers > 0).then_some(Repair::Producers))))
 }
 
-/// A stream of nothing but `blocks`, which are kept as they are if they are sound.
-fn entries(blocks: Vec<((u64, u64), Vec<u8>)>) -> Result<Mending<Stream>, BadValue> {
+/// Builds a stream that contains only `blocks`. Valid blocks are used unchanged.
+fn entries(blocks: Vec<((u64, u64), Vec<u8>)>) -> Result<WithRepair<Stream>, BadValue> {
     let mut stream = Stream::default();
     let mut blocks = blocks.into_iter().map(|(first, pack)| (id_of(first), pack));
     while let Some((first, pack)) = blocks.next() {
         let Err(pack) = stream.push_block(first, pack) else { continue };
         let rest: Vec<_> = [(first, pack)].into_iter().chain(blocks).collect();
-        let sound = stream.blocks().map(|(first, pack)| (first, pack.as_bytes()));
+        let valid = stream.blocks().map(|(first, pack)| (first, pack.as_bytes()));
         let rest = rest.iter().map(|(first, pack)| (*first, &pack[..]));
-        return match foreign::reordered(sound.chain(rest)) {
-            Some(stream) => Ok((stream, Some(Mended::Order))),
+        return match import::reordered(valid.chain(rest)) {
+            Some(stream) => Ok((stream, Some(Repair::Order))),
             None => Err(BadValue::Damaged("stream block integrity check failed")),
         };
     }
     Ok((stream, None))
 }
 
-/// The group, and what was wrong with it. What is pending without a consumer, as entries are that
-/// one gave back, goes to one without a name, from whom others may claim it at once.
-fn build_group(group: &StreamGroup) -> Mending<Group> {
+/// Builds a group and reports any repair. Pending entries without a consumer, such as released ones, are assigned to an
+/// unnamed consumer, from which others can claim them immediately.
+fn build_group(group: &StreamGroup) -> WithRepair<Group> {
     let mut built = Group::new(id_of(group.last_id), group.entries_read);
     let mut unheld: BTreeMap<_, _> =
         group.pending.iter().map(|pending| (pending.id, pending)).collect();
@@ -92,13 +92,13 @@ fn build_group(group: &StreamGroup) -> Mending<Group> {
         }
     }
     if !unheld.is_empty() {
-        built.create_consumer(NOBODY, 0);
+        built.create_consumer(UNNAMED_CONSUMER, 0);
     }
     for (id, StreamPending { delivered_at, deliveries, .. }) in unheld {
-        built.assign(id_of(id), NOBODY, delivered_at.0, *deliveries);
+        built.assign(id_of(id), UNNAMED_CONSUMER, delivered_at.0, *deliveries);
     }
     let wrong =
-        if is_twice { Some(Mended::Consumers) } else { (!agrees).then_some(Mended::Pending) };
+        if is_twice { Some(Repair::Consumers) } else { (!agrees).then_some(Repair::Pending) };
     (built, wrong)
 }
 
@@ -123,7 +123,7 @@ fn group_image((name, group): (&[u8], &Group)) -> StreamGroup {
     }
 }
 
-/// All of `stream` but its blocks. O(what its groups have not acknowledged).
+/// Returns everything in `stream` except its blocks. O(pending entries).
 pub fn rest(stream: &Stream) -> StreamImage {
     let groups = stream.groups().iter().map(|(name, group)| (&**name, group));
     StreamImage {

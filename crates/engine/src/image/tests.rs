@@ -1,9 +1,9 @@
-//! Payloads and digests of stock 7.0.15, and values that nobody should have sent.
+//! Tests with payloads and digests from Redis 7.0.15, and with invalid values.
 
 use super::*;
 use rdb::{Encoder, HashField, payload, restore};
 
-/// The bytes that hexadecimal `digits` stand for.
+/// Decodes hexadecimal `digits`.
 fn unhex(digits: &str) -> Vec<u8> {
     let byte = |at: usize| u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).unwrap();
     (0..digits.len() / 2).map(byte).collect()
@@ -13,8 +13,7 @@ fn built(value: LoadedValue) -> Entry {
     entry(b"k", value, None, &Limits::default()).unwrap().entry
 }
 
-/// That `payload` (DUMP) is a value with `digest` (DEBUG DIGEST-VALUE), and with `same` is written
-/// back to the byte.
+/// Asserts that the `DUMP` `payload` has the given `DEBUG DIGEST-VALUE` and, if `same` is set, is saved byte for byte.
 #[track_caller]
 pub(super) fn check(payload: &str, digest: &str, same: bool) {
     let bytes = unhex(payload);
@@ -28,27 +27,27 @@ pub(super) fn check(payload: &str, digest: &str, same: bool) {
 }
 
 #[test]
-fn payloads_of_stock_are_understood_and_written_alike() {
+fn redis_payloads_round_trip() {
     let digest = "bff1310353f341fe4488c7323df3673679c04f02";
     check("0b0e0200000003000000010002002c010a00e510b28e7b9529aa", digest, true);
     let digest = "56367bfc1435b3c453549fc1b99f2e428787163c";
     check("1013130000000400816102010181620282787803ff0a0073224008fdda76d5", digest, true);
     let digest = "a991762a32e9cd24ab9a240b1cc4e77c781581fe";
-    // Strings are compressed in other ways than stock's.
+    // Redoubt compresses strings differently from Redis.
     check("04010166c3094064017878e057000178780a00521178d175a9af13", digest, false);
-    // The order of a table is everybody's own.
+    // The order of a hash table is implementation-specific.
     let digest = "4db2915dc242371e719444ddc8b328e38ac18e1c";
     check("0203c007016201610a00039469d4e73b803f", digest, false);
     let digest = "7e0a149ff63c2cabb37905f8eb7bae6990c54426";
     check("1115150000000400816302dffd0281620283312e3504ff0a0043fcf36541b6b1cf", digest, true);
-    // Loaded, it is small enough to be packed.
+    // After loading, the value is small enough for a listpack.
     let digest = "f2ad7cda97b68291b8199d655f83d19f6e41e93c";
     check(
         "0503016200000000000004400161000000000000f03f0163000000000000f0ff0a009a24ca8fdcb1d08c",
         digest,
         false,
     );
-    // The sign of a zero stays where a long member keeps the set from being packed.
+    // The sign of zero is preserved if a long member prevents listpack encoding.
     let digest = "924abe227d60f4ca08ad251eb0b53f55a2d729ac";
     check(
         "050201610000000000000080c3094041016d6de03400016d6d000000000000f0bf0a0099f165859fc2041a",
@@ -72,20 +71,20 @@ fn impossible_values_are_refused() {
     assert!(matches!(entry(b"k", nan, None, &Limits::default()), Err(BadValue::Damaged(_))));
 }
 
-/// That `value` is built, with `mended` wrong, and is then `expected`.
+/// Asserts that `value` is built with the repair `repaired` and then equals `expected`.
 #[track_caller]
-fn check_mended(value: LoadedValue, mended: Mended, expected: LoadedValue) {
+fn check_repaired(value: LoadedValue, repaired: Repair, expected: LoadedValue) {
     let limits = Limits::default();
     let built = entry(b"k", value, None, &limits).unwrap();
-    assert_eq!(built.mended, Some(mended));
+    assert_eq!(built.repaired, Some(repaired));
     let expected = entry(b"k", expected, None, &limits).unwrap();
-    assert_eq!(expected.mended, None);
+    assert_eq!(expected.repaired, None);
     let digest = |entry| super::digest(ValueDigest::new(Kind::List), entry).finish(false);
     assert_eq!(digest(&built.entry), digest(&expected.entry));
 }
 
 #[test]
-fn of_equal_elements_the_first_counts() {
+fn first_duplicate_wins() {
     let words = |words: &[&str]| words.iter().map(|word| word.as_bytes().to_vec()).collect();
     let pack = |words: &[&str]| {
         let mut pack = structures::listpack::ListpackBuf::new();
@@ -100,26 +99,26 @@ fn of_equal_elements_the_first_counts() {
         expire_at,
     };
     let set = || LoadedValue::Set(words(&["1", "2"]));
-    check_mended(LoadedValue::Set(words(&["1", "2", "1"])), Mended::Duplicates, set());
-    check_mended(LoadedValue::SetPack(pack(&["1", "2", "1"])), Mended::Duplicates, set());
+    check_repaired(LoadedValue::Set(words(&["1", "2", "1"])), Repair::Duplicates, set());
+    check_repaired(LoadedValue::SetPack(pack(&["1", "2", "1"])), Repair::Duplicates, set());
     let hash = || LoadedValue::Hash(vec![field("f", "v", None), field("g", "w", None)]);
     let twice = pack(&["f", "v", "g", "w", "f", "other"]);
-    check_mended(LoadedValue::HashPack(twice), Mended::Duplicates, hash());
+    check_repaired(LoadedValue::HashPack(twice), Repair::Duplicates, hash());
     let twice =
         vec![field("f", "v", Some(Millis(9))), field("g", "w", None), field("f", "x", None)];
-    check_mended(LoadedValue::Hash(twice), Mended::Duplicates, hash());
+    check_repaired(LoadedValue::Hash(twice), Repair::Duplicates, hash());
     let sorted = |rows: &[(&str, f64)]| {
         LoadedValue::SortedSet(rows.iter().map(|&(m, score)| (m.into(), score)).collect())
     };
     let expected = || sorted(&[("m", 1.0), ("n", 3.0)]);
-    check_mended(sorted(&[("m", 1.0), ("n", 3.0), ("m", 2.0)]), Mended::Duplicates, expected());
+    check_repaired(sorted(&[("m", 1.0), ("n", 3.0), ("m", 2.0)]), Repair::Duplicates, expected());
     let twice = pack(&["m", "1", "m", "2", "n", "3"]);
-    check_mended(LoadedValue::SortedSetPack(twice), Mended::Duplicates, expected());
+    check_repaired(LoadedValue::SortedSetPack(twice), Repair::Duplicates, expected());
 }
 
 #[test]
-fn streams_of_stock_are_understood_and_written_alike() {
-    // Entries of two shapes and a mark in one block; a group with two consumers and one without.
+fn redis_streams_round_trip() {
+    // One block with entries of two layouts and a tombstone; a group with two consumers and one with none.
     let payload = "130110000000000000000100000000000000013f3f000000190002010101020181660281670200\
          010201000100018176020c0105010301000101018177020d010501000101010401010181680281\
          76020601ff0202050101010203020167010181ffffffffffffffff010000000000000001000000\
@@ -130,7 +129,7 @@ fn streams_of_stock_are_understood_and_written_alike() {
 }
 
 #[test]
-fn a_block_of_deleted_entries_is_passed_over() {
+fn block_of_deleted_entries_is_skipped() {
     // XADD s 4-0 d -1, XADD s 9-9 c -1, XDEL s 9-9, XTRIM s MINID 5-5.
     let payload = "\
         130110000000000000000400000000000000002d2d00000011000001020101018164020001030100\
@@ -140,9 +139,9 @@ fn a_block_of_deleted_entries_is_passed_over() {
     check(payload.trim(), "06bd01623de1d087bbd377851096317b1af476a2", false);
 }
 
-/// XSETID of stock 7.0 sets a stream's last id below those that were deleted.
+/// In Redis 7.0, `XSETID` can set a stream's last ID below deleted IDs.
 #[test]
-fn a_stream_goes_on_below_ids_that_were_deleted() {
+fn stream_continues_below_deleted_ids() {
     let limits = values::stream::Limits { block_bytes: 4096, block_entries: 100 };
     let words: &[&[u8]] = &[b"f", b"v"];
     let mut stream = Stream::default();
@@ -156,13 +155,13 @@ fn a_stream_goes_on_below_ids_that_were_deleted() {
     };
     let mut lowered = image(&stream);
     lowered.last_id = (5, 0);
-    let (mut built, mended) = super::stream::build(lowered).unwrap();
-    assert_eq!(mended, None);
+    let (mut built, repaired) = super::stream::build(lowered).unwrap();
+    assert_eq!(repaired, None);
     built.add(values::stream::StreamId::new(6, 0), words, limits).unwrap();
     assert_eq!(super::stream::build(image(&built)).unwrap().0.len(), 2);
 }
 
-/// A stream of the entries 1-0 to 9-0 in two blocks, whose first three alice and bob have not acknowledged.
+/// Returns a stream with entries 1-0 to 9-0 in two blocks. The first three are pending for alice and bob.
 fn streamed() -> rdb::StreamImage {
     let limits = values::stream::Limits { block_bytes: 4096, block_entries: 5 };
     let mut stream = Stream::default();
@@ -182,42 +181,42 @@ fn streamed() -> rdb::StreamImage {
 }
 
 #[test]
-fn a_stream_that_contradicts_itself_is_mended() {
+fn inconsistent_stream_is_repaired() {
     type Change = fn(&mut rdb::StreamImage);
-    let rows: [(Mended, Change); 8] = [
-        (Mended::Length, |image| image.len = 12),
-        (Mended::Order, |image| image.last_id = (8, 9)),
-        (Mended::Order, |image| image.blocks.reverse()),
-        (Mended::Order, |image| image.blocks.extend(image.blocks.clone())),
-        (Mended::Pending, |image| image.groups[0].consumers[1].pending.insert(0, (1, 0))),
-        (Mended::Consumers, |image| {
+    let rows: [(Repair, Change); 8] = [
+        (Repair::Length, |image| image.len = 12),
+        (Repair::Order, |image| image.last_id = (8, 9)),
+        (Repair::Order, |image| image.blocks.reverse()),
+        (Repair::Order, |image| image.blocks.extend(image.blocks.clone())),
+        (Repair::Pending, |image| image.groups[0].consumers[1].pending.insert(0, (1, 0))),
+        (Repair::Consumers, |image| {
             let again = image.groups[0].consumers.clone();
             image.groups[0].consumers.extend(again);
         }),
-        (Mended::Pending, |image| image.groups.extend(image.groups.clone())),
-        (Mended::Producers, |image| image.producers = 1),
+        (Repair::Pending, |image| image.groups.extend(image.groups.clone())),
+        (Repair::Producers, |image| image.producers = 1),
     ];
     let sound = super::stream::build(streamed()).unwrap();
     assert_eq!(sound.1, None);
-    for (mended, change) in rows {
+    for (repaired, change) in rows {
         let mut image = streamed();
         change(&mut image);
         let (stream, found) = super::stream::build(image).unwrap();
-        assert_eq!(found, Some(mended));
+        assert_eq!(found, Some(repaired));
         assert_eq!(stream.last_id, sound.0.last_id);
         let entries = |stream: &Stream| {
             let all = stream.range(values::stream::StreamId::MIN, values::stream::StreamId::MAX);
             all.map(|entry| entry.id).collect::<Vec<_>>()
         };
-        assert_eq!(entries(&stream), entries(&sound.0), "{mended:?}");
-        assert_eq!(stream.groups(), sound.0.groups(), "{mended:?}");
+        assert_eq!(entries(&stream), entries(&sound.0), "{repaired:?}");
+        assert_eq!(stream.groups(), sound.0.groups(), "{repaired:?}");
     }
-    // What the group does not know a consumer has, and what nobody has.
+    // One entry is pending only for a consumer, and another only for the group.
     let mut image = streamed();
     image.groups[0].pending.remove(0);
     image.groups[0].consumers[1].pending.clear();
     let (stream, found) = super::stream::build(image).unwrap();
-    assert_eq!(found, Some(Mended::Pending));
+    assert_eq!(found, Some(Repair::Pending));
     let held: Vec<_> = stream.groups()[&b"g"[..]]
         .pending()
         .iter()

@@ -1,4 +1,4 @@
-//! Collections in entries: packed bytes inline, or a boxed value.
+//! Collections in entries, stored as inline compact bytes or as a boxed value.
 
 use super::{INLINE_BYTES_MAX, Keys};
 use crate::error::CommandError;
@@ -7,21 +7,21 @@ use keyspace::{Change, Entry};
 use structures::{NewValue, ValueMut, ValueRef};
 use values::{Boxed, Kind};
 
-/// What became of a collection that was edited.
+/// The result of editing a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Edited<T> {
-    /// What the edit answered.
+pub struct EditResult<T> {
+    /// The value returned by the edit.
     pub value: T,
     /// The key was absent before.
     pub created: bool,
-    /// The collection became empty, and its key was taken out.
+    /// The collection became empty, so its key was removed.
     pub removed: bool,
 }
 
-/// The collection in `entry`.
+/// Returns the collection in `entry`.
 ///
 /// # Errors
-/// `WrongType` if it holds another type.
+/// Returns `WrongType` if the entry holds another type.
 #[inline]
 pub fn view<C: Boxed>(entry: &Entry) -> Result<C::Ref<'_>, CommandError> {
     let (kind, form) = Kind::of_tag(entry.tag());
@@ -35,7 +35,7 @@ pub fn view<C: Boxed>(entry: &Entry) -> Result<C::Ref<'_>, CommandError> {
     }
 }
 
-/// An entry of `key` with `value`.
+/// Creates an entry for `key` with `value`.
 pub fn new_entry<C: Boxed>(key: &[u8], value: C, expire_at: Option<Millis>) -> Entry {
     let packed = value.packed().filter(|(_, bytes)| bytes.len() <= INLINE_BYTES_MAX);
     let (tag, mut entry) = if let Some((form, bytes)) = packed {
@@ -48,7 +48,7 @@ pub fn new_entry<C: Boxed>(key: &[u8], value: C, expire_at: Option<Millis>) -> E
     entry
 }
 
-/// Puts `value` in the place of an inline one.
+/// Replaces an inline value with `value`.
 fn store<C: Boxed>(mut change: Change<'_>, value: C) {
     let packed = value.packed().filter(|(_, bytes)| bytes.len() <= INLINE_BYTES_MAX);
     if let Some((form, bytes)) = packed {
@@ -58,7 +58,7 @@ fn store<C: Boxed>(mut change: Change<'_>, value: C) {
     }
 }
 
-/// Edits the collection behind `change`, of whose type it is, in a way that empties nothing.
+/// Edits the collection in `change`, which must have type `C`. The edit must not empty it.
 pub(crate) fn edit<C: Boxed>(mut change: Change<'_>, edit: impl FnOnce(&mut C) -> bool) {
     let inline = match change.entry().value() {
         ValueRef::Bytes(bytes) => Some(C::unpack(Kind::of_tag(change.entry().tag()).1, bytes)),
@@ -75,67 +75,66 @@ pub(crate) fn edit<C: Boxed>(mut change: Change<'_>, edit: impl FnOnce(&mut C) -
     }
 }
 
-/// Edits a boxed value in place, which goes inline if it has become packed. Gives the answer, and
-/// whether the value is empty now.
+/// Edits a boxed value in place, and stores it inline if it has become compact. Returns the result of the edit and
+/// whether the value is now empty.
 fn edit_boxed<C: Boxed, T>(
     mut change: Change<'_>,
     edit: impl FnOnce(&mut C) -> Result<T, CommandError>,
 ) -> Result<(T, bool), CommandError> {
     let ValueMut::Boxed(object) = change.value_mut() else { return Err(CommandError::WrongType) };
     let value = C::of_mut(object).ok_or(CommandError::WrongType)?;
-    let answer = edit(value)?;
+    let result = edit(value)?;
     if value.is_empty() {
-        return Ok((answer, true));
+        return Ok((result, true));
     }
     let packed = value.packed().filter(|(_, bytes)| bytes.len() <= INLINE_BYTES_MAX);
     if let Some((form, bytes)) = packed {
         let bytes = bytes.to_vec();
         change.set_tagged(C::KIND.tag(form), NewValue::Bytes(&bytes));
     }
-    Ok((answer, false))
+    Ok((result, false))
 }
 
 impl Keys<'_> {
-    /// The collection at `key`, counted as a hit or a miss.
+    /// Returns the collection at `key` and counts a hit or miss.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type.
+    /// Returns `WrongType` if the key holds another type.
     #[inline]
     pub fn read<C: Boxed>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, CommandError> {
         self.end_members(key, C::KIND);
         self.find(key).map(view::<C>).transpose()
     }
 
-    /// The collection at `key`, neither counted nor touched.
+    /// Returns the collection at `key` without updating statistics or the access clock.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type.
+    /// Returns `WrongType` if the key holds another type.
     #[inline]
     pub fn peek_at<C: Boxed>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, CommandError> {
         self.end_members(key, C::KIND);
         self.peek(key).map(view::<C>).transpose()
     }
 
-    /// The entry of `key` as [`Keys::find`] gives it, without members that have ended: for those who take
-    /// the whole value, of whatever type.
-    pub fn find_whole(&mut self, key: &[u8]) -> Option<&Entry> {
+    /// Like [`Keys::find`], but removes expired members first. For commands that use the entire value, of any type.
+    pub fn find_entire_value(&mut self, key: &[u8]) -> Option<&Entry> {
         for kind in [Kind::Set, Kind::SortedSet] {
             self.end_members(key, kind);
         }
         self.find(key)
     }
 
-    /// Edits the collection at `key`; `None` if there is none. One that is empty afterwards is taken
-    /// out. The key counts as changed even if `edit` changes nothing, so read first. An error of a
-    /// packed collection's `edit` leaves it as it was; with a large one that is up to `edit`.
+    /// Edits the collection at `key`, or returns `None` if there is none. A collection that becomes empty is removed.
+    /// The key counts as changed even if `edit` changes nothing, so read first. If `edit` fails, an inline collection
+    /// is unchanged; for a boxed one, that depends on `edit`.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type, and those of `edit`.
+    /// Returns `WrongType` if the key holds another type, or the error of `edit`.
     pub fn edit<C: Boxed, T>(
         &mut self,
         key: &[u8],
         edit: impl FnOnce(&mut C) -> Result<T, CommandError>,
-    ) -> Result<Option<Edited<T>>, CommandError> {
+    ) -> Result<Option<EditResult<T>>, CommandError> {
         let (db, clock) = (self.db, self.node.access_clock());
         self.end_members(key, C::KIND);
         self.note_change(key);
@@ -158,18 +157,18 @@ impl Keys<'_> {
         if is_empty {
             shard.remove(db, hash, key);
         }
-        Ok(Some(Edited { value, created: false, removed: is_empty }))
+        Ok(Some(EditResult { value, created: false, removed: is_empty }))
     }
 
-    /// Edits the collection at `key`, a new one if there is none: that is not put in if it stays empty.
+    /// Edits the collection at `key`, and creates it if needed. A new collection that stays empty is not stored.
     ///
     /// # Errors
-    /// `WrongType` if the key holds another type, and those of `edit`.
+    /// Returns `WrongType` if the key holds another type, or the error of `edit`.
     pub fn edit_or_create<C: Boxed, T>(
         &mut self,
         key: &[u8],
         edit: impl FnOnce(&mut C) -> Result<T, CommandError>,
-    ) -> Result<Edited<T>, CommandError> {
+    ) -> Result<EditResult<T>, CommandError> {
         let mut edit = Some(edit);
         let edited = self.edit(key, |collection| match edit.take() {
             Some(edit) => edit(collection),
@@ -185,10 +184,10 @@ impl Keys<'_> {
         if created {
             self.put_collection(key, collection, None);
         }
-        Ok(Edited { value, created, removed: false })
+        Ok(EditResult { value, created, removed: false })
     }
 
-    /// Puts a collection at `key`, whatever was there. True if something was.
+    /// Stores a collection at `key`. Returns whether it replaced an existing value.
     pub fn put_collection<C: Boxed>(
         &mut self,
         key: &[u8],

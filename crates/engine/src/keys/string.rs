@@ -1,4 +1,4 @@
-//! Strings in entries: an integer, bytes inline, or a boxed vector with room to grow.
+//! Strings in entries, stored as an integer, inline bytes or a growable boxed vector.
 
 use super::TAG_STRING;
 use crate::error::CommandError;
@@ -8,10 +8,10 @@ use structures::{NewValue, ValueMut, ValueRef};
 use values::Object;
 use values::string::{StringForm, encode};
 
-/// Strings up to here stand in the entry's own allocation.
+/// Strings up to this length are stored in the entry's own allocation.
 pub const INLINE_BYTES_MAX: usize = 4096;
 
-/// A string as it is kept.
+/// A string in its stored encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Text<'a> {
     /// A canonical integer.
@@ -21,10 +21,10 @@ pub enum Text<'a> {
 }
 
 impl<'a> Text<'a> {
-    /// The string of `entry`.
+    /// Returns the string in `entry`.
     ///
     /// # Errors
-    /// `WrongType` if it holds another type.
+    /// Returns `WrongType` if the entry holds another type.
     #[inline]
     pub fn of(entry: &'a Entry) -> Result<Text<'a>, CommandError> {
         if entry.tag() != TAG_STRING {
@@ -38,31 +38,31 @@ impl<'a> Text<'a> {
         })
     }
 
-    /// The bytes, an integer being written into `room`.
+    /// Returns the bytes. An integer is formatted into `buffer`.
     #[inline]
-    pub fn bytes<'b>(&'b self, room: &'b mut itoa::Buffer) -> &'b [u8] {
+    pub fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
         match self {
-            Text::Int(number) => room.format(*number).as_bytes(),
+            Text::Int(number) => buffer.format(*number).as_bytes(),
             Text::Bytes(bytes) => bytes,
         }
     }
 
-    /// A copy of the bytes.
+    /// Returns a copy of the bytes.
     pub fn to_vec(&self) -> Vec<u8> {
         self.bytes(&mut itoa::Buffer::new()).to_vec()
     }
 
-    /// The length in bytes.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.bytes(&mut itoa::Buffer::new()).len()
     }
 
-    /// Whether it is empty.
+    /// Returns whether the string is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The integer it spells, if it does.
+    /// Parses the string as an integer.
     pub fn integer(&self) -> Option<i64> {
         match self {
             Text::Int(number) => Some(*number),
@@ -71,7 +71,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// The smallest form of `text`.
+/// Returns `text` in its smallest encoding.
 #[inline]
 pub(crate) fn new_value(text: &[u8]) -> NewValue<'_, Object> {
     match encode(text) {
@@ -97,17 +97,17 @@ impl<'a> StringChange<'a> {
         Ok(StringChange { change, len_max })
     }
 
-    /// The string as it is.
+    /// Returns the current string.
     pub fn text(&self) -> Text<'_> {
         Text::of(self.change.entry()).unwrap_or(Text::Bytes(b""))
     }
 
-    /// Replaces it, in the smallest form.
+    /// Replaces the string, using the smallest encoding.
     pub fn set(&mut self, text: &[u8]) {
         self.change.set_value(new_value(text));
     }
 
-    /// Replaces it by bytes, which are kept as such even if they spell an integer.
+    /// Replaces the string with bytes, which are not converted to an integer.
     pub fn set_bytes(&mut self, text: &[u8]) {
         let value = if text.len() <= INLINE_BYTES_MAX {
             NewValue::Bytes(text)
@@ -117,8 +117,8 @@ impl<'a> StringChange<'a> {
         self.change.set_value(value);
     }
 
-    /// The string as a vector that can grow, its type being raw from here on. Only bytes in `changes` are
-    /// changed, and others added.
+    /// Converts the string to raw encoding and returns its vector. The caller may only modify the bytes in `changes`
+    /// and append.
     fn grow(&mut self, changes: Range<usize>) -> Option<&mut Vec<u8>> {
         if !matches!(self.change.entry().value(), ValueRef::Boxed(_)) {
             let copy = self.text().to_vec();
@@ -130,11 +130,11 @@ impl<'a> StringChange<'a> {
         }
     }
 
-    /// The bytes, zeros added up to `len`, to be changed in place: only those in `changes`, and those that
-    /// are added. How long it may become is up to the caller.
+    /// Pads the string with zeros to `len` and returns it. The caller may only modify the bytes in `changes` and the
+    /// added ones, and must enforce the length limit.
     ///
     /// # Errors
-    /// `WrongType`, which nobody meets.
+    /// Returns `WrongType`, which cannot occur in practice.
     pub fn at_least(
         &mut self,
         len: usize,
@@ -148,11 +148,11 @@ impl<'a> StringChange<'a> {
         Ok(bytes)
     }
 
-    /// Adds `tail`, giving the new length. Amortized O(tail).
+    /// Appends `tail` and returns the new length. Amortized O(tail).
     ///
     /// # Errors
-    /// `TooLong` beyond `proto-max-bulk-len`, but not if it was empty: a key that was made for `tail` is not
-    /// left without it.
+    /// Returns `TooLong` if the result exceeds `proto-max-bulk-len`. An empty string is exempt, so that a key created
+    /// for `tail` is not left empty.
     pub fn append(&mut self, tail: &[u8]) -> Result<usize, CommandError> {
         let len = self.text().len();
         if len > 0 && len.saturating_add(tail.len()) > self.len_max {
@@ -168,19 +168,19 @@ impl<'a> StringChange<'a> {
         Ok(bytes.len())
     }
 
-    /// Overwrites from `offset` on, zeros filling a gap; gives the new length. How long it may become is up to
-    /// the caller.
+    /// Overwrites from `offset`, filling any gap with zeros, and returns the new length. The caller must enforce the
+    /// length limit.
     ///
     /// # Errors
-    /// `WrongType`, which nobody meets.
+    /// Returns `WrongType`, which cannot occur in practice.
     pub fn overwrite(&mut self, offset: usize, piece: &[u8]) -> Result<usize, CommandError> {
         let end = offset.saturating_add(piece.len());
         let bytes = self.grow(offset..end).ok_or(CommandError::WrongType)?;
         if bytes.len() < end {
             bytes.resize(end, 0);
         }
-        if let Some(place) = bytes.get_mut(offset..end) {
-            place.copy_from_slice(piece);
+        if let Some(target) = bytes.get_mut(offset..end) {
+            target.copy_from_slice(piece);
         }
         Ok(bytes.len())
     }

@@ -1,11 +1,11 @@
-//! What a command that has run leaves in statistics, latencies, and the logs of slow and large ones.
+//! Accounting for executed commands: statistics, latency and the command logs.
 
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::commandlog::{self, Reason};
 use crate::node::Node;
-use crate::notes;
+use crate::observer_flags;
 use crate::session::Session;
 use crate::slots::{Usage, named};
 use crate::stats::add;
@@ -14,37 +14,37 @@ use keyspace::Slot;
 use spec::Flag;
 use std::mem;
 
-/// Commands that share a reading of the clock.
+/// The maximum number of commands that share one clock reading.
 const SHARERS_MAX: u64 = 32;
-/// What takes that many microseconds is noticed all the same.
-const NOTICED_US: i64 = 1000;
-/// Bytes of request and reply of a command that shares a reading.
+/// The shortest duration, in microseconds, that is still detected when readings are shared.
+const DETECTABLE_US: i64 = 1000;
+/// The maximum request and reply bytes of a command that shares a reading.
 const SHARED_BYTES_MAX: u64 = 1024;
 
-/// What the clock was not read for yet. Reading it takes as long as a tenth of a GET, so quick commands of one kind that
-/// run right behind each other share a reading, and each counts as one of the same length.
+/// Commands that have not been timed yet. Reading the clock costs about 10% of a `GET`, so consecutive fast commands of
+/// the same kind share one reading and are each counted with the average duration.
 #[derive(Debug, Default)]
 pub(super) struct Timing {
-    /// Commands of one kind that have run since it was read.
-    sharers: Option<(&'static Registered, u64)>,
-    /// Nobody wants to know how long each of them takes.
+    /// The command, and how often it has run since the last reading.
+    sharers: Option<(&'static CommandEntry, u64)>,
+    /// No setting requires individual timings.
     may_share: bool,
-    /// The one that runs leaves the reading to the next.
+    /// The running command defers the reading to the next one.
     shares: bool,
 }
 
 impl Worker<'_> {
-    /// Begins `command`, which another of its kind follows or not.
+    /// Starts timing `command`. `next_is_same` is true if the next request uses the same command.
     #[inline]
-    pub(super) fn begin_timing(&mut self, command: &'static Registered, is_followed: bool) {
+    pub(super) fn begin_timing(&mut self, command: &'static CommandEntry, next_is_same: bool) {
         if self.timing.sharers.is_some_and(|(earlier, _)| earlier.index != command.index) {
             self.end_timing();
         }
         let is_quick = command.flags.has(Flag::Fast) || command.flags.has(Flag::Quick);
-        self.timing.shares = is_followed && is_quick && self.timing.may_share;
+        self.timing.shares = next_is_same && is_quick && self.timing.may_share;
     }
 
-    /// Counts what has run and was not counted yet.
+    /// Accounts for all commands that have not been timed yet.
     #[inline]
     pub(super) fn end_timing(&mut self) {
         if let Some((command, calls)) = self.timing.sharers.take() {
@@ -58,12 +58,12 @@ impl Worker<'_> {
     pub(super) fn account(
         &mut self,
         session: &Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         (failed, reply_bytes): (bool, usize),
     ) {
         add(&session.info.commands, 1);
-        let (asked, answered) = (request.span_bytes() as u64, reply_bytes as u64);
+        let (bytes_in, bytes_out) = (request.span_bytes() as u64, reply_bytes as u64);
         let shares = mem::take(&mut self.timing.shares);
         let earlier = match self.timing.sharers {
             Some((earlier, calls)) if earlier.index == command.index => calls,
@@ -73,14 +73,14 @@ impl Worker<'_> {
             }
             None => 0,
         };
-        if shares && !failed && asked + answered <= SHARED_BYTES_MAX && earlier < SHARERS_MAX {
+        if shares && !failed && bytes_in + bytes_out <= SHARED_BYTES_MAX && earlier < SHARERS_MAX {
             self.timing.sharers = Some((command, earlier + 1));
             return;
         }
         self.timing.sharers = None;
         let spent = self.lap();
         if !session.executing {
-            // For the next command; those of a transaction share one time.
+            // Advance the time for the next command. The commands of a transaction share one time.
             let (time, at_us) = self.read;
             self.now = time + Millis(self.clock_us.saturating_sub(at_us) / 1000);
             add(&self.stats.command_us, spent);
@@ -95,7 +95,7 @@ impl Worker<'_> {
             let event = if fast { "fast-command" } else { "command" };
             self.node.latency.note(monitored, event, spent);
         }
-        if self.node.notes.wanted() & notes::OF_COMMANDS != 0 {
+        if self.node.observers.enabled() & observer_flags::OF_COMMANDS != 0 {
             self.note_usage(session, command, request, (spent, reply_bytes));
         }
         self.timing.may_share = self.may_share();
@@ -103,37 +103,37 @@ impl Worker<'_> {
             return;
         }
         let settings = &self.node.settings;
-        let remember = |threshold: i64, amount: u64, reason: Reason| {
+        let log_command = |threshold: i64, amount: u64, reason: Reason| {
             if threshold >= 0 && amount >= threshold.unsigned_abs() {
-                self.remember(session, command, request, (reason, amount));
+                self.log_command(session, command, request, (reason, amount));
             }
         };
-        remember(settings.slowlog_log_slower_than.get(), spent, Reason::Slow);
-        remember(settings.commandlog_request_larger_than.get(), asked, Reason::LargeRequest);
-        remember(settings.commandlog_reply_larger_than.get(), answered, Reason::LargeReply);
+        log_command(settings.slowlog_log_slower_than.get(), spent, Reason::Slow);
+        log_command(settings.commandlog_request_larger_than.get(), bytes_in, Reason::LargeRequest);
+        log_command(settings.commandlog_reply_larger_than.get(), bytes_out, Reason::LargeReply);
     }
 
-    /// Whether no setting asks for what is lost when commands share a reading.
+    /// Returns whether the settings allow commands to share a clock reading.
     fn may_share(&self) -> bool {
         let settings = &self.node.settings;
         let beyond = |threshold: i64, least: i64| threshold < 0 || threshold > least;
         let bytes = SHARED_BYTES_MAX.cast_signed();
-        beyond(settings.slowlog_log_slower_than.get(), NOTICED_US)
+        beyond(settings.slowlog_log_slower_than.get(), DETECTABLE_US)
             && beyond(settings.commandlog_request_larger_than.get(), bytes)
             && beyond(settings.commandlog_reply_larger_than.get(), bytes)
-            && self.node.notes.wanted() & notes::OF_COMMANDS == 0
+            && self.node.observers.enabled() & observer_flags::OF_COMMANDS == 0
     }
 
-    /// Reads the clock: microseconds since the last reading.
+    /// Reads the clock and returns the microseconds since the last reading.
     #[inline]
     fn lap(&mut self) -> u64 {
         let now_us = base::clock::monotonic_us();
         now_us.saturating_sub(mem::replace(&mut self.clock_us, now_us))
     }
 
-    /// Counts so many calls that took `spent` microseconds together.
+    /// Records `calls` calls that took `spent` microseconds in total.
     #[inline]
-    fn count(&self, command: &'static Registered, calls: u64, spent: u64) {
+    fn count(&self, command: &'static CommandEntry, calls: u64, spent: u64) {
         if let Some(stat) = self.stats.commands.get(command.index) {
             add(&stat.calls, calls);
             add(&stat.usec, spent);
@@ -144,12 +144,12 @@ impl Worker<'_> {
         add(&self.stats.processed, calls);
     }
 
-    /// Notes for its keys and their slot what a command has taken.
+    /// Attributes the cost of a command to its keys and their slot.
     #[cold]
     fn note_usage(
         &self,
         session: &Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         (spent, reply_bytes): (u64, usize),
     ) {
@@ -164,17 +164,17 @@ impl Worker<'_> {
                 self.node.count_incompatible(session);
             }
         }
-        // Whoever runs several commands counts for a slot as a whole.
-        let is_whole = !session.executing
+        // A transaction or script is attributed to its slot as a unit.
+        let is_standalone = !session.executing
             && !command.flags.has(Flag::RunsQueued)
             && !command.flags.has(Flag::RunsScript);
-        if is_whole && self.node.counts_slots() {
+        if is_standalone && self.node.counts_slots() {
             let slot = Node::slot_of(command, request);
             self.note_slot(session, slot, (spent, request.encoded_bytes()), reply_bytes);
         }
     }
 
-    /// Notes for `slot` what was done for it last, in so many microseconds and after a request of so many bytes.
+    /// Attributes the last operation to `slot`, with its duration in microseconds and its request bytes.
     pub(super) fn note_slot(
         &self,
         session: &Session,
@@ -191,10 +191,10 @@ impl Worker<'_> {
     }
 
     #[cold]
-    fn remember(
+    fn log_command(
         &self,
         session: &Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         (reason, amount): (Reason, u64),
     ) {

@@ -1,21 +1,20 @@
-//! Applying a primary's stream: commands run without gates and append the primary's own bytes.
+//! Applies the replication stream. Commands skip the admission checks, and the primary's bytes are appended to the log.
 //!
-//! What a replica's log holds is exactly what its data holds, at every instant at which somebody can
-//! have the whole keyspace alone: a command's bytes are appended while its shards are still locked, a
-//! transaction's bytes all at once behind its last command. So a promotion or a cut in the middle of a
-//! stream finds a border between commands and outside of MULTI.
+//! Whenever the exclusive keyspace lock can be acquired, a replica's log matches its dataset exactly. A command's bytes
+//! are appended while its shards are still locked, and a transaction's bytes are appended at once after its last
+//! command. A promotion or snapshot point therefore always falls between commands and outside `MULTI`.
 //!
-//! An error here means that the data is not the primary's any more. It is never passed over: the
-//! caller gives the link up and asks for a full sync.
+//! An error means that the dataset has diverged from the primary's. It is never ignored: the caller closes the link and
+//! requests a full sync.
 
-use super::aside::LOOK;
 use super::call::Call;
 use super::refusal::admissible;
+use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
-use super::{Prepared, prepare};
+use super::{PreparedRequest, prepare};
 use crate::args::{OwnedRequest, Request};
 use crate::command::Scope;
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use crate::session::Session;
 use crate::transaction;
 use keyspace::LockSet;
@@ -23,56 +22,56 @@ use smallvec::SmallVec;
 use spec::Flag;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Bytes of an error or a request that a log line shows.
+/// The maximum length of an error or request in a log line.
 const SHOWN_BYTES_MAX: usize = 256;
-/// Bytes of a reply for which room is kept.
-const REPLY_BYTES_KEPT: usize = 4 << 10;
+/// The capacity retained for the reply buffer, in bytes.
+const REPLY_BYTES_RETAINED: usize = 4 << 10;
 
-/// What became of a command of the stream.
+/// The result of applying a command from the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Applied {
-    /// It ran and its bytes are in the log.
+pub enum ApplyResult {
+    /// The command ran, and its bytes are in the log.
     Done,
-    /// It is part of a transaction that is not complete: its bytes must come again with EXEC.
+    /// The command is part of an incomplete transaction. Its bytes must be passed again with `EXEC`.
     Queued,
-    /// The stream is not this node's any more (`current` answered false); nothing was done.
+    /// The node no longer replicates this stream (`current` returned false). Nothing was done.
     Overtaken,
-    /// It could not be applied: the data is no longer the primary's.
+    /// The command could not be applied, so the dataset has diverged from the primary's.
     Failed(String),
 }
 
-/// Words of the stream that touch no key.
+/// A stream command that accesses no keys.
 enum Native {
-    /// There is nothing to do any more.
+    /// The command has been handled.
     Done,
     Select(u32),
 }
 
 impl Worker<'_> {
-    /// Applies one command of the primary's stream, inside a window. `raw` are the bytes of it that
-    /// the log lacks; with EXEC those from MULTI on. `current` tells whether the stream is still the
-    /// one this node follows; it is asked whenever the thread was outside for an instant.
+    /// Applies one command of the replication stream, inside a request batch. `raw` holds the bytes that are not in the
+    /// log yet; for `EXEC`, everything since `MULTI`. `current` returns whether the node still replicates this stream,
+    /// and is called again whenever the thread has left its batch.
     ///
-    /// Waits for shards that others hold, since order does not allow anything else.
+    /// Waits for locked shards, because commands must be applied in order.
     pub fn apply(
         &mut self,
         session: &mut Session,
         request: Request<'_>,
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Applied {
+    ) -> ApplyResult {
         self.apply_prepared(session, &self.prepare(request), request, raw, current)
     }
 
-    /// As [`Worker::apply`], for a request of a window.
+    /// Like [`Worker::apply`], for an already prepared request.
     pub fn apply_prepared(
         &mut self,
         session: &mut Session,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
         request: Request<'_>,
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Applied {
+    ) -> ApplyResult {
         let request = (request, *prepared);
         let ran = catch_unwind(AssertUnwindSafe(|| self.step(session, request, raw, current)));
         let result = ran.unwrap_or_else(|_| {
@@ -86,37 +85,37 @@ impl Worker<'_> {
             let name = String::from_utf8_lossy(request.0.word(0)).into_owned();
             let shown: String = format!("{name}: {error}").chars().take(SHOWN_BYTES_MAX).collect();
             // INFO shows the text on one line.
-            Applied::Failed(shown.replace(char::is_control, " "))
+            ApplyResult::Failed(shown.replace(char::is_control, " "))
         })
     }
 
-    fn prepare(&self, request: Request<'_>) -> Prepared {
+    fn prepare(&self, request: Request<'_>) -> PreparedRequest {
         prepare(&self.node.table, request)
     }
 
     fn step(
         &mut self,
         session: &mut Session,
-        (request, prepared): (Request<'_>, Prepared),
+        (request, prepared): (Request<'_>, PreparedRequest),
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Result<Applied, String> {
+    ) -> Result<ApplyResult, String> {
         if !current() {
-            return Ok(Applied::Overtaken);
+            return Ok(ApplyResult::Overtaken);
         }
         if let Some(command) = prepared.command
             && writes_one_key(&prepared)
             && session.queue.is_none()
         {
-            self.begin_timing(command, prepared.is_followed);
+            self.begin_timing(command, prepared.next_is_same);
             return self.apply_all(session, &[(request, prepared)], raw, current);
         }
         if is(request, b"multi") {
             if session.queue.is_some() {
-                return Err("MULTI inside of MULTI".to_owned());
+                return Err("nested MULTI".to_owned());
             }
             transaction::begin(session);
-            return Ok(Applied::Queued);
+            return Ok(ApplyResult::Queued);
         }
         if is(request, b"exec") {
             let queue = transaction::take_queue(session).ok_or("EXEC without MULTI")?;
@@ -129,10 +128,10 @@ impl Worker<'_> {
             let owned = OwnedRequest::copy_of(request);
             queue.len_bytes += owned.len_bytes();
             if queue.len_bytes > transaction::QUEUE_BYTES_MAX {
-                return Err("the transaction is larger than may be queued".to_owned());
+                return Err("the transaction exceeds the queue size limit".to_owned());
             }
             queue.requests.push(owned);
-            return Ok(Applied::Queued);
+            return Ok(ApplyResult::Queued);
         }
         if let Some(native) = self.native(request)? {
             if let Native::Select(db) = native {
@@ -140,7 +139,7 @@ impl Worker<'_> {
                 self.node.replication.set_stream_db(db);
             }
             self.node.log.append_raw(raw);
-            return Ok(Applied::Done);
+            return Ok(ApplyResult::Done);
         }
         self.apply_all(session, &[(request, prepared)], raw, current)
     }
@@ -149,14 +148,14 @@ impl Worker<'_> {
     fn apply_all(
         &mut self,
         session: &mut Session,
-        requests: &[(Request<'_>, Prepared)],
+        requests: &[(Request<'_>, PreparedRequest)],
         raw: &[u8],
         current: &dyn Fn() -> bool,
-    ) -> Result<Applied, String> {
+    ) -> Result<ApplyResult, String> {
         let mut reply = std::mem::take(&mut self.unsent_reply);
         let applied = self.lock_and_apply(session, requests, raw, &mut reply, current);
         reply.clear();
-        reply.shrink_to(REPLY_BYTES_KEPT);
+        reply.shrink_to(REPLY_BYTES_RETAINED);
         self.unsent_reply = reply;
         applied
     }
@@ -164,51 +163,51 @@ impl Worker<'_> {
     fn lock_and_apply(
         &mut self,
         session: &mut Session,
-        requests: &[(Request<'_>, Prepared)],
+        requests: &[(Request<'_>, PreparedRequest)],
         raw: &[u8],
         reply: &mut Vec<u8>,
         current: &dyn Fn() -> bool,
-    ) -> Result<Applied, String> {
+    ) -> Result<ApplyResult, String> {
         let keyspace = &self.node.keyspace;
         let (all, mut shards) = shards_of(requests);
         if requests.iter().any(|(_, prepared)| runs_script(prepared)) {
             let reservation = self.reserve();
             if !current() {
-                return Ok(Applied::Overtaken);
+                return Ok(ApplyResult::Overtaken);
             }
             let apply = |call: &mut Call<'_, '_>| call.apply(requests, raw);
-            return self.run_program(&reservation, session, reply, apply);
+            return self.run_with_reservations(&reservation, session, reply, apply);
         }
         if all {
-            return self.alone(|worker, alone| {
+            return self.exclusive(|worker, exclusive| {
                 if !current() {
-                    return Ok(Applied::Overtaken);
+                    return Ok(ApplyResult::Overtaken);
                 }
                 let mut locks = LockSet::all(keyspace);
-                worker.call(session, &mut locks, Some(alone), reply).apply(requests, raw)
+                worker.call(session, &mut locks, Some(exclusive), reply).apply(requests, raw)
             });
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
-            let is_taken = shards.iter().any(|&shard| self.node.taken.holds(shard));
-            if let Some(mut locks) = locks.filter(|_| !is_taken) {
+            let is_reserved = shards.iter().any(|&shard| self.node.reservations.holds(shard));
+            if let Some(mut locks) = locks.filter(|_| !is_reserved) {
                 return self.call(session, &mut locks, None, reply).apply(requests, raw);
             }
             self.leave();
-            if is_taken {
-                std::thread::park_timeout(LOOK);
+            if is_reserved {
+                std::thread::park_timeout(POLL_INTERVAL);
             } else {
                 std::thread::yield_now();
             }
             self.enter();
             if !current() {
-                return Ok(Applied::Overtaken);
+                return Ok(ApplyResult::Overtaken);
             }
         }
     }
 
-    /// `CLUSTER GRANTSLOTS name epoch first last [first last ...]`: the primary is about to have these slots.
-    fn hear_grant(&self, request: Request<'_>) {
+    /// Handles `CLUSTER GRANTSLOTS name epoch first last [first last ...]`: the primary is about to own these slots.
+    fn handle_grant(&self, request: Request<'_>) {
         let number = |at: usize| {
             let number = values::string::parse_i64(request.word(at));
             number.and_then(|number| u64::try_from(number).ok())
@@ -224,13 +223,13 @@ impl Worker<'_> {
         }
     }
 
-    /// Does what `request` says if it is no command of the table, or one that a stream means otherwise.
+    /// Handles `request` if it is not in the command table, or has a different meaning in the stream.
     fn native(&self, request: Request<'_>) -> Result<Option<Native>, String> {
         if is(request, b"ping") || is(request, b"replconf") {
             return Ok(Some(Native::Done));
         }
         if is(request, b"cluster") {
-            self.hear_grant(request);
+            self.handle_grant(request);
             return Ok(Some(Native::Done));
         }
         if is(request, b"function") {
@@ -252,21 +251,25 @@ impl Worker<'_> {
 impl Call<'_, '_> {
     fn apply(
         &mut self,
-        requests: &[(Request<'_>, Prepared)],
+        requests: &[(Request<'_>, PreparedRequest)],
         raw: &[u8],
-    ) -> Result<Applied, String> {
+    ) -> Result<ApplyResult, String> {
         for (request, prepared) in requests {
-            // What the last command took is free for the next to take.
+            // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
             self.apply_one(*request, prepared)?;
         }
         self.finish();
         self.worker.node.replication.set_stream_db(self.session.db);
         self.worker.node.log.append_raw(raw);
-        Ok(Applied::Done)
+        Ok(ApplyResult::Done)
     }
 
-    fn apply_one(&mut self, request: Request<'_>, prepared: &Prepared) -> Result<(), String> {
+    fn apply_one(
+        &mut self,
+        request: Request<'_>,
+        prepared: &PreparedRequest,
+    ) -> Result<(), String> {
         let native = if writes_one_key(prepared) { None } else { self.worker.native(request)? };
         match native {
             Some(Native::Select(db)) => {
@@ -282,16 +285,16 @@ impl Call<'_, '_> {
         }
         let command = admissible(prepared, request).map_err(|error| error.wire())?;
         if !command.flags.has(Flag::Write) && !command.flags.has(Flag::MayReplicate) {
-            return Err("not a command that a primary's stream may hold".to_owned());
+            return Err("command not allowed in the replication stream".to_owned());
         }
         let runs_script = command.flags.has(Flag::RunsScript);
         if runs_script {
-            self.worker.find_program(command, request).map_err(|error| error.wire())?;
+            self.worker.find_script(command, request).map_err(|error| error.wire())?;
         }
         self.reply.clear();
         self.run_any(command, request, prepared.first(request));
         match self.reply.first() {
-            // At the primary it has ended the same way, and what it had written before stays.
+            // The script failed in the same way on the primary, and its earlier writes persist.
             Some(b'-') if runs_script => Ok(()),
             Some(b'-') => Err(String::from_utf8_lossy(self.reply).trim_end().to_owned()),
             _ => Ok(()),
@@ -299,17 +302,17 @@ impl Call<'_, '_> {
     }
 }
 
-/// Whether it is one of the many that mean to a stream what they mean to clients.
-fn writes_one_key(prepared: &Prepared) -> bool {
+/// Returns whether the command is a single-key write, which means the same in the stream as from a client.
+fn writes_one_key(prepared: &PreparedRequest) -> bool {
     prepared.command.is_some_and(|command| command.is_one_key && command.flags.has(Flag::Write))
 }
 
-fn runs_script(prepared: &Prepared) -> bool {
+fn runs_script(prepared: &PreparedRequest) -> bool {
     prepared.command.is_some_and(|command| command.flags.has(Flag::RunsScript))
 }
 
-/// Whether they need the whole keyspace, and the shards of their keys.
-fn shards_of(requests: &[(Request<'_>, Prepared)]) -> (bool, SmallVec<[u16; 8]>) {
+/// Returns whether the requests need the entire keyspace, and the shards of their keys.
+fn shards_of(requests: &[(Request<'_>, PreparedRequest)]) -> (bool, SmallVec<[u16; 8]>) {
     let (mut all, mut shards) = (false, SmallVec::new());
     for (request, prepared) in requests {
         let Some(command) = prepared.command else { continue };
@@ -317,7 +320,7 @@ fn shards_of(requests: &[(Request<'_>, Prepared)]) -> (bool, SmallVec<[u16; 8]>)
         if writes_one_key(prepared) {
             shards.push(prepared.place.shard());
         } else {
-            shards.extend(command.keys(*request).map(|(_, key)| Place::of(key).shard()));
+            shards.extend(command.keys(*request).map(|(_, key)| KeyLocation::of(key).shard()));
         }
     }
     (all, shards)

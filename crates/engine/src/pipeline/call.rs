@@ -1,17 +1,16 @@
 //! A call: the commands that run for one session under one set of locks.
 //!
-//! Whoever has the locks makes one: for a client's command, for EXEC, for a waiter that is served, for
-//! the stream of the primary or of a file, for the end of a migration. Each command [runs](Call::run) in
-//! turn; what all of them have done is carried out as one [at the end](Call::finish), still under the
-//! locks.
+//! The thread that holds the locks creates a call for a client's command, `EXEC`, a served waiter, the replication
+//! stream, a file or the end of a migration. The commands [run](Call::run) in order, and their effects are performed as
+//! a unit [at the end](Call::finish), still under the locks.
 
 use super::worker::Worker;
 use crate::args::{Args, Request};
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::context::{Context, Outcome};
 use crate::error::CommandError;
-use crate::failure::Whole;
-use crate::keys::{EndedMembers, Keys, Leftover, Noted, Place};
+use crate::failure::PanicGuard;
+use crate::keys::{ExpiredMembers, KeyLocation, KeyRecords, Keys, LookupEffects};
 use crate::node::Node;
 use crate::session::{Blocked, Session};
 use crate::stats::add;
@@ -21,47 +20,47 @@ use resp::reply::Writer;
 use spec::Flag;
 use std::sync::atomic::Ordering;
 
-/// What commands are called with.
+/// The context in which commands are called.
 pub(super) struct Call<'a, 'n> {
-    /// The thread that runs them, with their effects.
+    /// The worker that runs the commands and collects their effects.
     pub(super) worker: &'a mut Worker<'n>,
     pub(super) session: &'a mut Session,
     pub(super) locks: &'a mut LockSet<'n>,
-    /// The whole keyspace, if they have it to themselves.
-    pub(super) alone: Option<&'a Exclusive<'a>>,
-    /// They are a program that takes what it touches, and may have the whole keyspace when it wants to.
+    /// The exclusive keyspace lock, if it is held.
+    pub(super) exclusive: Option<&'a Exclusive<'a>>,
+    /// Set on the script thread, where commands reserve their shards and can get exclusive access on demand.
     pub(super) program: Option<&'a Reservation<'a>>,
-    /// Where their replies are added.
+    /// The buffer that replies are appended to.
     pub(super) reply: &'a mut Vec<u8>,
 }
 
 impl<'n> Worker<'n> {
-    /// A call for `session` under `locks`.
+    /// Creates a call for `session` under `locks`.
     #[inline]
     pub(super) fn call<'a>(
         &'a mut self,
         session: &'a mut Session,
         locks: &'a mut LockSet<'n>,
-        alone: Option<&'a Exclusive<'a>>,
+        exclusive: Option<&'a Exclusive<'a>>,
         reply: &'a mut Vec<u8>,
     ) -> Call<'a, 'n> {
-        // Under the locks, before anything is remembered of what a connection that caches keys reads.
+        // This must happen under the locks, before any read of a tracking connection is recorded.
         if session.info.tracks(tracking::flag::ON)
             && let Some(mailbox) = self.node.mailboxes().get(session.info.loop_index)
         {
             session.mail_mark = mailbox.sent();
         }
-        Call { worker: self, session, locks, alone, program: None, reply }
+        Call { worker: self, session, locks, exclusive, program: None, reply }
     }
 }
 
 impl Call<'_, '_> {
-    /// Runs the handler of `command`; `first` are the first key and its place, if they are known.
+    /// Runs the handler of `command`. `first` is the first key with its location, if known.
     pub(super) fn run(
         &mut self,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
-        first: Option<(&[u8], Place)>,
+        first: Option<(&[u8], KeyLocation)>,
     ) -> Outcome {
         let start = self.reply.len();
         let (node, now) = (self.worker.node, self.worker.now);
@@ -70,10 +69,10 @@ impl Call<'_, '_> {
             node.monitors.feed(&node.loops, session, &command.command.spec, request);
         }
         self.worker.effects.begin(node);
-        // What a transaction has changed before is not in the log either.
-        let changes = command.may_change || self.worker.effects.owe_changes();
-        let whole = Whole::new(node, &command.full_name, changes);
-        let mut keys = Keys::new(node, self.locks, session.db, now, first, &whole.changes);
+        // Earlier changes of the transaction are not in the log yet either.
+        let changes = command.may_change || self.worker.effects.has_unlogged_changes();
+        let guard = PanicGuard::new(node, &command.full_name, changes);
+        let mut keys = Keys::new(node, self.locks, session.db, now, first, &guard.changes);
         if session.no_touch {
             keys.without_touching();
         }
@@ -83,7 +82,7 @@ impl Call<'_, '_> {
                 node.own_keys.note(session.db, command.keys(request).map(|(_, key)| key));
             }
         }
-        if session.follows {
+        if session.is_replaying {
             keys.showing_expired();
         }
         let (db, protocol) = (session.db, session.protocol);
@@ -92,7 +91,7 @@ impl Call<'_, '_> {
             node,
             session,
             keys,
-            alone: self.alone,
+            exclusive: self.exclusive,
             effects: &mut self.worker.effects,
             reply: Writer::new(self.reply, protocol),
             now,
@@ -113,7 +112,7 @@ impl Call<'_, '_> {
             }
             self.answer_error(start, &error);
         }
-        // Who waits for a key is counted when that is over.
+        // A command that blocks on a key is counted when its wait ends.
         let keys = match &self.session.blocked {
             Some(Blocked::Keys(waiting)) => !waiting.has_run,
             _ => false,
@@ -125,7 +124,7 @@ impl Call<'_, '_> {
         outcome
     }
 
-    /// Answers `error` in place of the reply that begins at `start`.
+    /// Replaces the reply that begins at `start` with `error`.
     #[cold]
     fn answer_error(&mut self, start: usize, error: &CommandError) {
         self.reply.truncate(start);
@@ -135,22 +134,22 @@ impl Call<'_, '_> {
         Writer::new(self.reply, self.session.protocol).error(text);
     }
 
-    /// Runs a command that stands alone.
+    /// Runs a single command and finishes the call.
     #[inline]
     pub(super) fn run_and_finish(
         &mut self,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
-        first: Option<(&[u8], Place)>,
+        first: Option<(&[u8], KeyLocation)>,
     ) -> Outcome {
         let outcome = self.run(command, request, first);
         self.finish();
         outcome
     }
 
-    /// Remembers what a connection that caches keys has read.
+    /// Records the keys that a tracking connection has read.
     #[cold]
-    fn track(&self, command: &'static Registered, request: Request<'_>, outcome: &Outcome) {
+    fn track(&self, command: &'static CommandEntry, request: Request<'_>, outcome: &Outcome) {
         let session = &*self.session;
         if command.flags.has(Flag::ReadOnly) && !matches!(outcome, Outcome::Blocked) {
             let keys = command.keys(request).map(|(_, key)| key);
@@ -158,16 +157,16 @@ impl Call<'_, '_> {
             tracking.note_reads(clients, &session.info, keys);
             tracking.limit(settings, clients, loops);
         }
-        // CLIENT CACHING counts for the next command, or the transaction.
+        // CLIENT CACHING applies to the next command or transaction.
         let ends = session.queue.is_none() && !session.executing;
         if ends && !command.flags.has(Flag::KeepsCaching) {
             session.info.tracking.fetch_and(!tracking::flag::CACHING, Ordering::Relaxed);
         }
     }
 
-    /// Ends a command's effects: what its keys have left, then what it has declared itself.
+    /// Collects a command's effects: first those of its lookups, then the declared ones.
     #[inline]
-    fn settle(&mut self, left: Leftover, db: u32, request: Request<'_>) {
+    fn settle(&mut self, left: LookupEffects, db: u32, request: Request<'_>) {
         if left.hits > 0 {
             add(&self.worker.stats.hits, left.hits);
         }
@@ -181,7 +180,7 @@ impl Call<'_, '_> {
     }
 
     #[cold]
-    fn settle_noted(&mut self, noted: Noted) {
+    fn settle_noted(&mut self, noted: KeyRecords) {
         let Worker { node, effects, .. } = &mut *self.worker;
         if !noted.events.is_empty() {
             effects.noted(noted.events);
@@ -189,7 +188,7 @@ impl Call<'_, '_> {
         for (db, key) in &noted.expired {
             effects.expired(node, *db, key);
         }
-        for EndedMembers { db, key, kind, members, emptied } in &noted.ended {
+        for ExpiredMembers { db, key, kind, members, emptied } in &noted.ended {
             effects.fields_expired(node, (*db, key, *kind), members, *emptied);
         }
         for key in noted.changed {
@@ -197,14 +196,14 @@ impl Call<'_, '_> {
         }
     }
 
-    /// Carries out what the commands have done, and serves those who waited for it.
+    /// Performs the effects of the commands and serves the clients that they unblock.
     #[inline]
     pub(super) fn finish(&mut self) {
         if let Some(end) = self.worker.effects.perform_command(self.worker.node) {
             self.session.last_write = end;
         }
         if self.worker.effects.has_ready() {
-            self.worker.serve(self.locks, self.alone);
+            self.worker.serve(self.locks, self.exclusive);
         }
     }
 }

@@ -1,22 +1,22 @@
-//! What a program calls commands with: it looks whether they may run there, and runs them in its call.
+//! The script host, which checks the commands that a script calls and runs them in the script's call.
 
-use super::aside::LOOK;
 use super::call::Call;
-use super::prepare_placing;
+use super::prepare_with;
 use super::refusal::admissible;
+use super::script_thread::POLL_INTERVAL;
 use crate::args::Request;
-use crate::command::{Registered, Scope};
+use crate::command::{CommandEntry, Scope};
 use crate::error::CommandError;
-use crate::gates::{Case, Verdict};
-use crate::interpreter::{self, Program};
-use crate::keys::Place;
-use crate::long_programs::{Running, Shown};
-use crate::slots::{Reach, told_to_program};
+use crate::gates::{Admission, Verdict};
+use crate::interpreter::{self, ScriptHandle};
+use crate::keys::KeyLocation;
+use crate::long_scripts::{RunningGuard, RunningScript};
+use crate::slots::{SlotScope, error_for_script};
 use acl::{Context, Denial, Entry};
 use base::Millis;
 use cluster::Redirect;
 use resp::reply::Writer;
-use scripting::{Heard, Host, Level, Targets, Words};
+use scripting::{CommandArgs, DebuggerInput, Host, Level, Targets};
 use spec::Flag;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -26,87 +26,92 @@ pub(super) const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
 /// How long a script waits for a slot that is changing owner. The change normally takes a few milliseconds.
 const SLOT_WAIT_MAX: Millis = Millis(2_000);
 
-/// Why a program ends before its time.
+/// The reason why a script stops early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
-    /// It takes long, or somebody else has what it wants: its trial ends.
-    Hindered,
-    /// It wants what could not be taken back: its trial ends.
+pub(super) enum AbortReason {
+    /// The script is slow or needs a contended shard, so speculative execution ends.
+    Blocked,
+    /// The script needs an operation that cannot be undone, so speculative execution ends.
     Irreversible,
     /// SCRIPT KILL or FUNCTION KILL.
     Killed,
 }
 
-/// The host of one program, and what has come of it.
+/// The host and state of one script run.
 pub(super) struct Caller<'c, 'n> {
-    /// A call for a session that stands for the program, with room for one reply.
+    /// A call with the script's own session and a buffer for one reply.
     pub(super) call: Call<'c, 'n>,
-    /// The program, and the request that runs it.
-    pub(super) told: (&'c Program, Request<'c>),
-    /// The first key that it is called with, which most of its commands name, and its place.
-    pub(super) first: Option<(&'c [u8], Place)>,
+    /// The script and the request that runs it.
+    pub(super) invocation: (&'c ScriptHandle, Request<'c>),
+    /// The script's first key, which most of its commands use, and its location.
+    pub(super) first: Option<(&'c [u8], KeyLocation)>,
     pub(super) only_reads: bool,
-    /// The gates are asked until it first writes: what it has begun, it ends.
-    pub(super) asks: bool,
-    /// The slots that it may touch in a cluster.
-    pub(super) reach: Reach,
-    /// What its user was refused on trial. It is remembered once the program is not to begin anew.
+    /// Admission checks apply until the first write; after that, the script must be able to finish.
+    pub(super) checks_admission: bool,
+    /// The slots that the script may access in a cluster.
+    pub(super) reach: SlotScope,
+    /// ACL denials during speculative execution. They are logged once the script will not restart.
     pub(super) refused: Vec<Entry>,
-    /// Monotonic microseconds at which it began.
+    /// The monotonic start time, in microseconds.
     pub(super) began_us: u64,
-    /// The monotonic time, in microseconds, from which on it takes too long.
+    /// The monotonic time, in microseconds, at which the script exceeds its time limit.
     pub(super) late_us: u64,
-    /// Once it has been asked whether it is to end, and is not on trial.
-    pub(super) shown: Option<Shown<'n>>,
-    pub(super) end: Option<End>,
+    /// Set on the script thread, from the first check for whether the script must stop.
+    pub(super) shown: Option<RunningGuard<'n>>,
+    pub(super) end: Option<AbortReason>,
 }
 
 impl Caller<'_, '_> {
-    /// Makes sure that the program has what `command` needs. One that is not on trial takes it.
+    /// Acquires what `command` needs during speculative execution. On the script thread, commands make their own
+    /// reservations.
     fn reach(
         &mut self,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
-        first: Option<(&[u8], Place)>,
-    ) -> Result<(), End> {
+        first: Option<(&[u8], KeyLocation)>,
+    ) -> Result<(), AbortReason> {
         if self.call.program.is_some() {
             return Ok(());
         }
         let enters =
             command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards);
-        // Whoever has got a message does not give it back.
-        let tells = command.scope == Scope::None && command.flags.has(Flag::MayReplicate);
-        if enters || tells {
-            return Err(End::Irreversible);
+        // A delivered message cannot be rolled back.
+        let publishes = command.scope == Scope::None && command.flags.has(Flag::MayReplicate);
+        if enters || publishes {
+            return Err(AbortReason::Irreversible);
         }
         match first {
             Some((key, place)) if command.is_one_key => {
-                self.call.take_in(key, place, command.may_change)?;
+                self.call.add_speculative_key(key, place, command.may_change)?;
             }
             _ => {
                 for (_, key) in command.keys(request) {
-                    self.call.take_in(key, Place::known(key, first), command.may_change)?;
+                    self.call.add_speculative_key(
+                        key,
+                        KeyLocation::known(key, first),
+                        command.may_change,
+                    )?;
                 }
             }
         }
         let worker = &*self.call.worker;
         let keys = command.keys(request).map(|(_, key)| key);
-        if worker.node.slots.hold_any(keys) || worker.taker(command, request).is_some() {
-            Err(End::Hindered)
+        if worker.node.slots.hold_any(keys) || worker.reserved_by(command, request).is_some() {
+            Err(AbortReason::Blocked)
         } else {
             Ok(())
         }
     }
 
-    /// Whether the script may call `command` now.
+    /// Checks whether the script may call `command` now.
     fn admit(
         &mut self,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
     ) -> Result<(), CommandError> {
         let writes = command.flags.has(Flag::Write);
         let node = self.call.worker.node;
-        // What waits for others elsewhere does not here.
+        // Commands that block elsewhere do not block in a script.
         let may_be_called = !command.flags.has(Flag::NoScript)
             || command.flags.has(Flag::Blocking)
             || command.flags.has(Flag::WaitsOutsideScripts);
@@ -118,7 +123,7 @@ impl Caller<'_, '_> {
             let text = "ERR Write commands are not allowed from read-only scripts.";
             return Err(CommandError::text(text));
         }
-        if self.asks
+        if self.checks_admission
             && let Verdict::Refuse(error) =
                 self.call.worker.ask(self.call.session, command, request)
         {
@@ -129,37 +134,37 @@ impl Caller<'_, '_> {
                 error => error,
             });
         }
-        if node.slots.is_on() && !self.call.session.follows {
+        if node.slots.is_on() && !self.call.session.is_replaying {
             self.await_slots(command, request)?;
-            let case = Case { node, session: self.call.session, command, request };
+            let case = Admission { node, session: self.call.session, command, request };
             node.slots.admit_call(&case, &mut self.reach)?;
-        } else if node.examines_for_cluster() && !self.reach.takes(command, request) {
+        } else if node.examines_for_cluster() && !self.reach.includes(command, request) {
             node.mark_incompatible(self.call.session);
         }
         if self.call.program.is_some() {
             self.call.worker.copy_for_script(command, request)?;
         }
-        if self.asks && writes {
-            self.asks = false;
-            // Who has written is not ended any more, and who is ended writes no more.
+        if self.checks_admission && writes {
+            self.checks_admission = false;
+            // A script that has written cannot be killed, and a killed script cannot write.
             if self.shown.as_ref().is_some_and(|shown| !shown.begin_writing()) {
-                self.end = Some(End::Killed);
+                self.end = Some(AbortReason::Killed);
             }
         }
         Ok(())
     }
 
-    /// Waits while a key of `command` is in a slot that is changing owner. A speculative run does not wait; it restarts on
-    /// the script thread (see [`Caller::reach`]).
+    /// Waits while a key of `command` is in a slot that is changing owner. A speculative run does not wait; it restarts
+    /// on the script thread (see [`Caller::reach`]).
     ///
-    /// The migration may need a shard that the script has reserved, so a script with reservations never waits. It may also
-    /// depend on a node that has failed, so the wait is limited.
+    /// The migration may need a shard that the script has reserved, so a script with reservations never waits. It may
+    /// also depend on a node that has failed, so the wait is limited.
     ///
     /// # Errors
-    /// The script cannot wait, or was killed: the key counts as not local.
+    /// Returns an error if the script cannot wait, in which case the key counts as not local, or was killed.
     fn await_slots(
         &mut self,
-        command: &Registered,
+        command: &CommandEntry,
         request: Request<'_>,
     ) -> Result<(), CommandError> {
         let node = self.call.worker.node;
@@ -172,29 +177,29 @@ impl Caller<'_, '_> {
             if self.must_stop() {
                 return Err(CommandError::text(KILLED));
             }
-            if node.taken.holds_any() || base::clock::monotonic() > deadline {
-                return Err(told_to_program(&CommandError::Redirect(Redirect::TryAgain)));
+            if node.reservations.holds_any() || base::clock::monotonic() > deadline {
+                return Err(error_for_script(&CommandError::Redirect(Redirect::TryAgain)));
             }
             self.call.worker.seat.leave();
-            thread::park_timeout(LOOK);
+            thread::park_timeout(POLL_INTERVAL);
             self.call.worker.seat.enter();
         }
         Ok(())
     }
 
-    /// Whether the user may call `command`.
+    /// Checks whether the user may call `command`.
     fn permit(
         &mut self,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
     ) -> Result<(), CommandError> {
         let session = &self.call.session;
         if session.info.login.is_free() {
             return Ok(());
         }
-        let wanted = command.wanted(request, self.call.worker.node, session.db);
-        let Err(denial) = session.ask_user(|user| user.check(wanted)) else { return Ok(()) };
-        self.refused.push(wanted.refused(denial, Context::Lua, &session.info));
+        let acl_request = command.acl_request(request, self.call.worker.node, session.db);
+        let Err(denial) = session.ask_user(|user| user.check(acl_request)) else { return Ok(()) };
+        self.refused.push(acl_request.refused(denial, Context::Lua, &session.info));
         if self.call.program.is_some() {
             self.note_refused();
         }
@@ -210,7 +215,7 @@ impl Caller<'_, '_> {
         Err(CommandError::Text(format!("ERR The user executing the script can't {what}")))
     }
 
-    /// Remembers what its user was refused.
+    /// Adds the pending denials to the ACL log.
     pub(super) fn note_refused(&mut self) {
         let Call { worker, session, .. } = &self.call;
         for entry in self.refused.drain(..) {
@@ -218,31 +223,31 @@ impl Caller<'_, '_> {
         }
     }
 
-    fn running(&self) -> Running {
-        let (program, request) = self.told;
-        Running {
+    fn running(&self) -> RunningScript {
+        let (program, request) = self.invocation;
+        RunningScript {
             name: program.name(),
             is_function: program.is_function(),
             words: request.words().iter().map(|word| word.to_vec()).collect(),
             began_us: self.began_us,
-            has_written: !self.asks,
+            has_written: !self.checks_admission,
             of_primary: self.call.session.info.primary,
         }
     }
 
-    fn refuse(&mut self, command: Option<&'static Registered>, error: &CommandError) {
+    fn refuse(&mut self, command: Option<&'static CommandEntry>, error: &CommandError) {
         self.call.worker.refuse(self.call.session, command, error, self.call.reply);
     }
 }
 
 impl Host for Caller<'_, '_> {
-    fn call(&mut self, words: Words<'_>, reply: &mut Writer<'_>) -> bool {
+    fn call(&mut self, words: CommandArgs<'_>, reply: &mut Writer<'_>) -> bool {
         let request = Request::new(words.bytes, words.ranges);
         let place = |key: &[u8]| match self.first {
             Some((same, place)) if same == key => place,
-            _ => Place::of(key),
+            _ => KeyLocation::of(key),
         };
-        let prepared = prepare_placing(&self.call.worker.node.table, request, place);
+        let prepared = prepare_with(&self.call.worker.node.table, request, place);
         self.call.session.protocol = reply.protocol();
         let first = prepared.first(request);
         self.call.reply.clear();
@@ -266,12 +271,12 @@ impl Host for Caller<'_, '_> {
                         self.end = self.reach(command, request, first).err();
                     }
                     if self.end.is_some() {
-                        // Nobody will read it.
-                        reply.error("ERR The script ends");
+                        // This reply is never read.
+                        reply.error("ERR Script aborted");
                         return false;
                     }
-                    if let Err(error) = self.call.meet_open_slots(command, request) {
-                        self.refuse(Some(command), &told_to_program(&error));
+                    if let Err(error) = self.call.check_open_slots(command, request) {
+                        self.refuse(Some(command), &error_for_script(&error));
                         false
                     } else {
                         self.call.run_next(command, request, first);
@@ -284,14 +289,14 @@ impl Host for Caller<'_, '_> {
         has_run
     }
 
-    fn may_call(&mut self, words: Words<'_>) -> Option<bool> {
+    fn may_call(&mut self, words: CommandArgs<'_>) -> Option<bool> {
         let request = Request::new(words.bytes, words.ranges);
         let command = self.call.worker.node.table.resolve(request)?;
         let session = &self.call.session;
         Some(
             session
                 .ask_user(|user| {
-                    user.check(command.wanted(request, self.call.worker.node, session.db))
+                    user.check(command.acl_request(request, self.call.worker.node, session.db))
                 })
                 .is_ok(),
         )
@@ -302,42 +307,42 @@ impl Host for Caller<'_, '_> {
     }
 
     fn set_targets(&mut self, targets: Targets) {
-        self.call.worker.effects.tell_only(targets);
+        self.call.worker.effects.restrict_targets(targets);
     }
 
     fn must_stop(&mut self) -> bool {
         let is_late = base::clock::monotonic_us() > self.late_us;
         if self.call.program.is_none() {
             if is_late {
-                self.end.get_or_insert(End::Hindered);
+                self.end.get_or_insert(AbortReason::Blocked);
             }
             return self.end.is_some();
         }
-        let programs = &self.call.worker.node.long_programs;
+        let programs = &self.call.worker.node.long_scripts;
         let running = self.shown.is_none().then(|| self.running());
         self.shown = self.shown.take().or_else(|| running.map(|running| programs.show(running)));
-        if self.shown.as_ref().is_some_and(Shown::is_killed) {
-            self.end.get_or_insert(End::Killed);
+        if self.shown.as_ref().is_some_and(RunningGuard::is_killed) {
+            self.end.get_or_insert(AbortReason::Killed);
         } else if is_late {
-            if self.shown.as_ref().is_some_and(Shown::note_late) {
+            if self.shown.as_ref().is_some_and(RunningGuard::note_late) {
                 self.call.worker.node.refresh();
                 self.call.worker.node.wake_loops();
             }
-            self.call.worker.refuse_errands();
+            self.call.worker.reject_script_jobs();
         }
-        self.call.worker.stand_still();
-        // Whoever has just woken, a loop say, goes first on this processor.
+        self.call.worker.wait_while_halted();
+        // Yield the CPU to threads that have just woken, such as an event loop.
         std::thread::yield_now();
         self.end.is_some()
     }
 
-    fn converse(&mut self, told: &[u8]) -> Heard {
-        let mut told = told;
+    fn converse(&mut self, output: &[u8]) -> DebuggerInput {
+        let mut output = output;
         while !self.must_stop() {
-            if let Some(heard) = self.call.worker.converse(std::mem::take(&mut told)) {
-                return heard;
+            if let Some(input) = self.call.worker.converse(std::mem::take(&mut output)) {
+                return input;
             }
         }
-        Heard::End
+        DebuggerInput::End
     }
 }

@@ -1,17 +1,18 @@
-//! EXEC: the queued commands under one lock set. With a script among them they run [aside](super::aside) from the loops.
+//! `EXEC`: runs the queued commands under one lock set, or on the [script thread](super::script_thread) if they include a
+//! script.
 
-use super::aside::Taker;
 use super::call::Call;
 use super::prepare;
+use super::script_thread::ReservedBy;
 use super::worker::Worker;
 use crate::args::Request;
-use crate::command::{Registered, Scope};
+use crate::command::{CommandEntry, Scope};
 use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::gates::Verdict;
-use crate::growth::Growth;
-use crate::keys::Place;
-use crate::session::{Queue, Session, Watched};
+use crate::keys::KeyLocation;
+use crate::reply_size::ReplySizeLimit;
+use crate::session::{Queue, Session, WatchedKeys};
 use crate::slots::named_in;
 use crate::{tracking, transaction};
 use acl::{Context, Denial};
@@ -24,7 +25,7 @@ impl Worker<'_> {
     pub(super) fn exec(
         &mut self,
         session: &mut Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
@@ -38,13 +39,13 @@ impl Worker<'_> {
         }
         let Some(queue) = &session.queue else { return Outcome::Done };
         if queue.runs_script {
-            return self.send_aside(session, command, request, out);
+            return self.send_to_script_thread(session, command, request, out);
         }
         let keyspace = &self.node.keyspace;
         let (all, mut shards) = transaction::shards(self.node, queue, session.watched.as_deref());
         if all {
-            let ran = self.try_alone(|worker, alone| {
-                // While it waited outside, rules may have changed.
+            let ran = self.try_with_exclusive(|worker, exclusive| {
+                // The node's state may have changed during the wait for the lock.
                 let refusal = match worker.ask(session, command, request) {
                     Verdict::Pass => worker.exec_refusal(session),
                     Verdict::Wait => return Outcome::Parked,
@@ -53,23 +54,24 @@ impl Worker<'_> {
                 if let Some(error) = refusal {
                     return worker.refuse(session, Some(command), &error, out);
                 }
-                if let Some(taker) = worker.taker_of_queued(session) {
-                    return worker.hold_back(taker, session, command, out);
+                if let Some(reserved_by) = worker.reservation_of_queued(session) {
+                    return worker.hold_back(reserved_by, session, command, out);
                 }
                 let mut locks = LockSet::all(keyspace);
-                worker.call(session, &mut locks, Some(alone), out).exec(command)
+                worker.call(session, &mut locks, Some(exclusive), out).exec(command)
             });
-            return ran.unwrap_or_else(|| self.hold_back(Taker::Program, session, command, out));
+            return ran
+                .unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, out));
         }
         let Some(mut locks) = LockSet::keys(keyspace, &mut shards) else { return Outcome::Parked };
-        if let Some(taker) = self.taker_of_queued(session) {
-            return self.hold_back(taker, session, command, out);
+        if let Some(reserved_by) = self.reservation_of_queued(session) {
+            return self.hold_back(reserved_by, session, command, out);
         }
         self.call(session, &mut locks, None, out).exec(command)
     }
 
-    /// Why the queued commands may not run: rules may have changed since they were queued. Asked once
-    /// for all, so that a transaction runs whole or not at all.
+    /// Returns the error that prevents the queued commands from running; the node's state may have changed since they
+    /// were queued. All commands are checked up front, so that a transaction runs completely or not at all.
     pub(super) fn exec_refusal(&mut self, session: &mut Session) -> Option<CommandError> {
         let queue = session.queue.take()?;
         session.executing = true;
@@ -78,7 +80,7 @@ impl Worker<'_> {
             let queued = self.node.table.resolve(request)?;
             match self.ask(session, queued, request) {
                 Verdict::Refuse(error) => Some(error),
-                Verdict::Pass | Verdict::Wait => self.refuse_program(session, queued, request),
+                Verdict::Pass | Verdict::Wait => self.refuse_script(session, queued, request),
             }
         });
         session.executing = false;
@@ -86,50 +88,51 @@ impl Worker<'_> {
         refusal
     }
 
-    /// Who has taken what a queued command names or, if it is a key that moves, may change.
+    /// Returns the holder of a reservation on a key that a queued command names, or on a migrating key that it may
+    /// change.
     #[inline]
-    fn taker_of_queued(&self, session: &Session) -> Option<Taker> {
-        let queue = session.queue.as_ref().filter(|_| self.node.taken.any())?;
+    fn reservation_of_queued(&self, session: &Session) -> Option<ReservedBy> {
+        let queue = session.queue.as_ref().filter(|_| self.node.reservations.any())?;
         queue.requests.iter().find_map(|owned| {
             let request = owned.request();
             let command = self.node.table.resolve(request)?;
             let changes_all =
                 command.scope_of(request) == Scope::All && command.flags.has(Flag::Write);
-            let meets_move = changes_all && self.node.taken.any_moves();
-            if meets_move { Some(Taker::Move) } else { self.taker(command, request) }
+            let meets_move = changes_all && self.node.reservations.any_moves();
+            if meets_move { Some(ReservedBy::Move) } else { self.reserved_by(command, request) }
         })
     }
 }
 
 impl Call<'_, '_> {
-    pub(super) fn exec(&mut self, command: &'static Registered) -> Outcome {
+    pub(super) fn exec(&mut self, command: &'static CommandEntry) -> Outcome {
         let nothing = Request::new(&[], &[]);
         let (start, began_us) = (self.reply.len(), self.worker.clock_us);
-        if let Err(error) = self.meet_open_slots(command, nothing) {
-            // Whoever ends the watch of a key locks it.
-            self.let_go();
+        if let Err(error) = self.check_open_slots(command, nothing) {
+            // Unwatching a key locks its shard.
+            self.unlock_shards();
             return self.worker.refuse(self.session, Some(command), &error, self.reply);
         }
         let asks_until = self.session.asks_until;
         let queue = transaction::take_queue(self.session).unwrap_or_default();
-        // ASKING in front of MULTI goes for the scripts in it, too.
+        // ASKING before MULTI also applies to the scripts in the transaction.
         self.session.asks_until = asks_until;
         let watched = self.session.watched.take();
         if let (Some(_), Some(watched)) = (self.program, &watched) {
-            let shards = watched.keys.iter().map(|(_, key)| Place::of(key).shard()).collect();
+            let shards = watched.keys.iter().map(|(_, key)| KeyLocation::of(key).shard()).collect();
             self.take(shards, || false);
         }
         let dirty = watched.as_deref().is_some_and(|watched| is_dirty(watched, self.locks));
         if let Some(watched) = watched {
             for (db, key) in &watched.keys {
-                if let Some(shard) = self.locks.shard(Place::of(key).shard()) {
+                if let Some(shard) = self.locks.shard(KeyLocation::of(key).shard()) {
                     shard.unwatch(*db, key, &watched.flag);
                 }
             }
             self.session.info.watching.store(0, Ordering::Relaxed);
         }
         if self.program.is_some() {
-            self.let_go();
+            self.unlock_shards();
         }
         let outcome = if dirty {
             Writer::new(self.reply, self.session.protocol).null_array();
@@ -145,31 +148,31 @@ impl Call<'_, '_> {
         if node.examines_for_cluster() {
             node.examine(self.session, named_in(node, &queue.requests));
         }
-        // Its time is that of its commands as well.
+        // The duration of EXEC includes its commands.
         self.worker.clock_us = began_us;
         self.worker.account(self.session, command, nothing, (false, 0));
         if self.worker.node.counts_slots() {
             let (slot, sent) = self.worker.node.slot_of_all(&queue.requests);
-            let taken = (self.worker.clock_us.saturating_sub(began_us), sent);
-            self.worker.note_slot(self.session, slot, taken, self.reply.len() - start);
+            let cost = (self.worker.clock_us.saturating_sub(began_us), sent);
+            self.worker.note_slot(self.session, slot, cost, self.reply.len() - start);
         }
         self.finish();
         outcome
     }
 
     fn run_queued(&mut self, queue: &Queue) -> Outcome {
-        let (start, mut growth) = (self.reply.len(), Growth::from(self.reply.len()));
+        let (start, mut growth) = (self.reply.len(), ReplySizeLimit::from(self.reply.len()));
         Writer::new(self.reply, self.session.protocol).array(queue.requests.len());
         self.worker.effects.begin_transaction();
         self.session.executing = true;
         let mut outcome = Outcome::Done;
         for owned in &queue.requests {
-            // What the last command took is free for the next to take.
+            // Release the shards that the previous command locked, so that the next one can lock them.
             self.locks.release();
             let request = owned.request();
             let prepared = prepare(&self.worker.node.table, request);
             let Some(queued) = prepared.command else { continue };
-            let one = if self.may_still(queued, request) {
+            let one = if self.is_still_permitted(queued, request) {
                 self.run_any(queued, request, prepared.first(request))
             } else {
                 Outcome::Done
@@ -178,7 +181,7 @@ impl Call<'_, '_> {
                 outcome = one;
             }
             if growth.check(self.worker.node, &self.session.info, self.reply.len()).is_err() {
-                // What it does is done whole, but nobody can be told of all of it.
+                // The transaction still completes, but its reply is too large to send.
                 self.reply.truncate(start);
                 outcome = Outcome::Abort;
             }
@@ -190,17 +193,17 @@ impl Call<'_, '_> {
 }
 
 impl Call<'_, '_> {
-    /// Whether the user may run a command that was queued; if not, that is its answer.
+    /// Returns whether the user may still run a queued command. If not, writes the error as its reply.
     #[inline]
-    fn may_still(&mut self, command: &'static Registered, request: Request<'_>) -> bool {
+    fn is_still_permitted(&mut self, command: &'static CommandEntry, request: Request<'_>) -> bool {
         if self.session.info.login.is_free() {
             return true;
         }
-        let (accounts, wanted) = (
+        let (accounts, acl_request) = (
             &self.worker.node.accounts,
-            command.wanted(request, self.worker.node, self.session.db),
+            command.acl_request(request, self.worker.node, self.session.db),
         );
-        let permitted = accounts.permit(self.session, wanted, Context::Multi);
+        let permitted = accounts.permit(self.session, acl_request, Context::Multi);
         let Err(denial) = permitted else { return true };
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
@@ -217,12 +220,12 @@ impl Call<'_, '_> {
     }
 }
 
-/// Whether a watched key has changed, or has expired since it was watched.
-fn is_dirty(watched: &Watched, locks: &mut LockSet<'_>) -> bool {
+/// Returns whether a watched key has changed or expired since it was watched.
+fn is_dirty(watched: &WatchedKeys, locks: &mut LockSet<'_>) -> bool {
     let now = base::clock::unix();
     watched.flag.is_dirty()
         || watched.keys.iter().any(|(db, key)| {
-            let shard = locks.shard(Place::of(key).shard());
+            let shard = locks.shard(KeyLocation::of(key).shard());
             shard.is_some_and(|shard| shard.has_expired_watched(*db, key, &watched.flag, now))
         })
 }

@@ -2,13 +2,13 @@
 
 use super::worker::Worker;
 use crate::args::Request;
-use crate::blocking::{Wait, Waiting};
-use crate::command::Registered;
+use crate::blocking::{Wait, Waiter};
+use crate::command::CommandEntry;
 use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::failover::SETTLED_AFTER;
 use crate::forward::{Destination, Failure, Fallback, Forward, Join, Part};
-use crate::gates::Case;
+use crate::gates::Admission;
 use crate::node::Node;
 use crate::session::{Blocked, Session};
 use crate::slots::all_named;
@@ -30,7 +30,7 @@ impl Worker<'_> {
     pub(super) fn forward_or_park(
         &mut self,
         session: &mut Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
     ) -> Outcome {
         let node = self.node;
@@ -53,7 +53,7 @@ impl Worker<'_> {
     pub(super) fn forward_in_cluster(
         &mut self,
         session: &mut Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         error: &CommandError,
         out: &mut Vec<u8>,
@@ -86,7 +86,7 @@ impl Worker<'_> {
             Writer::new(out, session.protocol).simple("QUEUED");
             return Some(Outcome::Done);
         }
-        let case = Case { node, session, command, request };
+        let case = Admission { node, session, command, request };
         let parts = if is_elsewhere {
             let Slot(slot) = all_named(&case).next().map(|(name, _)| Slot::of(name))?;
             (vec![encode(&case, Destination::Slot(slot))], Join::Any)
@@ -108,7 +108,7 @@ impl Node {
     /// Forwards the request of a blocked client to the primary. The client's `session` was lent, and returns with the reply.
     ///
     /// The caller has checked [`Node::is_for_primary`] and [`Node::can_forward_to_primary`].
-    pub(crate) fn forward_to_primary(&self, waiting: Arc<Waiting>, session: Box<Session>) {
+    pub(crate) fn forward_to_primary(&self, waiting: Arc<Waiter>, session: Box<Session>) {
         let is_switchover = self.is_switching_over(&session.info);
         let is_announced = !self.pause.is_settling(base::clock::monotonic() + SETTLED_AFTER);
         if is_announced && !self.settings.replica_forward.get() {
@@ -116,7 +116,7 @@ impl Node {
             session.info.leaves.store(true, Ordering::Relaxed);
         }
         let (command, request) = (self.table.at(waiting.command), waiting.request.request());
-        let case = Case { node: self, session: &session, command, request };
+        let case = Admission { node: self, session: &session, command, request };
         let parts = (vec![encode(&case, Destination::Primary)], Join::Any);
         let fallback = if is_switchover { Fallback::Disconnect } else { Fallback::RunLocally };
         self.forward(waiting, session, parts, fallback);
@@ -124,13 +124,13 @@ impl Node {
 
     fn forward(
         &self,
-        waiting: Arc<Waiting>,
+        waiting: Arc<Waiter>,
         session: Box<Session>,
         (parts, join): (Vec<Part>, Join),
         fallback: Fallback,
     ) {
         let (command, request) = (self.table.at(waiting.command), waiting.request.request());
-        let case = Case { node: self, session: &session, command, request };
+        let case = Admission { node: self, session: &session, command, request };
         let (needs_remote_checks, selects) = (needs_remote_checks(&case), selects(&case));
         let forward = Box::new(Forward {
             identity: session.info.login.identity(),
@@ -156,9 +156,9 @@ impl Node {
 /// Blocks the connection until its request has a reply, and lends its session.
 fn block(
     session: &mut Session,
-    command: &Registered,
+    command: &CommandEntry,
     request: Request<'_>,
-) -> (Arc<Waiting>, Box<Session>) {
+) -> (Arc<Waiter>, Box<Session>) {
     session.postponed = false;
     session.info.blocked.store(false, Ordering::Relaxed);
     let waiting = session.wait(command.index, request, Wait::for_itself());
@@ -167,31 +167,31 @@ fn block(
     (waiting, lent)
 }
 
-/// Whether a check of the arguments on this node does not prove that the user may do everything that the request does.
-fn needs_remote_checks(case: &Case<'_>) -> bool {
-    let Case { node, session, command, request } = *case;
+/// Returns whether checking the arguments on this node is insufficient to authorize everything that the request does.
+fn needs_remote_checks(case: &Admission<'_>) -> bool {
+    let Admission { node, session, command, request } = *case;
     let login = &session.info.login;
-    let needs = |(command, request): (&Registered, Request<'_>)| {
-        let wanted = command.wanted(request, node, session.db);
+    let needs = |(command, request): (&CommandEntry, Request<'_>)| {
+        let acl_request = command.acl_request(request, node, session.db);
         // SORT with BY or GET.
         let reads_unnamed_keys = command.command.spec.keys.iter().any(|keys| {
             keys.flags.contains(&KeyFlag::Access)
                 && keys.may_reach(request.len(), |at| request.word(at))
         });
         command.flags.has(Flag::RunsScript)
-            || reads_unnamed_keys && !login.may_read_all_keys(wanted)
+            || reads_unnamed_keys && !login.may_read_all_keys(acl_request)
             // The commands after a queued SELECT were checked against another database.
             || command.full_name == "select"
             // The rules may have changed since the command was queued.
-            || login.ask(|user| user.check(wanted)).is_err()
+            || login.ask(|user| user.check(acl_request)).is_err()
     };
     !login.is_free()
         && (needs((command, request)) || node.queued_commands(session, command).any(needs))
 }
 
-/// The position and database of each SELECT in a transaction that can succeed.
-fn selects(case: &Case<'_>) -> Vec<(usize, u32)> {
-    let database = |(at, (command, request)): (usize, (&Registered, Request<'_>))| {
+/// Returns the position and database of each `SELECT` in a transaction that can succeed.
+fn selects(case: &Admission<'_>) -> Vec<(usize, u32)> {
+    let database = |(at, (command, request)): (usize, (&CommandEntry, Request<'_>))| {
         let number = (command.full_name == "select").then(|| request.word(1))?;
         Some((at, u32::try_from(values::string::parse_i64(number)?).ok()?))
     };
@@ -199,7 +199,7 @@ fn selects(case: &Case<'_>) -> Vec<(usize, u32)> {
 }
 
 /// Encodes a command, or a transaction with all its queued commands.
-fn encode(case: &Case<'_>, destination: Destination) -> Part {
+fn encode(case: &Admission<'_>, destination: Destination) -> Part {
     let (mut request, mut count) = (Vec::new(), 0);
     for (_, queued) in case.node.queued_commands(case.session, case.command) {
         encode_command(case, queued, &mut request);
@@ -211,7 +211,7 @@ fn encode(case: &Case<'_>, destination: Destination) -> Part {
 
 /// Encodes one command. The other node may not have a script that is cached on this one, so EVALSHA becomes EVAL if the user
 /// may run that.
-fn encode_command(case: &Case<'_>, request: Request<'_>, out: &mut Vec<u8>) {
+fn encode_command(case: &Admission<'_>, request: Request<'_>, out: &mut Vec<u8>) {
     let is = |name: &[u8]| request.word(0).eq_ignore_ascii_case(name);
     let name: Option<&[u8]> =
         if is(b"evalsha") { Some(b"EVAL") } else { is(b"evalsha_ro").then_some(b"EVAL_RO") };
@@ -221,7 +221,7 @@ fn encode_command(case: &Case<'_>, request: Request<'_>, out: &mut Vec<u8>) {
             .session
             .info
             .login
-            .ask(|user| user.check(eval.wanted(request, case.node, case.session.db)))
+            .ask(|user| user.check(eval.acl_request(request, case.node, case.session.db)))
             .is_ok()
         && let Some(text) = case.node.scripts.text(request.word(1))
     {
@@ -233,20 +233,20 @@ fn encode_command(case: &Case<'_>, request: Request<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// The error for a transaction with keys in several slots.
-fn cross_slot_text(case: &Case<'_>) -> String {
+/// Returns the error for a transaction with keys in several slots.
+fn cross_slot_text(case: &Admission<'_>) -> String {
     let mut names = all_named(case).map(|(name, _)| name);
     let first = names.next().unwrap_or_default();
     let other = names.find(|name| Slot::of(name) != Slot::of(first)).unwrap_or_default();
     format!(
-        "CROSSSLOT A transaction has the keys of one slot: '{}' and '{}' are in two. Give them one hash tag",
+        "CROSSSLOT Keys in a transaction must hash to the same slot: '{}' and '{}' do not. Use a common hash tag",
         first.escape_ascii(),
         other.escape_ascii()
     )
 }
 
 /// Splits a command with independent keys into one command per slot.
-fn split(command: &Registered, request: Request<'_>) -> Option<(Vec<Part>, Join)> {
+fn split(command: &CommandEntry, request: Request<'_>) -> Option<(Vec<Part>, Join)> {
     let width = match command.full_name.as_str() {
         "mget" | "del" | "unlink" | "exists" | "touch" => 1,
         "mset" => 2,

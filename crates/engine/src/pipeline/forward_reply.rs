@@ -1,9 +1,9 @@
 //! Completes a forwarded request ([`crate::forward`]): returns the session and the reply to the client's event loop.
 
-use super::aside;
+use super::script_thread;
 use crate::accounts::refusal;
 use crate::forward::{Failure, Fallback, Forward, Reply};
-use crate::long_programs::Errand;
+use crate::long_scripts::ScriptJob;
 use crate::mailbox::Answer;
 use crate::node::Node;
 use crate::outcome::Outcome;
@@ -26,11 +26,11 @@ impl Node {
             }
             (Err(Failure::Refused), Fallback::RunLocally) => {
                 session.runs_locally = true;
-                let errand = Errand { waiting: waiting.clone(), session };
-                let Err(errand) = self.long_programs.send(errand, || aside::start(self)) else {
+                let job = ScriptJob { waiting: waiting.clone(), session };
+                let Err(job) = self.long_scripts.send(job, || script_thread::start(self)) else {
                     return;
                 };
-                session = errand.session;
+                session = job.session;
                 None
             }
             // As with a lost connection to the primary itself, the client library reconnects.
@@ -50,20 +50,21 @@ impl Node {
         }
     }
 
-    /// Whether a failed request should stay open: if it were disconnected now, Sentinel would send its client back to this node.
+    /// Returns whether a failed request should stay open: if it were disconnected now, Sentinel would send its client
+    /// back to this node.
     pub fn delays_disconnect(&self, forward: &Forward) -> bool {
         forward.is_for_switchover()
             && !forward.waiting.client.leaves.load(Ordering::Relaxed)
             && self.pause.is_settling(base::clock::monotonic())
     }
 
-    /// The error for a blocking request that the client's user is no longer allowed to run.
+    /// Returns the error for a blocking request that the client's user is no longer allowed to run.
     pub fn revocation(&self, forward: &Forward) -> Option<Reply> {
         let waiting = &forward.waiting;
         let command = self.table.at(waiting.command);
-        let wanted = command.wanted(waiting.request.request(), self, waiting.db);
-        let denial = waiting.client.login.ask(|user| user.check(wanted)).err()?;
-        self.accounts.note_denial(&waiting.client, wanted, denial, Context::TopLevel);
+        let acl_request = command.acl_request(waiting.request.request(), self, waiting.db);
+        let denial = waiting.client.login.ask(|user| user.check(acl_request)).err()?;
+        self.accounts.note_denial(&waiting.client, acl_request, denial, Context::TopLevel);
         Some(Reply::error(&refusal(denial, &command.full_name).wire()))
     }
 }

@@ -1,11 +1,11 @@
-//! The second half of MIGRATE.
+//! The second run of `MIGRATE`, after the transfer.
 
 use super::worker::Worker;
 use crate::error::CommandError;
 use crate::gates::{PAUSED, PAUSED_WRITES};
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use crate::mailbox::Answer;
-use crate::migration::{Delivery, Migration, Parcel};
+use crate::migration::{Delivery, Migration, SerializedKey};
 use crate::session::Session;
 use base::Offset;
 use keyspace::LockSet;
@@ -14,14 +14,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a finished migration waits before it looks again whether clients are still paused.
+/// How often a finished transfer checks whether clients are still paused.
 const PAUSED_SLEEP: Duration = Duration::from_millis(10);
-/// What is answered if the node has become a replica meanwhile: the primary decides about the keys.
+/// The error if the node became a replica during the transfer; its primary now controls the keys.
 const ROLE_CHANGED: &str = "UNBLOCKED force unblock from blocking operation, instance state changed \
                             (master -> replica?)";
 
 impl<'n> Worker<'n> {
-    /// Gives a migration to the program. Without locks.
+    /// Passes a migration to the server. Must be called without locks.
     #[cold]
     pub(super) fn hand_off(&mut self, migration: Box<Migration>) {
         let refused = match self.node.services() {
@@ -34,10 +34,10 @@ impl<'n> Worker<'n> {
         }
     }
 
-    /// Ends a migration: deletes here what the target has taken, and answers. Inside a window, which it
-    /// leaves for as long as it has to wait for shards, or for the end of a pause.
+    /// Finishes a migration: deletes the keys that the target accepted and replies. Called inside a request batch,
+    /// which it leaves while waiting for shards or for a pause to end.
     pub fn finish_migration(&mut self, migration: &Migration, delivery: Delivery) {
-        let mut session = Session::standing_for(&migration.waiting);
+        let mut session = Session::for_waiter(&migration.waiting);
         let mut reply = Vec::new();
         let ran = catch_unwind(AssertUnwindSafe(|| {
             self.conclude(migration, delivery, &mut session, &mut reply)
@@ -66,7 +66,7 @@ impl<'n> Worker<'n> {
     ) -> Offset {
         let (command, request) = self.request_of(&migration.waiting);
         let mut shards: SmallVec<[u16; 8]> =
-            command.keys(request).map(|(_, key)| Place::of(key).shard()).collect();
+            command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()).collect();
         let mut locks = self.lock_unpaused(&mut shards);
         if migration.as_primary && self.node.replication.is_replica() {
             delivery = Delivery::failed(ROLE_CHANGED);
@@ -76,21 +76,21 @@ impl<'n> Worker<'n> {
         let mut call = self.call(session, &mut locks, None, reply);
         call.run(command, request, None);
         call.worker.release(migration);
-        if call.worker.node.taken.take_held_back() {
+        if call.worker.node.reservations.take_held_back() {
             call.worker.effects.everything_ready();
         }
         call.finish();
         session.last_write
     }
 
-    /// Takes the marks off what has moved. A copy has set none; those that are there are another's.
+    /// Clears the moving marks of the keys. `COPY` sets no marks, so any that exist belong to another migration.
     fn release(&self, migration: &Migration) {
         if !migration.target.copy {
-            self.node.taken.end_move(names(&migration.parcels));
+            self.node.reservations.end_move(names(&migration.serialized_keys));
         }
     }
 
-    /// The locks of `shards` at an instant at which writes are not paused.
+    /// Locks `shards` at a time when writes are not paused.
     fn lock_unpaused(&mut self, shards: &mut SmallVec<[u16; 8]>) -> LockSet<'n> {
         let node = self.node;
         loop {
@@ -109,6 +109,6 @@ impl<'n> Worker<'n> {
     }
 }
 
-fn names(parcels: &[Parcel]) -> impl Iterator<Item = &[u8]> {
-    parcels.iter().map(|parcel| &*parcel.key)
+fn names(serialized_keys: &[SerializedKey]) -> impl Iterator<Item = &[u8]> {
+    serialized_keys.iter().map(|serialized| &*serialized.key)
 }

@@ -1,9 +1,9 @@
-//! Requests that do not run: unknown names, wrong numbers of words, and what is answered then.
+//! Rejected requests: unknown commands, wrong arity, and the error replies.
 
-use super::Prepared;
+use super::PreparedRequest;
 use super::worker::Worker;
 use crate::args::{OwnedRequest, Request};
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::context::Outcome;
 use crate::error::CommandError;
 use crate::node::Node;
@@ -17,12 +17,12 @@ use spec::Flag;
 const QUOTED_BYTES_MAX: usize = 128;
 
 impl Worker<'_> {
-    /// Answers an error for a command that does not run.
+    /// Writes an error reply for a rejected command.
     #[cold]
     pub(super) fn refuse(
         &mut self,
         session: &mut Session,
-        command: Option<&'static Registered>,
+        command: Option<&'static CommandEntry>,
         error: &CommandError,
         out: &mut Vec<u8>,
     ) -> Outcome {
@@ -32,17 +32,17 @@ impl Worker<'_> {
         self.answer_refusal(session, command, error, out)
     }
 
-    /// As [`Worker::refuse`], for a command that counts as one that has run.
+    /// Like [`Worker::refuse`], for a command that counts as executed.
     #[cold]
     pub(super) fn answer_refusal(
         &mut self,
         session: &mut Session,
-        command: Option<&'static Registered>,
+        command: Option<&'static CommandEntry>,
         error: &CommandError,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let mut text = error.wire();
-        // A script that calls it has begun no transaction, and discards none.
+        // A script that calls EXEC has not started a transaction, so there is none to discard.
         let is_exec = session.script_us.is_none()
             && command.is_some_and(|command| command.flags.has(Flag::RunsQueued));
         if session.queue.is_none() && session.script_us.is_none() {
@@ -58,7 +58,7 @@ impl Worker<'_> {
         if is_exec && self.node.monitors.any() {
             self.feed_exec(session);
         }
-        // Who is sent elsewhere understands nothing but that.
+        // Clients recognize a redirection only if it is not wrapped.
         let is_redirect = matches!(error, CommandError::Redirect(_) | CommandError::ToPrimary(_));
         if is_exec && !is_redirect && !text.starts_with("EXECABORT") {
             let reason = text.strip_prefix("ERR ").unwrap_or(&text);
@@ -70,7 +70,7 @@ impl Worker<'_> {
         Outcome::Done
     }
 
-    /// Tells monitors of an EXEC, behind what it has run.
+    /// Sends `EXEC` to monitors, after the commands that it ran.
     #[cold]
     pub(super) fn feed_exec(&self, session: &Session) {
         let owned = OwnedRequest::from_words([&b"exec"[..]]);
@@ -81,12 +81,12 @@ impl Worker<'_> {
     }
 }
 
-/// The command a request names, if its words are of the right number.
+/// Returns the request's command if it exists and the arity matches.
 #[inline]
 pub(super) fn admissible(
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
     request: Request<'_>,
-) -> Result<&'static Registered, CommandError> {
+) -> Result<&'static CommandEntry, CommandError> {
     let Some(command) = prepared.command else { return Err(unknown(request)) };
     if !command.subcommands.is_empty() && request.len() >= 2 {
         let word: Vec<u8> = request.word(1).iter().copied().take(QUOTED_BYTES_MAX).collect();
@@ -117,7 +117,7 @@ fn unknown(request: Request<'_>) -> CommandError {
     CommandError::UnknownCommand { name: shown(request.word(0)), args }
 }
 
-/// Whether a word is one that only a browser which was lured here would send.
+/// Returns whether `name` is part of an HTTP request, which indicates a cross-protocol attack through a browser.
 pub(super) fn is_foreign_protocol(name: &str) -> bool {
     name.eq_ignore_ascii_case("host:") || name.eq_ignore_ascii_case("post")
 }

@@ -1,16 +1,16 @@
 //! Running one command.
 
-use super::Prepared;
-use super::aside::Taker;
+use super::PreparedRequest;
 use super::refusal::{admissible, is_foreign_protocol};
+use super::script_thread::ReservedBy;
 use super::worker::Worker;
 use crate::args::Request;
-use crate::command::{Registered, Scope};
+use crate::command::{CommandEntry, Scope};
 use crate::context::Outcome;
 use crate::error::CommandError;
-use crate::evict::Room;
-use crate::gates::{self, Case, Verdict};
-use crate::keys::Place;
+use crate::evict::EvictionResult;
+use crate::gates::{self, Admission, Verdict};
+use crate::keys::KeyLocation;
 use crate::session::{ReplyMode, Session};
 use crate::transaction;
 use keyspace::LockSet;
@@ -20,14 +20,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 
 impl Worker<'_> {
-    /// Runs `request` for `session`, adding its reply to `out`. Inside a window.
+    /// Runs `request` for `session` and appends the reply to `out`. Called inside a request batch.
     ///
-    /// A panic on the way is a bug: it is caught here and answered as an error. If it may have left data half
-    /// changed, the node has failed by then ([`Whole`]).
+    /// A panic is a bug. It is caught here and returned as an error reply. If it may have left the dataset
+    /// inconsistent, the node has already been marked as failed ([`Whole`]).
     pub fn execute(
         &mut self,
         session: &mut Session,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
@@ -60,13 +60,13 @@ impl Worker<'_> {
     fn dispatch(
         &mut self,
         session: &mut Session,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let command = match admissible(prepared, request) {
             Ok(command) => command,
-            // Told to strangers as well, as in stock.
+            // These errors are also sent to unauthenticated clients, as in Redis.
             Err(CommandError::UnknownCommand { name, .. }) if is_foreign_protocol(&name) => {
                 tracing::warn!(
                     "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or \
@@ -79,9 +79,9 @@ impl Worker<'_> {
             }
             Err(error) => return self.refuse(session, prepared.command, &error, out),
         };
-        self.begin_timing(command, prepared.is_followed);
+        self.begin_timing(command, prepared.next_is_same);
         self.shut_own_gates(command);
-        let case = Case { node: self.node, session, command, request };
+        let case = Admission { node: self.node, session, command, request };
         let only = command.is_one_key.then_some(prepared.place.slot);
         let verdict = gates::ask(case, self.own_gates, only);
         if matches!(verdict, Verdict::Wait) != session.postponed {
@@ -115,11 +115,13 @@ impl Worker<'_> {
         self.lock_and_run(session, command, prepared, request, out)
     }
 
-    /// Makes room in memory before `command` runs, and shuts the gates that each thread finds shut for itself.
+    /// Evicts keys if needed before `command` runs, and evaluates the per-thread admission checks.
     #[inline]
-    pub(super) fn shut_own_gates(&mut self, command: &Registered) {
+    pub(super) fn shut_own_gates(&mut self, command: &CommandEntry) {
         self.own_gates = 0;
-        if self.node.shut_gates() & gates::LIMITED != 0 && self.make_room() == Room::None {
+        if self.node.shut_gates() & gates::LIMITED != 0
+            && self.enforce_maxmemory() == EvictionResult::None
+        {
             self.own_gates = gates::MEMORY;
         }
         if command.gates.0 & gates::FULL != 0 && self.node.is_full() {
@@ -127,23 +129,23 @@ impl Worker<'_> {
         }
     }
 
-    /// What the gates say to `request`, those included that this thread has shut for itself.
+    /// Runs the admission checks for `request`, including the per-thread ones.
     #[inline]
     pub(super) fn ask(
         &self,
         session: &Session,
-        command: &Registered,
+        command: &CommandEntry,
         request: Request<'_>,
     ) -> Verdict {
-        gates::ask(Case { node: self.node, session, command, request }, self.own_gates, None)
+        gates::ask(Admission { node: self.node, session, command, request }, self.own_gates, None)
     }
 
     #[inline]
     fn lock_and_run(
         &mut self,
         session: &mut Session,
-        command: &'static Registered,
-        prepared: &Prepared,
+        command: &'static CommandEntry,
+        prepared: &PreparedRequest,
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
@@ -153,7 +155,7 @@ impl Worker<'_> {
             return if command.flags.has(Flag::RunsScript) {
                 self.run_script(session, command, (prepared, request), out)
             } else {
-                self.run_alone(session, command, request, out)
+                self.run_exclusive(session, command, request, out)
             };
         }
         let locks = if scope == Scope::Keys {
@@ -161,14 +163,18 @@ impl Worker<'_> {
                 LockSet::one(keyspace, prepared.place.shard())
             } else {
                 let keys = command.keys(request);
-                LockSet::keys(keyspace, &mut keys.map(|(_, key)| Place::of(key).shard()).collect())
+                LockSet::keys(
+                    keyspace,
+                    &mut keys.map(|(_, key)| KeyLocation::of(key).shard()).collect(),
+                )
             }
         } else {
             Some(LockSet::none(keyspace))
         };
         let Some(mut locks) = locks else { return Outcome::Parked };
-        if self.node.taken.any()
-            && let Some(outcome) = self.look_closer(session, command, request, &mut locks, out)
+        if self.node.reservations.any()
+            && let Some(outcome) =
+                self.check_locked_keys(session, command, request, &mut locks, out)
         {
             return outcome;
         }
@@ -176,16 +182,16 @@ impl Worker<'_> {
         call.run_and_finish(command, request, prepared.first(request))
     }
 
-    /// Runs a command that has the whole keyspace to itself.
-    pub(super) fn run_alone(
+    /// Runs a command under the exclusive keyspace lock.
+    pub(super) fn run_exclusive(
         &mut self,
         session: &mut Session,
-        command: &'static Registered,
+        command: &'static CommandEntry,
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let ran = self.try_alone(|worker, alone| {
-            // While it waited outside, rules may have changed.
+        let ran = self.try_with_exclusive(|worker, exclusive| {
+            // The node's state may have changed during the wait for the lock.
             match worker.ask(session, command, request) {
                 Verdict::Pass => {}
                 Verdict::Wait => return Outcome::Parked,
@@ -193,37 +199,37 @@ impl Worker<'_> {
                     return worker.refuse(session, Some(command), &error, out);
                 }
             }
-            if command.flags.has(Flag::Write) && worker.node.taken.any_moves() {
-                return worker.hold_back(Taker::Move, session, command, out);
+            if command.flags.has(Flag::Write) && worker.node.reservations.any_moves() {
+                return worker.hold_back(ReservedBy::Move, session, command, out);
             }
             let mut locks = LockSet::all(&worker.node.keyspace);
-            let mut call = worker.call(session, &mut locks, Some(alone), out);
-            if let Err(error) = call.meet_open_slots(command, request) {
+            let mut call = worker.call(session, &mut locks, Some(exclusive), out);
+            if let Err(error) = call.check_open_slots(command, request) {
                 return worker.refuse(session, Some(command), &error, out);
             }
             call.run_and_finish(command, request, None)
         });
-        ran.unwrap_or_else(|| self.hold_back(Taker::Program, session, command, out))
+        ran.unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, out))
     }
 }
 
-/// Takes the reply that begins at `start` back, if CLIENT REPLY says so.
+/// Discards the reply that begins at `start`, if `CLIENT REPLY` requires that.
 #[cold]
 fn withhold(
     session: &mut Session,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
     outcome: &Outcome,
     start: usize,
     out: &mut Vec<u8>,
 ) {
-    // Subscriptions are confirmed by pushes, which are no replies.
-    let pushes = prepared.command.is_some_and(|command| command.flags.has(Flag::AnswersByPush));
+    // Subscriptions are confirmed by pushes, which are not replies.
+    let pushes = prepared.command.is_some_and(|command| command.flags.has(Flag::RepliesByPush));
     let start = if pushes && session.queue.is_none() { out.len() } else { start };
     match session.reply_mode {
         ReplyMode::On => {}
-        // SKIP itself, which has just run, is not answered either.
+        // CLIENT REPLY SKIP itself, which has just run, gets no reply either.
         ReplyMode::Off | ReplyMode::SkipNext => out.truncate(start),
-        // Its reply is skipped when it comes.
+        // The reply is skipped when it arrives.
         ReplyMode::SkipThis if matches!(outcome, Outcome::Blocked) => {}
         ReplyMode::SkipThis if !matches!(outcome, Outcome::Parked) => {
             out.truncate(start);

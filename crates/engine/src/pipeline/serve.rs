@@ -1,13 +1,13 @@
-//! Serving those who wait for a key that has just changed, under the locks of whoever changed it.
+//! Serves clients that are blocked on a changed key, under the locks of the command that changed it.
 
 use super::worker::Worker;
 use crate::args::Request;
-use crate::blocking::{DbKey, Waiting};
-use crate::command::Registered;
+use crate::blocking::{DbKey, Waiter};
+use crate::command::CommandEntry;
 use crate::context::Outcome;
 use crate::error::CommandError;
-use crate::gates::{self, Case, Verdict};
-use crate::keys::{Place, kind_of};
+use crate::gates::{self, Admission, Verdict};
+use crate::keys::{KeyLocation, kind_of};
 use crate::mailbox::{Answer, Message};
 use crate::session::Session;
 use crate::stats::add;
@@ -18,41 +18,40 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// When to try again what a gate holds back: a pause, say.
-const HELD_BACK: Millis = Millis(100);
+/// The retry delay for a request that an admission check holds back, such as a pause.
+const RETRY_DELAY: Millis = Millis(100);
 
-/// What has become of a waiter's turn.
+/// The result of trying to serve a waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
-    /// It was served, or is not to be.
-    Over,
-    /// There is no such key.
-    Nothing,
-    /// Somebody holds what it needs besides: its turn comes later.
-    Later,
+enum ServeResult {
+    /// The waiter was served or skipped.
+    Done,
+    /// The key does not exist.
+    KeyMissing,
+    /// Another thread holds a shard that the waiter needs, so it is served later.
+    Deferred,
 }
 
 impl<'n> Worker<'n> {
-    /// Runs the requests of those who wait for keys that were declared changed, and of those whom that
-    /// feeds in turn.
-    pub(super) fn serve(&mut self, locks: &mut LockSet<'n>, alone: Option<&Exclusive<'_>>) {
-        // The command may have taken long.
+    /// Runs the requests that are blocked on changed keys, and those that they unblock in turn.
+    pub(super) fn serve(&mut self, locks: &mut LockSet<'n>, exclusive: Option<&Exclusive<'_>>) {
+        // The command may have taken a long time.
         self.now = base::clock::unix();
         while let Some(key) = self.effects.next_ready(self.node) {
             let (mut last, mut is_deferred) = (0, false);
             while let Some((ticket, waiting)) = self.node.waiters.next_of_key(&key, last) {
                 last = ticket;
-                // Behind one who is served later, everybody is.
-                let turn = if is_deferred {
-                    Turn::Later
+                // Once a waiter is deferred, all later ones are too, which preserves their order.
+                let result = if is_deferred {
+                    ServeResult::Deferred
                 } else {
-                    self.serve_one(&key, &waiting, locks, alone)
+                    self.serve_one(&key, &waiting, locks, exclusive)
                 };
-                match turn {
-                    Turn::Over => {}
-                    Turn::Nothing if self.node.waiters.anyone_minds(&key) => {}
-                    Turn::Nothing => break,
-                    Turn::Later => {
+                match result {
+                    ServeResult::Done => {}
+                    ServeResult::KeyMissing if self.node.waiters.has_deletion_waiters(&key) => {}
+                    ServeResult::KeyMissing => break,
+                    ServeResult::Deferred => {
                         is_deferred = true;
                         self.deferred.push_back((key.clone(), waiting));
                     }
@@ -61,9 +60,9 @@ impl<'n> Worker<'n> {
         }
     }
 
-    /// Serves those who wait for keys that have gone by themselves, expired or evicted. Without locks.
+    /// Serves the waiters of keys that expired or were evicted. Must be called without locks.
     #[inline]
-    pub(crate) fn serve_those_who_mind(&mut self) {
+    pub(crate) fn serve_removal_waiters(&mut self) {
         while self.effects.has_ready()
             && let Some(key) = self.effects.next_ready(self.node)
         {
@@ -75,15 +74,15 @@ impl<'n> Worker<'n> {
         }
     }
 
-    /// Serves those for whom not all shards were free. Without locks; waits for shards, whose holders
-    /// need nothing of this thread.
+    /// Serves the waiters whose shards were busy. Must be called without locks; it waits for the shards, whose holders
+    /// do not depend on this thread.
     #[cold]
     pub(super) fn serve_deferred(&mut self) {
         while let Some((key, waiting)) = self.deferred.pop_front() {
             let (command, request) = self.request_of(&waiting);
             let mut shards: SmallVec<[u16; 8]> =
-                command.keys(request).map(|(_, key)| Place::of(key).shard()).collect();
-            shards.push(Place::of(&key.1).shard());
+                command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()).collect();
+            shards.push(KeyLocation::of(&key.1).shard());
             let mut locks = loop {
                 match LockSet::keys(&self.node.keyspace, &mut shards) {
                     Some(locks) => break locks,
@@ -95,15 +94,15 @@ impl<'n> Worker<'n> {
         }
     }
 
-    /// Runs the request of one who waits for time to pass (XREADGROUP CLAIM) and whose time has come.
-    /// Without locks. What a gate holds back is tried again later.
-    pub fn serve_again(&mut self, waiting: &Arc<Waiting>) {
+    /// Runs the request of a waiter whose timed retry is due (`XREADGROUP CLAIM`). Must be called without locks. A
+    /// request that fails an admission check is retried later.
+    pub fn serve_again(&mut self, waiting: &Arc<Waiter>) {
         let session = Session::new(Arc::clone(&waiting.client));
         let (command, request) = self.request_of(waiting);
-        let case = Case { node: self.node, session: &session, command, request };
+        let case = Admission { node: self.node, session: &session, command, request };
         let verdict = gates::ask(case, 0, None);
         let Some(key) = waiting.keys.first().filter(|_| matches!(verdict, Verdict::Pass)) else {
-            waiting.run_again_in(Some(HELD_BACK));
+            waiting.run_again_in(Some(RETRY_DELAY));
             return;
         };
         self.enter();
@@ -113,9 +112,8 @@ impl<'n> Worker<'n> {
         self.leave();
     }
 
-    /// Counts a command whose wait is over without its having been served; `error` is its answer if that
-    /// is one.
-    pub fn count_unserved(&mut self, session: &Session, waiting: &Waiting, error: Option<&str>) {
+    /// Records a command whose wait ended without being served. `error` is its error reply, if any.
+    pub fn count_unserved(&mut self, session: &Session, waiting: &Waiter, error: Option<&str>) {
         if let Some(text) = error {
             self.node.stats.count_error(text);
             add(&self.stats.errors, 1);
@@ -125,16 +123,16 @@ impl<'n> Worker<'n> {
         self.account(session, command, request, (error.is_some(), 0));
     }
 
-    /// What is run for one that waits.
+    /// Returns the command and request of a waiter.
     pub(super) fn request_of<'w>(
         &self,
-        waiting: &'w Waiting,
-    ) -> (&'static Registered, Request<'w>) {
+        waiting: &'w Waiter,
+    ) -> (&'static CommandEntry, Request<'w>) {
         (self.node.table.at(waiting.command), waiting.request.request())
     }
 
-    /// Counts a command that waited until its user lost the right to it.
-    pub fn count_refused(&mut self, waiting: &Waiting, text: &str) {
+    /// Records a blocked command that was rejected because its user lost the permission.
+    pub fn count_refused(&mut self, waiting: &Waiter, text: &str) {
         if let Some(stat) = self.stats.commands.get(waiting.command) {
             add(&stat.rejected, 1);
         }
@@ -142,48 +140,49 @@ impl<'n> Worker<'n> {
         add(&self.stats.errors, 1);
     }
 
-    /// Serves one waiter if its key has what it waits for.
+    /// Serves one waiter if its key holds a suitable value.
     fn serve_one(
         &mut self,
         key: &DbKey,
-        waiting: &Arc<Waiting>,
+        waiting: &Arc<Waiter>,
         locks: &mut LockSet<'n>,
-        alone: Option<&Exclusive<'_>>,
-    ) -> Turn {
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> ServeResult {
         if self.node.shut_gates() & gates::FAILED != 0 {
-            return Turn::Nothing;
+            return ServeResult::KeyMissing;
         }
         let (command, request) = self.request_of(waiting);
         let shards: SmallVec<[u16; 8]> =
-            command.keys(request).map(|(_, key)| Place::of(key).shard()).collect();
+            command.keys(request).map(|(_, key)| KeyLocation::of(key).shard()).collect();
         if !locks.extend(&shards) {
-            return Turn::Later;
+            return ServeResult::Deferred;
         }
         let keys = command.keys(request).map(|(_, key)| key);
-        if self.node.slots.hold_any(keys) || self.taker(command, request).is_some() {
-            return Turn::Over;
+        if self.node.slots.hold_any(keys) || self.reserved_by(command, request).is_some() {
+            return ServeResult::Done;
         }
-        let (place, now) = (Place::of(&key.1), self.now);
+        let (place, now) = (KeyLocation::of(&key.1), self.now);
         let shard = locks.shard(place.shard());
         let entry = shard.and_then(|shard| shard.find(key.0, place.hash, &key.1));
         let entry = entry.filter(|entry| entry.expire_at().is_none_or(|at| at > now));
-        if !waiting.minds_absence {
+        if !waiting.wakes_on_delete {
             match entry {
-                None => return Turn::Nothing,
-                Some(entry) if !waiting.awaits(kind_of(entry)) => return Turn::Over,
+                None => return ServeResult::KeyMissing,
+                Some(entry) if !waiting.awaits(kind_of(entry)) => return ServeResult::Done,
                 Some(_) => {}
             }
         }
-        // A client that has been killed takes nothing with it.
+        // A killed client must not consume data.
         if waiting.client.closing.load(Ordering::Relaxed) || !waiting.claim() {
-            return Turn::Over;
+            return ServeResult::Done;
         }
-        // What fed it may have taken its time: a key that it gave an expiry may be gone by now.
+        // The unblocking command may have been slow, so an expiration that it set may have passed.
         self.now = base::clock::unix();
-        let mut session = Session::standing_for(waiting);
+        let mut session = Session::for_waiter(waiting);
         let mut reply = Vec::new();
-        let run = || self.call(&mut session, locks, alone, &mut reply).run(command, request, None);
-        // Nobody else answers who is claimed.
+        let run =
+            || self.call(&mut session, locks, exclusive, &mut reply).run(command, request, None);
+        // The waiter is claimed, so no other thread can reply to it.
         let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
             self.forget_effects();
             reply = CommandError::Internal.reply();
@@ -195,14 +194,14 @@ impl<'n> Worker<'n> {
             if !waiting.unclaim() {
                 self.node.waiters.remove(waiting);
             } else if session.again_in.is_some() {
-                self.node.loops.tell(&waiting.client, Message::Timed(waiting.client.id));
+                self.node.loops.send(&waiting.client, Message::Timed(waiting.client.id));
             }
         } else {
             self.node.waiters.remove(waiting);
             self.node.answer(Arc::clone(waiting), Answer::Served(reply), tag);
         }
-        // Behind its answer, as it is for those who did not wait.
-        self.effects.tell_caches(self.node);
-        Turn::Over
+        // Invalidations follow the reply, as for commands that do not block.
+        self.effects.send_invalidations(self.node);
+        ServeResult::Done
     }
 }

@@ -1,58 +1,63 @@
-//! The keys of a slot as a whole: deleted when another node has taken it over, and brought to where clients find them when
-//! it has become this node's.
+//! Bulk operations on the keys of a slot: deleting them when another node takes over the slot, and moving them out of
+//! staging when this node does.
 //!
-//! Some at a time, so that nobody waits for long; replicas and the append-only file do as well. A replica leaves it to its
-//! primary.
+//! Keys are processed in small batches to keep latency low. The changes propagate to replicas and the append-only file;
+//! a replica does not make them on its own.
 
-use super::aside::LOOK;
+use super::script_thread::POLL_INTERVAL;
 use super::worker::Worker;
 use crate::effects::Event;
 use crate::gates::{PAUSED, PAUSED_WRITES};
-use crate::keys::Place;
+use crate::keys::KeyLocation;
 use keyspace::{Shard, Slot};
 use std::sync::atomic::Ordering;
 use std::thread;
 
-/// Keys that are seen to under one lock.
-const AT_ONCE: usize = 64;
+/// Keys processed per lock acquisition.
+const BATCH_KEYS: usize = 64;
 
-/// Which keys of a slot, in whatever database.
+/// Selects the live or the staged keys of a slot, in all databases.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Among {
-    Found,
+enum KeySelection {
+    Live,
     Staged,
 }
 
-/// What becomes of a key.
-type Fate = fn(&mut Worker<'_>, &mut Shard, u32, &[u8]);
+/// The operation to apply to each key.
+type KeyAction = fn(&mut Worker<'_>, &mut Shard, u32, &[u8]);
 
 impl Worker<'_> {
-    /// Deletes the keys of slots that other nodes have. Outside of a window. Gives how many there were.
+    /// Deletes the keys of slots that other nodes own, and returns their number. Called outside a request batch.
     pub fn drop_slots(&mut self, slots: impl IntoIterator<Item = Slot>) -> usize {
-        self.see_to(Among::Found, slots, drop_key)
+        self.process_slots(KeySelection::Live, slots, drop_key)
     }
 
-    /// Deletes keys that came with slots which have stayed where they were.
+    /// Deletes the staged keys of slots whose import did not complete.
     pub fn drop_staged(&mut self, slots: impl IntoIterator<Item = Slot>) -> usize {
-        self.see_to(Among::Staged, slots, drop_key)
+        self.process_slots(KeySelection::Staged, slots, drop_key)
     }
 
-    /// Brings keys to where clients find them that came with slots which are this node's now.
+    /// Moves the staged keys of slots that this node now owns to their final databases.
     pub fn settle_slots(&mut self, slots: impl IntoIterator<Item = Slot>) -> usize {
-        self.see_to(Among::Staged, slots, settle_key)
+        self.process_slots(KeySelection::Staged, slots, settle_key)
     }
 
-    fn see_to(&mut self, among: Among, slots: impl IntoIterator<Item = Slot>, fate: Fate) -> usize {
+    fn process_slots(
+        &mut self,
+        selection: KeySelection,
+        slots: impl IntoIterator<Item = Slot>,
+        action: KeyAction,
+    ) -> usize {
         let mut count = 0;
         for slot in slots {
             loop {
                 self.enter();
-                let some = self.see_to_some(among, slot, fate);
+                let some = self.process_batch(selection, slot, action);
                 self.leave();
                 match some {
                     Some(0) => break,
-                    Some(seen_to) => count += seen_to,
-                    None => thread::park_timeout(LOOK),
+                    Some(processed) => count += processed,
+                    None => thread::park_timeout(POLL_INTERVAL),
                 }
             }
         }
@@ -60,28 +65,35 @@ impl Worker<'_> {
         count
     }
 
-    /// Sees to some keys of a slot; `None` while they are to be left alone.
-    fn see_to_some(&mut self, among: Among, slot: Slot, fate: Fate) -> Option<usize> {
+    /// Processes one batch of a slot's keys. Returns `None` if the shard is reserved or writes are paused.
+    fn process_batch(
+        &mut self,
+        selection: KeySelection,
+        slot: Slot,
+        action: KeyAction,
+    ) -> Option<usize> {
         let node = self.node;
         if !node.originates() {
             return Some(0);
         }
         let mut shard = node.keyspace.lock(slot.shard());
-        if node.taken.holds(slot.shard()) || node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0 {
+        if node.reservations.holds(slot.shard())
+            || node.shut_gates() & (PAUSED | PAUSED_WRITES) != 0
+        {
             return None;
         }
-        let is_meant = |db: &u32| node.is_stage(*db) == (among == Among::Staged);
+        let is_selected = |db: &u32| node.is_stage(*db) == (selection == KeySelection::Staged);
         let has_keys = |db: &u32| shard.count_in_slot(*db, slot) > 0;
-        let db = shard.dbs().map(|(db, _)| db).filter(is_meant).find(has_keys);
+        let db = shard.dbs().map(|(db, _)| db).filter(is_selected).find(has_keys);
         let Some(db) = db else { return Some(0) };
         self.effects.begin(node);
-        let keys = shard.keys_in_slot(db, slot, AT_ONCE);
+        let keys = shard.keys_in_slot(db, slot, BATCH_KEYS);
         for key in &keys {
-            fate(self, &mut shard, db, key);
+            action(self, &mut shard, db, key);
         }
         self.effects.perform(node);
         drop(shard);
-        self.serve_those_who_mind();
+        self.serve_removal_waiters();
         Some(keys.len())
     }
 }
@@ -90,7 +102,7 @@ fn drop_key(worker: &mut Worker<'_>, shard: &mut Shard, db: u32, key: &[u8]) {
     let node = worker.node;
     let lazily = node.settings.lazyfree_lazy_server_del.get();
     let verb: &[u8] = if lazily { b"UNLINK" } else { b"DEL" };
-    if let Some(entry) = shard.remove(db, Place::of(key).hash, key) {
+    if let Some(entry) = shard.remove(db, KeyLocation::of(key).hash, key) {
         node.lazyfree.entry(entry, lazily);
         node.changes.fetch_add(1, Ordering::Relaxed);
         worker.effects.delete(node, db, &[verb, key], Event::Delete);
@@ -98,7 +110,7 @@ fn drop_key(worker: &mut Worker<'_>, shard: &mut Shard, db: u32, key: &[u8]) {
 }
 
 fn settle_key(worker: &mut Worker<'_>, shard: &mut Shard, db: u32, key: &[u8]) {
-    let hash = Place::of(key).hash;
+    let hash = KeyLocation::of(key).hash;
     if let Some(entry) = shard.remove(db, hash, key) {
         let to = worker.node.staged_for(db);
         shard.insert(to, hash, entry);

@@ -5,7 +5,7 @@
 //! retrying. Without that reply, redis-py reconnects to this node for `UNWATCH` and never queries Sentinel again.
 
 use super::worker::Worker;
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::context::Outcome;
 use crate::failover::SETTLED_AFTER;
 use crate::session::Session;
@@ -20,7 +20,7 @@ impl Worker<'_> {
     pub(super) fn dismiss(
         &mut self,
         session: &mut Session,
-        command: &Registered,
+        command: &CommandEntry,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let (node, now) = (self.node, base::clock::monotonic());

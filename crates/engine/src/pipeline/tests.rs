@@ -1,19 +1,19 @@
-//! The pipeline with a few commands of its own: transactions, gates, panics, expiry.
-#![allow(clippy::unnecessary_wraps, reason = "handlers are of one type")]
+//! Tests of the pipeline with a small command table: transactions, admission checks, panics and expiration.
+#![allow(clippy::unnecessary_wraps, reason = "all handlers have the same signature")]
 
 use super::*;
 use crate::args::{Args, OwnedRequest};
-use crate::blocking::{Nothing, Wait};
+use crate::blocking::{TimeoutReply, Wait};
 use crate::client::Origin;
 use crate::command::Command;
 use crate::context::{Context, Outcome};
 use crate::error::{CommandError, CommandResult};
 use crate::expiry::Expirer;
-use crate::migration::{Delivery, Migration, Parcel, Target};
+use crate::migration::{Delivery, Migration, SerializedKey, Target};
 use crate::node::Node;
 use crate::pause::Extent;
 use crate::services::{Services, ShutdownRequest};
-use crate::session::{ReplicaFacts, Session};
+use crate::session::{ReplicaHandshake, Session};
 use crate::transaction;
 use crate::{gates, recovery};
 use base::lock::{Mutex, Rank};
@@ -97,13 +97,13 @@ fn boom_read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     panic!("on purpose");
 }
 
-/// Runs at a primary only.
+/// Replies whether the node is a primary.
 fn check_role(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.reply.integer(i64::from(cx.node.originates()));
     Ok(())
 }
 
-/// Hands its key to the program.
+/// Passes its key to the server for migration.
 fn send(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.session.delivered.take().is_some() {
         cx.reply.ok();
@@ -118,8 +118,8 @@ fn send(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         copy: cx.command.full_name == "copy",
         replace: false,
     };
-    let parcel = Parcel { key: args.key()?.into(), ttl_ms: 0, payload: Vec::new() };
-    cx.hand_off(args.request(), target, vec![parcel]);
+    let serialized = SerializedKey { key: args.key()?.into(), ttl_ms: 0, payload: Vec::new() };
+    cx.hand_off(args.request(), target, vec![serialized]);
     Ok(())
 }
 
@@ -133,7 +133,7 @@ fn node() -> Node {
     Node::new(Arc::new(Settings::default()), None, &COMMANDS, &[], 4, None)
 }
 
-/// A connection of its own thread.
+/// A connection with its own worker.
 struct Client<'n> {
     worker: Worker<'n>,
     session: Session,
@@ -142,10 +142,10 @@ struct Client<'n> {
 impl<'n> Client<'n> {
     fn new(node: &'n Node) -> Client<'n> {
         let session = Session::new(node.connect(Origin::default()));
-        Client { worker: Worker::new(node).expect("a seat"), session }
+        Client { worker: Worker::new(node).expect("a free worker slot"), session }
     }
 
-    /// Runs a line.
+    /// Runs a command line once.
     fn once(&mut self, line: &str) -> (Outcome, String) {
         let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
         let request = owned.request();
@@ -158,7 +158,7 @@ impl<'n> Client<'n> {
         (outcome, String::from_utf8(out).expect("text"))
     }
 
-    /// Runs a line, as often as it is parked.
+    /// Runs a command line, retrying while it is parked.
     fn call(&mut self, line: &str) -> String {
         loop {
             let (outcome, reply) = self.once(line);
@@ -176,55 +176,58 @@ impl<'n> Client<'n> {
 }
 
 #[test]
-fn a_panic_is_answered_and_leaves_everything_in_order() {
+fn panic_returns_an_error_and_releases_all_locks() {
     for line in ["boom k", "boomall"] {
         let node = node();
         let mut client = Client::new(&node);
         client.check("put k v", "+OK\r\n");
-        let told = client.call(line);
-        assert!(told.starts_with("-ERR ") && told.ends_with("\r\n"), "{told}");
-        // Locks are free, the gate opens, reads go on and writes do not.
-        drop(node.keyspace.gate.exclusive());
+        let reply_text = client.call(line);
+        assert!(reply_text.starts_with("-ERR ") && reply_text.ends_with("\r\n"), "{reply_text}");
+        // All locks are released. Reads continue, but writes do not.
+        drop(node.keyspace.global_lock.exclusive());
         let before = node.log.end();
-        assert!(matches!(client.once("put k w"), (Outcome::Parked, _)), "who could take over?");
-        recovery::look(&node);
+        assert!(
+            matches!(client.once("put k w"), (Outcome::Parked, _)),
+            "writes wait for a switchover"
+        );
+        recovery::poll(&node);
         assert!(client.call("put k w").starts_with("-FAILED "));
         client.check("take k", "$1\r\nv\r\n");
         assert_eq!(node.log.end(), before);
-        node.end_failure(&node.keyspace.gate.exclusive());
+        node.end_failure(&node.keyspace.global_lock.exclusive());
         client.check("put k w", "+OK\r\n");
         assert!(node.log.end() > before);
     }
 }
 
 #[test]
-fn a_read_that_panics_fails_the_node_only_if_it_has_taken_something_out() {
+fn panicking_read_fails_the_node_only_if_it_removed_data() {
     let node = node();
     let mut client = Client::new(&node);
     client.check("put k v", "+OK\r\n");
     assert!(client.call("boomread k").starts_with("-ERR "));
-    assert!(!node.failure.is_there());
+    assert!(!node.failure.has_failed());
     client.check("until k 1", "+OK\r\n");
     assert!(client.call("boomread k").starts_with("-ERR "));
     assert_eq!(node.failure.reason().as_deref(), Some("boomread panicked"));
 }
 
 #[test]
-fn who_is_served_in_vain_waits_on_unless_the_connection_has_ended() {
+fn unserved_waiter_stays_blocked_unless_disconnected() {
     let node = node();
     let client = Client::new(&node);
     let command = node.table.find(b"take").expect("a command");
     let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
     let keys: &[&[u8]] = &[b"k"];
     let waits = || {
-        let (timeout, nothing, request) = (None, Nothing::Null, None);
+        let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
         let wait = Wait {
             keys,
             kind: None,
             timeout,
-            nothing,
+            on_timeout,
             request,
-            minds_absence: true,
+            wakes_on_delete: true,
             again_in: None,
         };
         client.session.wait(command.index, owned.request(), wait)
@@ -233,25 +236,25 @@ fn who_is_served_in_vain_waits_on_unless_the_connection_has_ended() {
     assert!(goes_on.claim() && goes_on.unclaim());
     assert!(goes_on.abandon() && !goes_on.claim());
     let ends = waits();
-    assert!(ends.claim() && !ends.abandon(), "whoever serves it has it");
+    assert!(ends.claim() && !ends.abandon(), "the serving thread holds the claim");
     assert!(!ends.unclaim() && !ends.claim(), "and keeps it");
 }
 
 #[test]
-fn who_came_to_wait_before_a_shard_was_taken_is_told_that_its_key_has_gone() {
+fn waiter_added_before_the_shard_lock_sees_key_removal() {
     let node = node();
     let mut client = Client::new(&node);
     client.worker.effects.begin(&node);
     let command = node.table.find(b"take").expect("a command");
     let owned = OwnedRequest::from_words([&b"take"[..], b"k"]);
-    let (timeout, nothing, request) = (None, Nothing::Null, None);
+    let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
     let wait = Wait {
         keys: &[b"k"],
         kind: None,
         timeout,
-        nothing,
+        on_timeout,
         request,
-        minds_absence: true,
+        wakes_on_delete: true,
         again_in: None,
     };
     let waiting = client.session.wait(command.index, owned.request(), wait);
@@ -260,14 +263,14 @@ fn who_came_to_wait_before_a_shard_was_taken_is_told_that_its_key_has_gone() {
     assert!(client.worker.effects.has_ready());
 }
 
-/// A program that keeps what it is to send.
-struct Keeps(Arc<Mutex<Vec<Migration>>>);
+/// Services that store migrations instead of sending them.
+struct StoredMigrations(Arc<Mutex<Vec<Migration>>>);
 
-impl Services for Keeps {
+impl Services for StoredMigrations {
     fn follow(&self, _: Option<HostPort>) {}
     fn hand_over(&self) {}
-    fn adopt_replica(&self, _: u64, _: ReplicaFacts, _: Socket, _: Vec<u8>) {}
-    fn follow_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
+    fn adopt_replica(&self, _: u64, _: ReplicaHandshake, _: Socket, _: Vec<u8>) {}
+    fn debug_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
     fn kill_link(&self, _: u64) {}
     fn shut_down(&self, _: ShutdownRequest) {}
     fn abort_shutdown(&self) -> bool {
@@ -280,22 +283,22 @@ impl Services for Keeps {
 }
 
 #[test]
-fn the_end_of_a_copy_lets_nobody_at_a_key_that_moves() {
+fn finishing_a_copy_does_not_release_a_moving_key() {
     let node = node();
-    let kept = Arc::new(Mutex::new(Rank::Leaf, Vec::new()));
-    node.set_services(Box::new(Keeps(Arc::clone(&kept))));
+    let stored = Arc::new(Mutex::new(Rank::Leaf, Vec::new()));
+    node.set_services(Box::new(StoredMigrations(Arc::clone(&stored))));
     let [mut copies, mut sends, mut puts] = [(); 3].map(|()| Client::new(&node));
     puts.check("put k v", "+OK\r\n");
     assert!(matches!(copies.once("copy k"), (Outcome::Blocked, _)));
     assert!(matches!(sends.once("send k"), (Outcome::Blocked, _)));
     assert!(matches!(puts.once("put k w"), (Outcome::Parked, _)));
     for ended in ["copy", "send"] {
-        let migration = kept.lock().remove(0);
+        let migration = stored.lock().remove(0);
         copies.worker.enter();
         copies.worker.finish_migration(&migration, Delivery::default());
         copies.worker.leave();
         let is_parked = matches!(puts.once("put k w"), (Outcome::Parked, _));
-        assert_eq!(is_parked, ended == "copy", "behind the {ended}");
+        assert_eq!(is_parked, ended == "copy", "after the {ended}");
     }
 }
 
@@ -312,7 +315,7 @@ fn a_panic_inside_a_transaction_ends_it() {
 }
 
 #[test]
-fn transactions_of_two_threads_are_whole() {
+fn transactions_of_two_threads_are_atomic() {
     let node = node();
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -338,18 +341,18 @@ fn transactions_of_two_threads_are_whole() {
     });
 }
 
-/// A command that waits for everything is asked again whether it may run: the role may have changed.
+/// A command that waited for exclusive access is checked again, because the role may have changed.
 #[test]
-fn nothing_runs_under_rules_it_was_not_asked_about() {
+fn admission_is_rechecked_after_waiting_for_exclusive_access() {
     let node = node();
     let done = AtomicBool::new(false);
     let address = || Some(HostPort::new("nowhere", 1));
     thread::scope(|scope| {
         scope.spawn(|| {
             for number in 0..2_000 {
-                let alone = node.keyspace.gate.exclusive();
-                node.change_role(&alone, (number % 2 == 0).then(address).flatten());
-                drop(alone);
+                let exclusive = node.keyspace.global_lock.exclusive();
+                node.change_role(&exclusive, (number % 2 == 0).then(address).flatten());
+                drop(exclusive);
                 thread::yield_now();
             }
             done.store(true, Ordering::Release);
@@ -367,9 +370,9 @@ fn nothing_runs_under_rules_it_was_not_asked_about() {
     });
 }
 
-/// Housekeeping works gates out too, on another thread; what it has seen earlier must not win.
+/// The cron task also computes the admission checks, on another thread. Its stale result must not win.
 #[test]
-fn a_new_role_shuts_its_gates_at_once_and_for_good() {
+fn role_change_updates_admission_checks_immediately_and_permanently() {
     let node = node();
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -381,14 +384,14 @@ fn a_new_role_shuts_its_gates_at_once_and_for_good() {
         for number in 0..2_000 {
             let is_replica = number % 2 == 0;
             let address = HostPort::new("nowhere", 1);
-            let alone = node.keyspace.gate.exclusive();
-            node.change_role(&alone, is_replica.then_some(address));
-            drop(alone);
+            let exclusive = node.keyspace.global_lock.exclusive();
+            node.change_role(&exclusive, is_replica.then_some(address));
+            drop(exclusive);
             for _ in 0..3_000 {
                 let shut = node.shut_gates() & gates::READ_ONLY != 0;
                 if shut != is_replica {
                     done.store(true, Ordering::Release);
-                    panic!("round {number}: the gate says {shut}");
+                    panic!("round {number}: the active checks are {shut}");
                 }
             }
         }
@@ -397,7 +400,7 @@ fn a_new_role_shuts_its_gates_at_once_and_for_good() {
 }
 
 #[test]
-fn the_log_stands_still_while_writes_are_paused() {
+fn log_does_not_grow_while_writes_are_paused() {
     let node = node();
     let mut client = Client::new(&node);
     client.call("put k v");
@@ -419,14 +422,14 @@ fn the_log_stands_still_while_writes_are_paused() {
 }
 
 #[test]
-fn active_expiry_takes_out_what_has_expired() {
+fn active_expiry_removes_expired_keys() {
     let node = node();
     let mut client = Client::new(&node);
     let later = (base::clock::unix().0 + 1_000_000).to_string();
     for number in 0..600 {
         client.call(&format!("put {{tag}}{number} v"));
         let at = if number % 3 == 0 { &later } else { "1" };
-        // Nothing looks at the key any more, so only active expiry can take it out.
+        // The key is not accessed again, so only active expiration can remove it.
         client.call(&format!("until {{tag}}{number} {at}"));
     }
     let before = node.log.end();
@@ -440,7 +443,7 @@ fn active_expiry_takes_out_what_has_expired() {
 }
 
 #[test]
-fn figures_count_transactions_and_what_is_in_them() {
+fn statistics_count_transactions_and_their_commands() {
     let node = node();
     let mut client = Client::new(&node);
     client.call("multi");
@@ -459,7 +462,7 @@ fn figures_count_transactions_and_what_is_in_them() {
 }
 
 #[test]
-fn what_a_call_has_done_can_be_taken_back() {
+fn speculative_call_can_be_rolled_back() {
     const KEYS: [&[u8]; 4] = [b"{k}", b"{k}gone", b"{k}new", b"{k}same"];
     let node = node();
     let mut client = Client::new(&node);
@@ -467,7 +470,7 @@ fn what_a_call_has_done_can_be_taken_back() {
     client.call("put {k}gone v");
     client.call("put {k}same v");
     client.call("until {k}gone 1");
-    let shard = Place::of(KEYS[0]).shard();
+    let shard = KeyLocation::of(KEYS[0]).shard();
     let watches = KEYS.map(|key| {
         let flag = WatchFlag::default();
         node.keyspace.lock(shard).watch(0, key, &flag, Millis(0));
@@ -476,7 +479,7 @@ fn what_a_call_has_done_can_be_taken_back() {
     let look = || {
         let shard = node.keyspace.lock(shard);
         let seen = KEYS.map(|key| {
-            let entry = shard.find(0, Place::of(key).hash, key);
+            let entry = shard.find(0, KeyLocation::of(key).hash, key);
             entry.map(|entry| (format!("{:?}", entry.value()), entry.expire_at()))
         });
         (seen, watches.clone().map(|flag| flag.is_dirty()), node.log.end())
@@ -486,14 +489,14 @@ fn what_a_call_has_done_can_be_taken_back() {
         client.worker.enter();
         let (mut locks, mut reply) = (LockSet::one(&node.keyspace, shard).expect("free"), vec![]);
         let mut call = client.worker.call(&mut client.session, &mut locks, None, &mut reply);
-        let trial = call.on_trial();
+        let trial = call.speculate();
         for line in ["put {k} w", "until {k} 99999999999999", "take {k}gone", "put {k}new v"] {
             let owned = OwnedRequest::from_words(line.split(' ').map(str::as_bytes));
             let command = node.table.resolve(owned.request()).expect("a command");
             trial.call.run(command, owned.request(), None);
         }
         if is_taken_back {
-            trial.take_back();
+            trial.roll_back();
         } else {
             drop(trial);
         }

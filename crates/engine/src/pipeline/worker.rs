@@ -1,10 +1,11 @@
-//! The worker: one thread's way into the engine. What it owns, and its windows.
+//! The worker: one thread's handle to the engine, with its state and its request batches.
 //!
-//! A thread is inside between `enter` and `leave`; while it is, no rule of the node changes.
+//! A thread is inside a request batch between `enter` and `leave`. During that time, the node's role, pause and loading
+//! state do not change.
 
 use super::account::Timing;
-use super::followed::Followed;
-use crate::blocking::{DbKey, Waiting};
+use super::debugger::Debugger;
+use crate::blocking::{DbKey, Waiter};
 use crate::effects::Effects;
 use crate::evict::Evictor;
 use crate::interpreter::Interpreter;
@@ -12,54 +13,54 @@ use crate::node::Node;
 use crate::session::Session;
 use crate::stats::LoopStats;
 use base::Millis;
-use keyspace::{Exclusive, Seat};
+use keyspace::{Exclusive, ReaderSlot};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// One thread's way into the engine.
+/// One thread's handle to the engine.
 #[derive(Debug)]
 pub struct Worker<'n> {
     pub(super) node: &'n Node,
-    pub(super) seat: Seat<'n>,
+    pub(super) seat: ReaderSlot<'n>,
     pub(crate) effects: Effects,
-    /// Waiters that could not be served under the locks of whoever made their key ready.
-    pub(super) deferred: VecDeque<(DbKey, Arc<Waiting>)>,
+    /// Waiters that could not be served under the locks of the command that made their key ready.
+    pub(super) deferred: VecDeque<(DbKey, Arc<Waiter>)>,
     pub(super) stats: Arc<LoopStats>,
-    /// Room for what a command of a stream answers.
+    /// A buffer for the discarded replies of stream commands.
     pub(super) unsent_reply: Vec<u8>,
-    /// A program runs on this thread that takes what it touches.
-    pub(super) runs_program: bool,
-    /// What runs scripts and functions.
+    /// This thread runs a script that reserves the shards that it accesses.
+    pub(super) holds_reservations: bool,
+    /// The interpreter for scripts and functions.
     pub(super) interpreter: Interpreter,
-    /// The client that follows the script that runs here, if one does.
-    pub(super) followed: Option<Box<Followed>>,
+    /// The debugging session on this thread, if any.
+    pub(super) debugger: Option<Box<Debugger>>,
     pub(crate) evictor: Evictor,
-    /// Gates that this thread has shut for the command that runs.
+    /// The per-thread admission checks that are active for the running command.
     pub(super) own_gates: u32,
     pub(super) now: Millis,
     pub(super) timing: Timing,
     pub(super) clock_us: u64,
-    /// A time and the monotonic microseconds at which it was read.
+    /// A Unix time, and the monotonic microseconds at which it was read.
     pub(super) read: (Millis, u64),
 }
 
 impl<'n> Worker<'n> {
-    /// A worker of `node`; `None` if more threads want one than the node was made for.
+    /// Creates a worker for `node`. Returns `None` if all worker slots are in use.
     pub fn new(node: &'n Node) -> Option<Worker<'n>> {
         let mut effects = Effects::default();
         effects.begin(node);
         let read = (base::clock::unix(), base::clock::monotonic_us());
         Some(Worker {
             node,
-            seat: node.keyspace.gate.seat()?,
+            seat: node.keyspace.global_lock.reader_slot()?,
             effects,
             deferred: VecDeque::new(),
             stats: node.stats.add_loop(node.table.all().len()),
             unsent_reply: Vec::new(),
-            runs_program: false,
+            holds_reservations: false,
             interpreter: Interpreter::default(),
-            followed: None,
+            debugger: None,
             evictor: Evictor::default(),
             own_gates: 0,
             now: read.0,
@@ -69,17 +70,17 @@ impl<'n> Worker<'n> {
         })
     }
 
-    /// The node.
+    /// Returns the node.
     pub fn node(&self) -> &'n Node {
         self.node
     }
 
-    /// This thread's counters.
+    /// Returns this thread's counters.
     pub fn stats(&self) -> &LoopStats {
         &self.stats
     }
 
-    /// Begins a window: from here to `leave` no rule of the node changes.
+    /// Starts a request batch. The node's role, pause and loading state do not change until `leave`.
     #[inline]
     pub fn enter(&mut self) {
         self.seat.enter();
@@ -87,63 +88,66 @@ impl<'n> Worker<'n> {
         self.clock_us = self.read.1;
     }
 
-    /// Finds out what time it is.
+    /// Updates the cached time.
     #[inline]
     fn read_clock(&mut self) {
         self.read = (base::clock::unix(), base::clock::monotonic_us());
         self.now = self.read.0;
     }
 
-    /// Ends a window.
+    /// Ends a request batch.
     #[inline]
     pub fn leave(&mut self) {
         self.end_timing();
         self.seat.leave();
     }
 
-    /// Whether this thread stands in a window.
+    /// Returns whether this thread is inside a request batch.
     #[cfg(test)]
     pub(super) fn is_inside(&self) -> bool {
         self.seat.is_inside()
     }
 
-    /// Lets somebody pass who wants everything. Between two commands of a window.
+    /// Yields to a thread that waits for exclusive access. Called between two commands of a batch.
     #[inline]
     pub fn give_way(&mut self) {
-        if self.node.keyspace.gate.is_closed() {
+        if self.node.keyspace.global_lock.is_closed() {
             self.leave();
             self.enter();
         }
     }
 
-    /// Runs `action` with the whole keyspace alone. In between the thread is outside for an instant:
-    /// what the gates have said before does not hold any more. Waits until a long program has ended.
-    pub(super) fn alone<T>(&mut self, action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T) -> T {
+    /// Runs `action` under the exclusive keyspace lock. The thread briefly leaves its batch, so earlier admission
+    /// checks no longer hold. Waits for a long-running script to finish.
+    pub(super) fn exclusive<T>(
+        &mut self,
+        action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
+    ) -> T {
         self.leave();
-        let exclusive = self.node.keyspace.gate.exclusive();
-        self.act_alone(exclusive, action)
+        let exclusive = self.node.keyspace.global_lock.exclusive();
+        self.act_exclusively(exclusive, action)
     }
 
-    /// As [`Worker::alone`], for a thread that others wait for: `None` while a long program runs.
-    pub(super) fn try_alone<T>(
+    /// Like [`Worker::exclusive`], for a thread that must not block. Returns `None` while a long script runs.
+    pub(super) fn try_with_exclusive<T>(
         &mut self,
         action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
     ) -> Option<T> {
         self.leave();
-        let exclusive = self.node.keyspace.gate.try_exclusive();
+        let exclusive = self.node.keyspace.global_lock.try_exclusive();
         let Some(exclusive) = exclusive else {
             self.seat.enter();
             return None;
         };
-        Some(self.act_alone(exclusive, action))
+        Some(self.act_exclusively(exclusive, action))
     }
 
-    fn act_alone<T>(
+    fn act_exclusively<T>(
         &mut self,
         exclusive: Exclusive<'_>,
         action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
     ) -> T {
-        // It may have waited for long.
+        // The wait for the lock may have been long.
         self.read_clock();
         let result = action(self, &exclusive);
         drop(exclusive);
@@ -151,22 +155,22 @@ impl<'n> Worker<'n> {
         result
     }
 
-    /// Forgets after a panic what is left to be logged.
+    /// Discards the unlogged effects after a panic.
     pub(super) fn forget_effects(&mut self) {
-        if self.effects.owe_changes() {
-            self.node.fail("a program panicked that had written");
+        if self.effects.has_unlogged_changes() {
+            self.node.fail("a script panicked after writing");
         }
         self.node.failure.panics.fetch_add(1, Ordering::Relaxed);
         self.effects = Effects::default();
         self.effects.begin(self.node);
     }
 
-    /// Puts the worker in order after a panic: inside its window, with nothing left to be logged.
+    /// Resets the worker after a panic, so that it is inside a request batch with no pending effects.
     pub(super) fn recover(&mut self, session: &mut Session) {
         self.forget_effects();
         session.executing = false;
-        self.end_program();
-        // It may have had everything alone, outside of its window.
+        self.end_script();
+        // The panic may have occurred under exclusive access, outside the batch.
         self.leave();
         self.enter();
     }

@@ -1,60 +1,62 @@
-//! Another table of slots, as it meets those who wait, listen and watch here.
+//! Applies a new routing table to blocked, subscribed, watching and tracking clients.
 //!
-//! Whoever waits for a key that is served elsewhere from now on is told where. Who subscribes to a shard channel that is
-//! there loses it, and hears so. To who watches or caches a key there it has changed: what becomes of it is not seen here
-//! any more.
+//! A client that is blocked on a key that has moved is redirected. A subscriber of a shard channel that has moved is
+//! unsubscribed and notified. A watched or tracked key that has moved counts as changed, because this node no longer
+//! sees its changes.
 
 use super::asker_of;
 use crate::mailbox::{Answer, Message};
 use crate::node::Node;
 use base::Offset;
-use cluster::{Asker, Kind, Owner, Routes, Wanted};
+use cluster::{ClientFlags, CommandAccess, Kind, Owner, Routes};
 use keyspace::{Exclusive, Slot};
 use spec::Flag;
 use std::sync::Arc;
 
 impl Node {
-    /// Puts `routes` in the place of the table of slots that there is: before the node becomes a replica, or after it has
-    /// become a primary. By a thread that is not inside, nor has the keyspace alone.
+    /// Replaces the routing table, before the node becomes a replica or after it has become a primary. The caller must
+    /// be outside a request batch and must not hold the exclusive keyspace lock.
     ///
-    /// A long program need not end for it: until everybody has seen the new table, commands look at it again under their
-    /// locks.
+    /// This does not wait for a long-running script: until all threads have seen the new table, commands recheck it
+    /// under their locks.
     pub fn set_routes(&self, routes: Routes) {
         let (before, routes) = (self.slots.routes(), Arc::new(routes));
         if before == routes {
             return;
         }
-        self.taken.note_open_slots(true);
+        self.reservations.note_open_slots(true);
         self.slots.set(&routes);
-        if let Some(_alone) = self.keyspace.gate.try_exclusive() {
-            self.taken.note_open_slots(!routes.open.is_empty());
+        if let Some(_exclusive) = self.keyspace.global_lock.try_exclusive() {
+            self.reservations.note_open_slots(!routes.open.is_empty());
         }
-        self.follow_routes(&before, &routes);
+        self.notify_route_change(&before, &routes);
     }
 
-    /// As [`Node::set_routes`], for who has the keyspace alone.
-    pub fn change_routes(&self, _alone: &Exclusive<'_>, routes: Routes) {
+    /// Like [`Node::set_routes`], for a caller that holds the exclusive keyspace lock.
+    pub fn change_routes(&self, _exclusive: &Exclusive<'_>, routes: Routes) {
         let (before, routes) = (self.slots.routes(), Arc::new(routes));
         if before != routes {
             self.slots.set(&routes);
-            self.taken.note_open_slots(!routes.open.is_empty());
-            self.follow_routes(&before, &routes);
+            self.reservations.note_open_slots(!routes.open.is_empty());
+            self.notify_route_change(&before, &routes);
         }
     }
 
-    /// Tells those whom a new table concerns.
-    fn follow_routes(&self, before: &Routes, routes: &Routes) {
-        self.slots.usages.reset_each(|slot| before.is_ours(slot) && !routes.is_ours(slot));
+    /// Notifies the clients that the new table affects.
+    fn notify_route_change(&self, before: &Routes, routes: &Routes) {
+        self.slots
+            .usages
+            .reset_each(|slot| before.is_in_own_shard(slot) && !routes.is_in_own_shard(slot));
         let is_lost =
             |slot: u16| before.owner(slot) == Owner::Me && routes.owner(slot) != Owner::Me;
         if (0..keyspace::SLOT_COUNT).any(is_lost) {
-            self.keyspace.each_shard(|_, shard| shard.give_up(|slot| is_lost(slot.0)));
+            self.keyspace.each_shard(|_, shard| shard.invalidate_watches(|slot| is_lost(slot.0)));
             let is_lost_key = |key: &[u8]| is_lost(Slot::of(key).0);
-            self.tracking.give_up(&self.clients, &self.loops, is_lost_key);
+            self.tracking.invalidate_moved(&self.clients, &self.loops, is_lost_key);
         }
         self.redirect_waiting(routes);
         for (name, client, index) in self.pubsub.listeners_to_shards() {
-            if !routes.is_ours(Slot::of(&name).0)
+            if !routes.is_in_own_shard(Slot::of(&name).0)
                 && let Some(mailbox) = self.mailboxes().get(index)
             {
                 mailbox.send(Message::EndShardChannel(client, name));
@@ -63,14 +65,14 @@ impl Node {
         self.wake_loops();
     }
 
-    /// Answers those who wait for keys that this node does not serve.
+    /// Redirects clients that are blocked on keys that this node does not serve.
     fn redirect_waiting(&self, routes: &Routes) {
         for waiting in self.waiters.all() {
             let writes = self.table.at(waiting.command).flags.has(Flag::Write);
             let kind = if writes { Kind::Write } else { Kind::Read };
-            // A cluster that is down may answer reads, but nobody writes what they wait for.
-            let wanted = Wanted { kind, runs_when_down: false };
-            let asker = Asker { is_asking: true, ..asker_of(&waiting.client) };
+            // A cluster that is down may serve reads, but no write can unblock them.
+            let wanted = CommandAccess { kind, runs_when_down: false };
+            let asker = ClientFlags { is_asking: true, ..asker_of(&waiting.client) };
             let slots = waiting.keys.iter().map(|key| Slot::of(key).0);
             if let Err(redirect) = routes.route(slots, wanted, asker)
                 && waiting.claim()

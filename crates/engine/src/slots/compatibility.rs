@@ -1,29 +1,29 @@
-//! What a server that is no part of a cluster runs, and a cluster would refuse (`cluster-compatibility-sample-ratio`).
+//! Counts operations on a standalone server that a cluster would reject (`cluster-compatibility-sample-ratio`).
 //!
-//! Whoever meets such a thing marks the client. The mark counts when its request ends, so that a transaction or a program is
-//! one operation, however much of it is refused, and however often it begins anew.
+//! Such an operation marks its client, and the mark is counted when the request finishes. A transaction or script
+//! therefore counts once, however many of its commands are affected and however often it restarts.
 
 use crate::node::Node;
-use crate::notes;
+use crate::observer_flags;
 use crate::session::Session;
 use keyspace::Slot;
 use std::sync::atomic::Ordering;
 
 impl Node {
-    /// Whether commands are examined for what a cluster would refuse. One load.
+    /// Returns whether commands are checked for cluster compatibility. Costs one load.
     #[inline]
     pub fn examines_for_cluster(&self) -> bool {
-        self.notes.wanted() & notes::COMPATIBILITY != 0
+        self.observers.enabled() & observer_flags::COMPATIBILITY != 0
     }
 
-    /// A cluster would refuse what `session` runs.
+    /// Records that a cluster would reject the current request of `session`.
     pub fn mark_incompatible(&self, session: &Session) {
-        if self.examines_for_cluster() && !session.follows && !session.info.primary {
+        if self.examines_for_cluster() && !session.is_replaying && !session.info.primary {
             session.info.is_incompatible.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Marks `session` if these words of what runs as one are in more than one slot.
+    /// Marks `session` if the given keys of one atomic operation span several slots.
     pub(crate) fn examine<'a>(
         &self,
         session: &Session,
@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// A request of `session` has ended.
+    /// Counts the finished request of `session` if it was marked.
     pub(crate) fn count_incompatible(&self, session: &Session) {
         if session.info.is_incompatible.swap(false, Ordering::Relaxed) {
             let percent = self.settings.cluster_compatibility_sample_ratio.get().unsigned_abs();

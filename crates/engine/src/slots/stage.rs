@@ -1,11 +1,11 @@
-//! Where keys stand that have come with slots which are still another node's.
+//! Staging databases for the keys of slots that another node still owns.
 //!
-//! A node that is to have slots gets their keys first, and perhaps in vain. Until the slots are its own, the keys stand in a
-//! database of their own, a *stage*, which no client of a cluster can choose: so nobody finds them, and replicas and files have
-//! them as they have everything else. Nothing expires or is evicted there by itself; the other node says when.
+//! An importing node receives a slot's keys before it owns the slot, and the import may fail. Until then, the keys are
+//! stored in a separate database, a *stage*, which cluster clients cannot select. The keys are invisible, but are
+//! replicated and persisted like all others. They neither expire nor get evicted unless the source node deletes them.
 //!
-//! Where clients have one database, its stage is the second, so that Redis loads the files. Where they have more, the stages lie
-//! behind all that they can have. The two kinds of nodes are never in one cluster.
+//! If clients have one database, its stage is database 1, so that Redis can load the files. If they have several, the
+//! stages follow the highest possible client database. The two kinds of nodes are never in the same cluster.
 
 use crate::node::Node;
 use crate::session::Session;
@@ -13,17 +13,17 @@ use base::RunId;
 use keyspace::{Slot, first_stage};
 use std::sync::atomic::Ordering;
 
-/// How many keys a slot has, in all databases.
+/// The number of keys in a slot, across all databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeysOfSlot {
-    /// Where clients find them.
+    /// Keys that are visible to clients.
     pub found: usize,
-    /// In stages.
+    /// Keys in staging databases.
     pub staged: usize,
 }
 
 impl Node {
-    /// How many databases clients can choose among.
+    /// Returns the number of databases that clients can select.
     pub fn databases(&self) -> u32 {
         let settings = &self.settings;
         let count =
@@ -31,33 +31,37 @@ impl Node {
         u32::try_from(count.get()).unwrap_or(u32::MAX)
     }
 
-    /// Whether this is a node of a cluster whose clients have several databases.
+    /// Returns whether this is a cluster node with several client databases.
     pub fn has_cluster_databases(&self) -> bool {
         self.slots.is_on() && self.databases() > 1
     }
 
-    /// How many databases a stream or a file may name.
+    /// Returns the number of databases that the replication stream or a file may use.
     pub fn stored_databases(&self) -> u32 {
-        let alone = u32::try_from(self.settings.databases.get()).unwrap_or(u32::MAX);
-        if self.slots.is_on() { alone.max(self.first_stage() + self.databases()) } else { alone }
+        let standalone = u32::try_from(self.settings.databases.get()).unwrap_or(u32::MAX);
+        if self.slots.is_on() {
+            standalone.max(self.first_stage() + self.databases())
+        } else {
+            standalone
+        }
     }
 
     fn first_stage(&self) -> u32 {
         first_stage(self.settings.cluster_databases.get() > 1)
     }
 
-    /// Whether `db` is where keys stand whose slots are not this node's yet.
+    /// Returns whether `db` is a staging database.
     #[inline]
     pub fn is_stage(&self, db: u32) -> bool {
         self.slots.is_on() && db.wrapping_sub(self.first_stage()) < self.databases()
     }
 
-    /// The stage of `db`, if clients have that.
+    /// Returns the staging database of `db`, if `db` is a client database.
     pub fn stage_of(&self, db: u32) -> Option<u32> {
         (db < self.databases()).then(|| self.first_stage() + db)
     }
 
-    /// The database whose stage `stage` is.
+    /// Returns the client database that `stage` belongs to.
     pub(crate) fn staged_for(&self, stage: u32) -> u32 {
         stage.saturating_sub(self.first_stage())
     }
@@ -72,10 +76,10 @@ impl Node {
         keys
     }
 
-    /// What `session` sends from here on belongs to slots that another node is about to hand over.
+    /// Makes `session` a slot import: its subsequent commands write to the staging databases.
     pub fn begin_import(&self, session: &mut Session, name: RunId) {
         session.imports = Some(name);
-        session.follows = true;
+        session.is_replaying = true;
         session.db = self.first_stage();
         session.info.db.store(session.db, Ordering::Relaxed);
     }

@@ -1,34 +1,34 @@
-//! What the commands of each slot have taken, for CLUSTER SLOT-STATS: counted while `cluster-slot-stats-enabled` is on.
+//! Per-slot usage for `CLUSTER SLOT-STATS`, recorded while `cluster-slot-stats-enabled` is on.
 //!
-//! A command counts for the slot of what it names; a transaction or a program as a whole, once it has ended. What names
-//! no slot, or several, counts nowhere.
+//! A command counts toward the slot of its keys. A transaction or script counts as a unit when it finishes. Operations
+//! with no slot or several slots are not counted.
 //!
 //! Source: Valkey 8 and its documentation.
 
 use super::{named, named_in};
 use crate::args::{OwnedRequest, Request};
-use crate::command::Registered;
+use crate::command::CommandEntry;
 use crate::node::Node;
-use crate::notes;
+use crate::observer_flags;
 use keyspace::{SLOT_COUNT, Slot};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What was taken for a slot.
+/// The resource usage of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Microseconds for which its commands ran.
+    /// Command execution time, in microseconds.
     pub micros: u64,
-    /// Bytes of its requests.
+    /// Request bytes.
     pub bytes_in: u64,
-    /// Bytes of its replies and messages, and of what replicas were sent.
+    /// Bytes of replies, Pub/Sub messages and replication traffic.
     pub bytes_out: u64,
 }
 
 #[derive(Debug, Default)]
 struct Counters([AtomicU64; 3]);
 
-/// The usage of all slots, which takes memory once something is counted.
+/// The usage of all slots, allocated on first use.
 #[derive(Debug, Default)]
 pub struct Usages(OnceLock<Box<[Counters]>>);
 
@@ -37,7 +37,7 @@ impl Usages {
         self.0.get()?.get(usize::from(slot))
     }
 
-    /// What was taken for `slot`.
+    /// Returns the usage of `slot`.
     pub fn of(&self, slot: u16) -> Usage {
         let Some(Counters(counters)) = self.counters(slot) else { return Usage::default() };
         let [micros, bytes_in, bytes_out] =
@@ -53,14 +53,14 @@ impl Usages {
         }
     }
 
-    /// Begins anew for all slots.
+    /// Resets all slots.
     pub fn reset(&self) {
         self.reset_each(|_| true);
     }
 
-    /// Begins anew for the slots that `is_meant` picks.
-    pub(super) fn reset_each(&self, is_meant: impl Fn(u16) -> bool) {
-        for slot in (0..SLOT_COUNT).filter(|&slot| is_meant(slot)) {
+    /// Resets the slots for which `is_selected` returns true.
+    pub(super) fn reset_each(&self, is_selected: impl Fn(u16) -> bool) {
+        for slot in (0..SLOT_COUNT).filter(|&slot| is_selected(slot)) {
             let Some(Counters(counters)) = self.counters(slot) else { return };
             for counter in counters {
                 counter.store(0, Ordering::Relaxed);
@@ -69,25 +69,25 @@ impl Usages {
     }
 }
 
-/// The slot that all of `slots` are, if they are one.
+/// Returns the slot if all of `slots` are the same.
 fn only(mut slots: impl Iterator<Item = Slot>) -> Option<Slot> {
     let first = slots.next()?;
     slots.all(|other| other == first).then_some(first)
 }
 
 impl Node {
-    /// Whether it is counted what is taken for each slot. One load.
+    /// Returns whether per-slot usage is recorded. Costs one load.
     #[inline]
     pub(crate) fn counts_slots(&self) -> bool {
-        self.notes.wanted() & notes::SLOTS != 0
+        self.observers.enabled() & observer_flags::SLOTS != 0
     }
 
-    /// The slot for which a command counts.
-    pub(crate) fn slot_of(command: &Registered, request: Request<'_>) -> Option<Slot> {
+    /// Returns the slot that a command counts toward.
+    pub(crate) fn slot_of(command: &CommandEntry, request: Request<'_>) -> Option<Slot> {
         only(named(command, request).map(|(word, _)| Slot::of(word)))
     }
 
-    /// The slot for which a transaction of these commands counts, and the bytes that its client has sent for it.
+    /// Returns the slot that a transaction counts toward, and its request bytes.
     pub(crate) fn slot_of_all(&self, queue: &[OwnedRequest]) -> (Option<Slot>, u64) {
         let requests = || queue.iter().map(OwnedRequest::request);
         let around = ["multi", "exec"].map(|word| oplog::encoded_bytes([word.len()].into_iter()));
@@ -95,7 +95,7 @@ impl Node {
         (only(named_in(self, queue).map(|(word, _)| Slot::of(word))), sent)
     }
 
-    /// Sends `message` to a shard channel; gives the number of receivers here.
+    /// Sends `message` to a shard channel and returns the number of local receivers.
     pub fn publish_to_shard(&self, channel: &[u8], message: &[u8]) -> usize {
         let receivers = self.pubsub.publish_to_shard(&self.loops, channel, message);
         if self.counts_slots() {

@@ -1,21 +1,21 @@
-//! What INFO counts of each command: calls, time, failures, and how long most of them took.
+//! Per-command statistics from INFO: calls, time, failures and latency percentiles.
 
 use super::part;
 use crate::page::Page;
 use std::collections::BTreeMap;
 
-/// What is known of the commands so far. The percentiles of a command stand in a later section than its calls, and
-/// one series has both.
+/// Accumulates per-command statistics. INFO lists the percentiles in a later section than the calls, and a summary
+/// needs both.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
-    /// Calls, and microseconds altogether.
+    /// The number of calls and the total microseconds, by command.
     calls: BTreeMap<String, (f64, f64)>,
-    /// Percentiles and the microseconds within which they were done.
+    /// The percentiles and their latencies in microseconds, by command.
     latencies: BTreeMap<String, Vec<(f64, f64)>>,
 }
 
 impl Commands {
-    /// Takes a line `cmdstat_NAME`.
+    /// Processes a `cmdstat_NAME` line.
     pub(super) fn count(&mut self, page: &mut Page, field: &str, value: &str) {
         let Some(name) = field.strip_prefix("cmdstat_") else { return };
         let number = |name| part(value, name).and_then(|number| number.parse::<f64>().ok());
@@ -38,7 +38,7 @@ impl Commands {
         self.calls.insert(name.to_owned(), (calls, usec));
     }
 
-    /// Takes a line `latency_percentiles_usec_NAME`.
+    /// Processes a `latency_percentiles_usec_NAME` line.
     pub(super) fn take_latency(&mut self, field: &str, value: &str) {
         let Some(name) = field.strip_prefix("latency_percentiles_usec_") else { return };
         let steps = value.split(',').filter_map(|pair| {
@@ -48,7 +48,7 @@ impl Commands {
         self.latencies.insert(name.to_owned(), steps.collect());
     }
 
-    /// Adds what takes both.
+    /// Adds the summaries, which combine calls and percentiles.
     pub(super) fn finish(self, page: &mut Page) {
         for (name, steps) in &self.latencies {
             if let Some(&all) = self.calls.get(name) {

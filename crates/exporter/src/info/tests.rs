@@ -1,23 +1,23 @@
-//! Texts of stock 7.0.15, and the series that `redis_exporter` 1.99 makes of them.
+//! INFO replies of Redis 7.0.15, and the series that `redis_exporter` 1.99 produces from them.
 
 use super::*;
 
-fn page(text: &str, wanted: Wanted) -> String {
+fn page(text: &str, selection: InfoSelection) -> String {
     let mut page = Page::new("redis");
-    collect(&mut page, &Info::read(text), wanted, 1000.5);
+    collect(&mut page, &Info::read(text), selection, 1000.5);
     page.to_string()
 }
 
 #[track_caller]
 fn check(text: &str, lines: &[&str]) {
-    let page = page(text, Wanted::default());
+    let page = page(text, InfoSelection::default());
     for line in lines {
         assert!(page.lines().any(|found| found == *line), "{line} is not in\n{page}");
     }
 }
 
 #[test]
-fn numbers_keep_their_field_under_the_name_that_dashboards_ask_for() {
+fn fields_use_the_names_of_redis_exporter() {
     check(
         "# Memory\r\nused_memory:1024\r\n# Persistence\r\nrdb_last_bgsave_status:err\r\n\
          aof_last_write_status:ok\r\n# Stats\r\nlatest_fork_usec:500000\r\nkeyspace_hits:7\r\n",
@@ -33,7 +33,7 @@ fn numbers_keep_their_field_under_the_name_that_dashboards_ask_for() {
 }
 
 #[test]
-fn a_primary_tells_of_its_replicas() {
+fn primary_reports_its_replicas() {
     check(
         "# Replication\r\nrole:master\r\nconnected_slaves:2\r\n\
          slave0:ip=127.0.0.1,port=1,state=online,offset=14,lag=0\r\n\
@@ -49,7 +49,7 @@ fn a_primary_tells_of_its_replicas() {
 }
 
 #[test]
-fn a_replica_tells_of_its_primary() {
+fn replica_reports_its_primary() {
     check(
         "# Replication\r\nrole:slave\r\nmaster_host:db\r\nmaster_port:7\r\nmaster_link_status:up\r\n\
          master_last_io_seconds_ago:2\r\nmaster_sync_in_progress:0\r\nslave_read_repl_offset:5\r\n\
@@ -83,16 +83,16 @@ fn commands_databases_and_errors_are_labels() {
 }
 
 #[test]
-fn databases_without_keys_are_there_if_they_are_wanted() {
-    let wanted = Wanted { empty_databases: 2, ..Wanted::default() };
-    let page = page("# Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=0\r\n", wanted);
+fn empty_databases_are_exported_on_request() {
+    let selection = InfoSelection { empty_databases: 2, ..InfoSelection::default() };
+    let page = page("# Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=0\r\n", selection);
     assert!(page.contains("redis_db_keys{db=\"db0\"} 5\nredis_db_keys{db=\"db1\"} 0\n"), "{page}");
 }
 
 #[test]
-fn sizes_are_told_in_numbers() {
-    let wanted = Wanted { key_sizes: true, ..Wanted::default() };
-    let page = page("# Keysizes\r\ndb0_distrib_strings_sizes:1=3,2K=4\r\n", wanted);
+fn key_size_buckets_are_numeric() {
+    let selection = InfoSelection { key_sizes: true, ..InfoSelection::default() };
+    let page = page("# Keysizes\r\ndb0_distrib_strings_sizes:1=3,2K=4\r\n", selection);
     assert!(
         page.contains(
             r#"redis_keysizes_key_count{bucket="2048",db="db0",measure="sizes",type="strings"} 4"#
@@ -102,9 +102,9 @@ fn sizes_are_told_in_numbers() {
 }
 
 #[test]
-fn nonsense_is_passed_over() {
+fn malformed_lines_are_skipped() {
     let lines = "# Commandstats\r\ncmdstat_get:calls=x\r\n# Keysizes\r\ndb0_distrib_a_b:é=1,K=2\r\n\
                  # Replication\r\nslave0:ip\r\nslavex:1\r\nmaster_\r\n# Keyspace\r\ndb\r\ndb0:keys=1\r\n:\r\n";
-    let wanted = Wanted { key_sizes: true, ..Wanted::default() };
-    assert!(!page(lines, wanted).contains("keysizes"));
+    let selection = InfoSelection { key_sizes: true, ..InfoSelection::default() };
+    assert!(!page(lines, selection).contains("keysizes"));
 }

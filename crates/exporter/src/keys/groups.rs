@@ -1,10 +1,10 @@
-//! Keys by groups: a Lua pattern's captures are the name of a key's group, and each has a number of keys and their
-//! memory.
+//! Key group metrics: the number of keys and their memory usage, by group. The captures of a Lua pattern form the name
+//! of a key's group.
 //!
-//! The server matches, a batch of SCAN at a time, so that keys are not sent.
+//! The server does the matching, one SCAN batch at a time, so that key names are not transferred.
 
-use super::{ask, count, text};
-use crate::asker::{Asker, number};
+use super::{count, query, text};
+use crate::connection::{Connection, number};
 use crate::page::Page;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -33,10 +33,10 @@ end
 return {batch[1], groups}
 ";
 
-/// Adds the groups of the first `databases`. `patterns` is a line of comma-separated values.
+/// Adds the key groups of the first `databases` databases. `patterns` is a CSV line.
 pub(crate) fn collect(
     page: &mut Page,
-    asker: &mut Asker,
+    connection: &mut Connection,
     patterns: &str,
     (databases, batch, groups_max): (usize, u64, usize),
 ) -> Result<(), String> {
@@ -45,8 +45,8 @@ pub(crate) fn collect(
         return Ok(());
     }
     for db in 0..databases {
-        ask(asker, &["SELECT", &db.to_string()])?;
-        let groups = groups(asker, &patterns, &batch.to_string())?;
+        query(connection, &["SELECT", &db.to_string()])?;
+        let groups = groups(connection, &patterns, &batch.to_string())?;
         let label = format!("db{db}");
         let labels = [("db", label.as_str())];
         page.gauge("number_of_distinct_key_groups", count(groups.len()), &labels);
@@ -59,18 +59,18 @@ pub(crate) fn collect(
     Ok(())
 }
 
-/// Keys and bytes by group.
+/// The number of keys and bytes, by group.
 type Groups = BTreeMap<String, (f64, f64)>;
 
-fn groups(asker: &mut Asker, patterns: &[String], batch: &str) -> Result<Groups, String> {
+fn groups(connection: &mut Connection, patterns: &[String], batch: &str) -> Result<Groups, String> {
     let mut groups = Groups::new();
     let mut cursor = "0".to_owned();
     loop {
-        let mut words = vec!["EVAL", SCRIPT, "0", cursor.as_str(), batch];
-        words.extend(patterns.iter().map(String::as_str));
-        let reply = ask(asker, &words)?;
+        let mut arguments = vec!["EVAL", SCRIPT, "0", cursor.as_str(), batch];
+        arguments.extend(patterns.iter().map(String::as_str));
+        let reply = query(connection, &arguments)?;
         let Some([next, rows]) = reply.as_array() else {
-            return Err("invalid reply about key groups".to_owned());
+            return Err("invalid reply from the key group script".to_owned());
         };
         for row in rows.as_array().unwrap_or_default() {
             let Some([name, keys, bytes]) = row.as_array() else { continue };
@@ -85,11 +85,15 @@ fn groups(asker: &mut Asker, patterns: &[String], batch: &str) -> Result<Groups,
     }
 }
 
-/// The groups with the most memory, and one for all others if there are any.
+/// Returns the groups that use the most memory, plus an `overflow` group for the rest, if any.
 fn largest(groups: Groups, groups_max: usize) -> Vec<(String, f64, f64)> {
     let mut rows: Vec<_> =
         groups.into_iter().map(|(name, (keys, bytes))| (name, keys, bytes)).collect();
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "sizes are whole")]
+    #[allow(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "sizes are integers"
+    )]
     rows.sort_by_key(|(_, _, bytes)| Reverse(*bytes as u64));
     let rest = rows.split_off(groups_max.min(rows.len()));
     if !rest.is_empty() {
@@ -99,14 +103,14 @@ fn largest(groups: Groups, groups_max: usize) -> Vec<(String, f64, f64)> {
     rows
 }
 
-/// The values of a line; one that holds a comma stands in quotes, in which two quotes are one.
+/// Splits a CSV line. A value that contains a comma is quoted, and a quote within quotes is doubled.
 fn split(line: &str) -> Vec<String> {
     let (mut values, mut is_quoted) = (vec![String::new()], false);
-    let mut letters = line.chars().peekable();
-    while let Some(letter) = letters.next() {
+    let mut characters = line.chars().peekable();
+    while let Some(character) = characters.next() {
         let Some(value) = values.last_mut() else { break };
-        match letter {
-            '"' if is_quoted && letters.peek() == Some(&'"') => value.extend(letters.next()),
+        match character {
+            '"' if is_quoted && characters.peek() == Some(&'"') => value.extend(characters.next()),
             '"' => is_quoted = !is_quoted,
             ',' if !is_quoted => values.push(String::new()),
             other => value.push(other),
@@ -121,13 +125,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_stand_in_one_line() {
+    fn patterns_are_parsed_as_csv() {
         assert_eq!(split(r#"^(a)_, ,"^(b,""c)""#), ["^(a)_", r#"^(b,"c)"#]);
         assert!(split("").is_empty());
     }
 
     #[test]
-    fn small_groups_are_told_together() {
+    fn small_groups_are_merged_into_overflow() {
         let groups = [("a", (1.0, 5.0)), ("b", (2.0, 9.0)), ("c", (4.0, 1.0))];
         let groups = || groups.map(|(name, sums)| (name.to_owned(), sums)).into();
         let names = |rows: Vec<(String, f64, f64)>| rows.into_iter().map(|row| row.0);

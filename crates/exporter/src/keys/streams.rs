@@ -1,11 +1,11 @@
-//! What XINFO says of a stream, its groups and their consumers.
+//! Metrics from XINFO about a stream, its consumer groups and their consumers.
 
-use super::place::{Finder, Place};
-use crate::asker::{find, number, texts};
+use super::finder::{Finder, KeyRef};
+use crate::connection::{find, number, texts};
 use crate::page::{Kind, Page};
 use resp::Value;
 
-/// Fields of XINFO STREAM with their series, behind `stream_`. Older servers lack some.
+/// The fields of XINFO STREAM and their series, without the prefix `stream_`. Older servers omit some fields.
 const FIELDS: [(&str, &str, Kind); 11] = [
     ("length", "length", Kind::Gauge),
     ("radix-tree-keys", "radix_tree_keys", Kind::Gauge),
@@ -20,18 +20,18 @@ const FIELDS: [(&str, &str, Kind); 11] = [
     ("iids-duplicates", "idmp_duplicates_total", Kind::Counter),
 ];
 
-/// Adds the series of the stream at `place`.
+/// Adds the series of the stream `key_ref`.
 pub(super) fn collect(
     page: &mut Page,
     finder: &mut Finder<'_>,
-    place: &Place,
+    key_ref: &KeyRef,
     consumers: bool,
 ) -> Result<(), String> {
-    finder.select(place)?;
-    let told = finder.ask(&[b"XINFO", b"STREAM", &place.key])?;
-    let (db, key) = (place.label(), place.text());
+    finder.select(key_ref)?;
+    let reply = finder.query(&[b"XINFO", b"STREAM", &key_ref.key])?;
+    let (db, key) = (key_ref.label(), key_ref.text());
     let labels = [("db", &*db), ("stream", &*key)];
-    let fields = texts(&told);
+    let fields = texts(&reply);
     for (field, series, kind) in FIELDS {
         if let Some(Ok(number)) = find(&fields, field).map(str::parse) {
             page.number(&format!("stream_{series}"), kind, number, &labels);
@@ -43,7 +43,7 @@ pub(super) fn collect(
     ] {
         page.gauge(series, milliseconds(find(&fields, field).unwrap_or_default()), &labels);
     }
-    let pairs = told.as_pairs().unwrap_or_default();
+    let pairs = reply.as_pairs().unwrap_or_default();
     for (field, series) in
         [("first-entry", "stream_first_entry_id"), ("last-entry", "stream_last_entry_id")]
     {
@@ -51,9 +51,9 @@ pub(super) fn collect(
         let id = entry.and_then(|(_, entry)| entry.as_array()?.first()?.as_text());
         page.gauge(series, milliseconds(&id.unwrap_or_default()), &labels);
     }
-    let groups = finder.ask(&[b"XINFO", b"GROUPS", &place.key])?;
-    for told in groups.as_array().unwrap_or_default() {
-        group(page, finder, place, &labels, &texts(told), consumers)?;
+    let groups = finder.query(&[b"XINFO", b"GROUPS", &key_ref.key])?;
+    for reply in groups.as_array().unwrap_or_default() {
+        group(page, finder, key_ref, &labels, &texts(reply), consumers)?;
     }
     Ok(())
 }
@@ -61,35 +61,35 @@ pub(super) fn collect(
 fn group(
     page: &mut Page,
     finder: &mut Finder<'_>,
-    place: &Place,
+    key_ref: &KeyRef,
     labels: &[(&str, &str)],
-    told: &[(String, String)],
+    reply: &[(String, String)],
     consumers: bool,
 ) -> Result<(), String> {
-    let name = find(told, "name").unwrap_or_default();
+    let name = find(reply, "name").unwrap_or_default();
     let of_group = [labels, &[("group", name)]].concat();
     for (field, series) in [
         ("consumers", "stream_group_consumers"),
         ("pending", "stream_group_messages_pending"),
-        // The server may not know these two.
+        // The server may report these two as null or omit them.
         ("entries-read", "stream_group_entries_read"),
         ("lag", "stream_group_lag"),
     ] {
-        if let Some(Ok(number)) = find(told, field).map(str::parse) {
+        if let Some(Ok(number)) = find(reply, field).map(str::parse) {
             page.gauge(series, number, &of_group);
         }
     }
-    let last = milliseconds(find(told, "last-delivered-id").unwrap_or_default());
+    let last = milliseconds(find(reply, "last-delivered-id").unwrap_or_default());
     page.gauge("stream_group_last_delivered_id", last, &of_group);
     if !consumers {
         return Ok(());
     }
-    let consumers = finder.ask(&[b"XINFO", b"CONSUMERS", &place.key, name.as_bytes()])?;
+    let consumers = finder.query(&[b"XINFO", b"CONSUMERS", &key_ref.key, name.as_bytes()])?;
     for consumer in consumers.as_array().unwrap_or_default() {
-        let told = texts(consumer);
-        let name = find(&told, "name").unwrap_or_default();
+        let reply = texts(consumer);
+        let name = find(&reply, "name").unwrap_or_default();
         let of_consumer = [&of_group[..], &[("consumer", name)]].concat();
-        let field = |name| find(&told, name).and_then(|text| text.parse::<f64>().ok());
+        let field = |name| find(&reply, name).and_then(|text| text.parse::<f64>().ok());
         let pending = field("pending").unwrap_or_default();
         page.gauge("stream_group_consumer_messages_pending", pending, &of_consumer);
         let idle = field("idle").unwrap_or_default() / 1e3;
@@ -98,7 +98,7 @@ fn group(
     Ok(())
 }
 
-/// The time in an id, which is `milliseconds-number`.
+/// Returns the timestamp of an entry ID, which has the form `milliseconds-sequence`.
 fn milliseconds(id: &str) -> f64 {
     let text = id.split('-').next().unwrap_or_default();
     number(&Value::Bulk(text.as_bytes().to_vec())).unwrap_or_default()

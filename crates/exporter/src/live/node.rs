@@ -1,16 +1,16 @@
 //! One node as the live page shows it.
 
 use super::{CLIENT_NAME, others, writes};
-use crate::asker::{Asker, number};
+use crate::connection::{Connection, number};
 use crate::info::{Info, part};
 use base::HostPort;
 use resp::Value;
 use serde_json::json;
 
-/// Slow commands that each node is asked for, and those of users that are shown of them.
-const SLOW_ASKED: &str = "64";
+/// The number of slow log entries to fetch from each node, and the maximum number of application commands to show.
+const SLOW_FETCHED: &str = "64";
 const SLOW_MAX: usize = 10;
-/// Letters of a slow command that are shown.
+/// The number of characters of a slow command to show.
 const COMMAND_LEN_MAX: usize = 200;
 
 /// Fields of INFO that the page shows as numbers.
@@ -33,30 +33,33 @@ const NUMBERS: [(&str, &str); 16] = [
     ("port", "tcp_port"),
 ];
 
-/// What is known of a node.
+/// The state of a node.
 #[derive(Debug, Default)]
 pub(super) struct Node {
-    /// Where others reach it, as far as anybody has said.
+    /// The address of the node, if another node or a sentinel has reported it.
     pub(super) address: Option<HostPort>,
     pub(super) run_id: String,
-    /// The nodes that it names.
+    /// The other nodes that this node reports.
     pub(super) others: Vec<HostPort>,
-    told: serde_json::Map<String, serde_json::Value>,
+    properties: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Node {
-    /// Asks the node behind `asker`.
-    pub(super) fn ask(address: Option<&HostPort>, asker: &mut Asker) -> Result<Node, String> {
-        // Whoever may not have a name asks without.
-        let _named = asker.ask(&["CLIENT", "SETNAME", CLIENT_NAME]);
-        let text = asker.text(&["INFO"])?;
+    /// Queries the node on `connection`.
+    pub(super) fn query(
+        address: Option<&HostPort>,
+        connection: &mut Connection,
+    ) -> Result<Node, String> {
+        // A user that may not set a client name continues without one.
+        let _named = connection.query(&["CLIENT", "SETNAME", CLIENT_NAME]);
+        let text = connection.text(&["INFO"])?;
         let info = Info::read(&text);
         let is_node = info.get("cluster_enabled") == "1";
-        let cluster = is_node.then(|| asker.text(&["CLUSTER", "NODES"]).ok()).flatten();
+        let cluster = is_node.then(|| connection.text(&["CLUSTER", "NODES"]).ok()).flatten();
         let cluster = cluster.unwrap_or_default();
-        let mut told = serde_json::Map::new();
+        let mut properties = serde_json::Map::new();
         for (name, field) in NUMBERS {
-            told.insert(name.to_owned(), json!(info.number(field)));
+            properties.insert(name.to_owned(), json!(info.number(field)));
         }
         let (host, port) = (info.get("master_host"), info.get("master_port"));
         let version = ["redoubt_version", "valkey_version", "redis_version"];
@@ -71,42 +74,47 @@ impl Node {
             ("version", json!(version)),
             ("keys", json!(keys.sum::<u64>())),
             ("slots", json!(slots(&cluster))),
-            ("rejects_writes", json!(writes::rejection(&text, |words| asker.ask(words).ok()))),
+            (
+                "rejects_writes",
+                json!(writes::rejection(&text, |arguments| connection.query(arguments).ok())),
+            ),
             ("rejected", writes::counters(&info)),
-            ("slow", slow(asker)),
+            ("slow", slow(connection)),
         ] {
-            told.insert(name.to_owned(), value);
+            properties.insert(name.to_owned(), value);
         }
         Ok(Node {
             address: address.cloned(),
             run_id: info.get("run_id").to_owned(),
             others: others(&info, &cluster),
-            told,
+            properties,
         })
     }
 
-    /// One that somebody names and that does not answer.
-    pub(super) fn gone(address: &HostPort, error: &str) -> Node {
-        let mut told = serde_json::Map::new();
-        told.insert("up".to_owned(), json!(false));
-        told.insert("error".to_owned(), json!(error));
-        Node { address: Some(address.clone()), told, ..Node::default() }
+    /// Returns the state of a node that was discovered but is unreachable.
+    pub(super) fn unreachable(address: &HostPort, error: &str) -> Node {
+        let mut properties = serde_json::Map::new();
+        properties.insert("up".to_owned(), json!(false));
+        properties.insert("error".to_owned(), json!(error));
+        Node { address: Some(address.clone()), properties, ..Node::default() }
     }
 
     pub(super) fn json(&self) -> serde_json::Value {
-        let mut told = self.told.clone();
-        told.insert("id".to_owned(), json!(self.run_id));
-        told.insert("address".to_owned(), json!(self.address.as_ref().map(HostPort::to_string)));
-        told.into()
+        let mut properties = self.properties.clone();
+        properties.insert("id".to_owned(), json!(self.run_id));
+        properties
+            .insert("address".to_owned(), json!(self.address.as_ref().map(HostPort::to_string)));
+        properties.into()
     }
 }
 
 /// Sums the headline numbers over the primaries. Replicas hold the same keys and repeat the same writes.
 pub(super) fn totals(nodes: &[Node]) -> serde_json::Value {
-    let is_primary = |node: &&Node| node.told.get("role").is_some_and(|role| role == "master");
+    let is_primary =
+        |node: &&Node| node.properties.get("role").is_some_and(|role| role == "master");
     let sum = |field: &str| -> f64 {
         let values =
-            nodes.iter().filter(is_primary).filter_map(|node| node.told.get(field)?.as_f64());
+            nodes.iter().filter(is_primary).filter_map(|node| node.properties.get(field)?.as_f64());
         // The sum of no values would be -0.
         values.fold(0.0, |sum, value| sum + value)
     };
@@ -114,7 +122,7 @@ pub(super) fn totals(nodes: &[Node]) -> serde_json::Value {
     fields.into_iter().map(|field| (field, json!(sum(field)))).collect()
 }
 
-/// How many slots the node that wrote CLUSTER NODES has itself.
+/// Returns the number of slots of the node that produced this CLUSTER NODES reply.
 fn slots(text: &str) -> u32 {
     let own = text.lines().find(|line| line.contains("myself")).unwrap_or_default();
     let ranges = own.split(' ').skip(8).filter(|word| !word.starts_with('['));
@@ -126,25 +134,25 @@ fn slots(text: &str) -> u32 {
     ranges.filter_map(count).fold(0, u32::saturating_add)
 }
 
-/// The last slow commands.
-fn slow(asker: &mut Asker) -> serde_json::Value {
-    let entries = asker.ask(&["SLOWLOG", "GET", SLOW_ASKED]);
+/// Returns the most recent slow commands.
+fn slow(connection: &mut Connection) -> serde_json::Value {
+    let entries = connection.query(&["SLOWLOG", "GET", SLOW_FETCHED]);
     let entries = entries.iter().filter_map(Value::as_array).flatten();
     let row = |entry: &Value| {
-        let [id, at, usec, words, rest @ ..] = entry.as_array()? else { return None };
-        if rest.last().and_then(Value::as_text).is_some_and(|name| is_ours(&name)) {
+        let [id, at, usec, arguments, rest @ ..] = entry.as_array()? else { return None };
+        if rest.last().and_then(Value::as_text).is_some_and(|name| is_internal_client(&name)) {
             return None;
         }
-        let words = words.as_array()?.iter().filter_map(Value::as_text);
-        let text = words.collect::<Vec<_>>().join(" ");
+        let arguments = arguments.as_array()?.iter().filter_map(Value::as_text);
+        let text = arguments.collect::<Vec<_>>().join(" ");
         let text: String = text.chars().take(COMMAND_LEN_MAX).collect();
         Some(json!({ "id": number(id), "at": number(at), "usec": number(usec), "text": text }))
     };
     entries.filter_map(row).take(SLOW_MAX).collect()
 }
 
-/// Whether connections of this name look after the group: those of pages, and of sentinels (`sentinel-62ebe3f6-cmd`).
-fn is_ours(name: &str) -> bool {
+/// Returns whether a client name belongs to a scrape or to a sentinel (`sentinel-62ebe3f6-cmd`).
+fn is_internal_client(name: &str) -> bool {
     let of_sentinel = name.strip_prefix("sentinel-").and_then(|rest| rest.strip_suffix("-cmd"));
     name == CLIENT_NAME || of_sentinel.is_some()
 }
@@ -154,19 +162,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_who_look_after_the_group_are_no_users() {
+    fn scrapes_and_sentinels_are_internal_clients() {
         for (name, expected) in [
             ("metrics", true),
             ("sentinel-62ebe3f6-cmd", true),
             ("", false),
             ("sentinel-ui", false),
         ] {
-            assert_eq!(is_ours(name), expected, "{name}");
+            assert_eq!(is_internal_client(name), expected, "{name}");
         }
     }
 
     #[test]
-    fn slots_are_those_of_the_node_itself() {
+    fn only_the_own_slots_are_counted() {
         let text = "a 127.0.0.1:1@2 master - 0 0 1 connected 0-100\n\
                     b 127.0.0.1:3@4 myself,master - 0 0 2 connected 5461-10922 16383 [93-<-a]\n";
         assert_eq!(slots(text), 5463);

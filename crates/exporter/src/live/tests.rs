@@ -1,17 +1,17 @@
-//! The state of a group whose nodes are answered for by a list.
+//! Tests the group state against mock servers with canned replies.
 
 use super::*;
 use crate::service::tests::server;
 use std::time::Duration;
 use wireclient::{Address, Client};
 
-fn asker(address: &HostPort) -> Result<Asker, String> {
+fn connection(address: &HostPort) -> Result<Connection, String> {
     let client = Client::connect(&Address::Tcp(address.clone()), Duration::from_secs(5));
-    client.map(Asker::new).map_err(|error| error.to_string())
+    client.map(Connection::new).map_err(|error| error.to_string())
 }
 
 #[test]
-fn a_node_that_is_named_and_gone_is_shown() {
+fn unreachable_node_is_shown() {
     let gone = ports::free(1).unwrap();
     let info = format!(
         "# Server\r\nrun_id:a\r\n# Replication\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{gone}\r\n"
@@ -23,7 +23,8 @@ fn a_node_that_is_named_and_gone_is_shown() {
     ];
     let own = server(answers);
     let own = HostPort::new(own.ip().to_string(), own.port());
-    let text = state(&mut asker(&own).unwrap(), None, &asker, &Timeline::default()).unwrap();
+    let text =
+        state(&mut connection(&own).unwrap(), None, &connection, &Timeline::default()).unwrap();
     let state: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(state["nodes"][0]["role"], "slave");
     assert_eq!(state["nodes"][0]["slow"][0]["text"], "KEYS <script>");
@@ -43,8 +44,8 @@ fn the_totals_count_primaries_only() {
     let primary = start("a", "role:master", 162);
     let replica =
         start("b", &format!("role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{primary}"), 150);
-    let mut own = asker(&HostPort::new("127.0.0.1", replica)).unwrap();
-    let text = state(&mut own, None, &asker, &Timeline::default()).unwrap();
+    let mut own = connection(&HostPort::new("127.0.0.1", replica)).unwrap();
+    let text = state(&mut own, None, &connection, &Timeline::default()).unwrap();
     let state: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(state["nodes"].as_array().unwrap().len(), 2);
     for field in ["ops", "memory", "keys"] {

@@ -1,4 +1,4 @@
-//! What a sentinel has announced since this process began: the last events, and the failovers among them.
+//! The events that a sentinel has published since this process started: the most recent ones, and failover statistics.
 
 use crate::page::Page;
 use base::Millis;
@@ -9,9 +9,9 @@ use std::thread;
 use std::time::Duration;
 use wireclient::{Client, ClientError};
 
-/// Events that are kept.
+/// The number of events to retain.
 const EVENTS_MAX: usize = 100;
-/// Between two tries to reach the sentinel.
+/// The delay between two attempts to connect to the sentinel.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The events, oldest first.
@@ -35,7 +35,7 @@ struct Event {
 #[derive(Debug, Default)]
 struct Group {
     count: u32,
-    /// When its primary was called down, if it is.
+    /// The time at which the primary was marked down, if it is down.
     down_since: Option<Millis>,
     last: Millis,
     last_took: Millis,
@@ -48,26 +48,25 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    /// Listens to a sentinel for as long as the process lives. `connect` gives a connection whose reads end now and
-    /// then.
+    /// Subscribes to a sentinel's events until the process exits. `connect` returns a connection with a read timeout.
     pub fn follow(&self, connect: &dyn Fn() -> Result<Client, String>) {
         loop {
             if let Ok(mut client) = connect()
                 && client.send(&["PSUBSCRIBE", "*"]).is_ok()
             {
-                self.hear(&mut client);
+                self.receive_events(&mut client);
             }
             thread::sleep(PAUSE);
         }
     }
 
-    fn hear(&self, client: &mut Client) {
+    fn receive_events(&self, client: &mut Client) {
         loop {
             match client.receive_next() {
                 Ok(message) => {
                     let Some([_, _, name, text]) = message.as_array() else { continue };
                     if let Some((name, text)) = name.as_text().zip(text.as_text()) {
-                        self.note(&name, &text, base::clock::unix());
+                        self.record(&name, &text, base::clock::unix());
                     }
                 }
                 Err(ClientError::TimedOut) => {}
@@ -76,8 +75,8 @@ impl Timeline {
         }
     }
 
-    /// Takes the event `name`, which says `text`.
-    fn note(&self, name: &str, text: &str, now: Millis) {
+    /// Records the event `name` with the message `text`.
+    fn record(&self, name: &str, text: &str, now: Millis) {
         let mut events = self.0.lock();
         let words: Vec<&str> = text.split(' ').collect();
         match (name, &words[..]) {
@@ -92,7 +91,7 @@ impl Timeline {
                 let group = events.groups.entry((*group).to_owned()).or_default();
                 group.count = group.count.saturating_add(1);
                 group.last = now;
-                // One that was planned has nobody called down.
+                // A switchover has no preceding `+sdown` event.
                 let since = group.down_since.take();
                 group.last_took = since.map_or(Millis(0), |since| now.since(since));
             }
@@ -105,8 +104,8 @@ impl Timeline {
         events.last.push_back(Event { at: now, name, text });
     }
 
-    /// Adds how many failovers there were, when the last one was and how long it took.
-    /// Also of `groups` that had none, so that the first one is an increase.
+    /// Adds the number of failovers, and the time and duration of the last one. `groups` without a failover get a zero
+    /// counter, so that their first failover shows as an increase.
     pub(super) fn collect<'a>(&self, page: &mut Page, groups: impl Iterator<Item = &'a str>) {
         let seconds = |ms: Millis| Duration::from_millis(ms.0).as_secs_f64();
         for name in groups {
@@ -124,7 +123,7 @@ impl Timeline {
         }
     }
 
-    /// The events for the live page.
+    /// Returns the events for the live page.
     pub(super) fn json(&self) -> serde_json::Value {
         let events = self.0.lock();
         let event =
@@ -145,7 +144,7 @@ mod tests {
             (2_000, "+sdown", "master m 127.0.0.1 1"),
             (2_500, "+switch-master", "m 127.0.0.1 1 127.0.0.1 2"),
         ] {
-            timeline.note(name, text, Millis(at));
+            timeline.record(name, text, Millis(at));
         }
         let mut page = Page::new("redis");
         timeline.collect(&mut page, ["m", "n"].into_iter());
@@ -162,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn old_events_make_room() {
+    fn oldest_events_are_dropped() {
         let timeline = Timeline::default();
-        (0..EVENTS_MAX + 5).for_each(|_| timeline.note("+tilt", "#tilt mode entered", Millis(1)));
+        (0..EVENTS_MAX + 5).for_each(|_| timeline.record("+tilt", "#tilt mode entered", Millis(1)));
         assert_eq!(timeline.json().as_array().unwrap().len(), EVENTS_MAX);
     }
 }

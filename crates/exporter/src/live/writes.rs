@@ -3,7 +3,7 @@
 //! A user that may not run CONFIG GET still sees the conditions that INFO alone proves. The page detects the others from
 //! the error counters.
 
-use crate::asker::{find, texts};
+use crate::connection::{find, texts};
 use crate::info::{Info, part};
 use resp::Value;
 use serde_json::json;

@@ -1,15 +1,15 @@
-//! The flags, each with what it takes, and its help.
+//! The table of flags, with their types, defaults and help texts.
 
-use super::truth;
+use super::parse_bool;
 
-/// What a flag takes.
+/// The type of a flag, with its default value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// On or off, with the usual one.
+    /// A boolean.
     Switch(bool),
-    /// A whole number.
+    /// An unsigned integer.
     Number(u64),
-    /// Anything.
+    /// A string.
     Text(&'static str),
 }
 
@@ -22,8 +22,8 @@ pub(super) struct Flag {
 }
 
 impl Flag {
-    /// What it is if nobody says.
-    pub(super) fn usual(&self) -> String {
+    /// Returns the default value.
+    pub(super) fn default_value(&self) -> String {
         match self.kind {
             Kind::Switch(is_on) => is_on.to_string(),
             Kind::Number(number) => number.to_string(),
@@ -31,15 +31,15 @@ impl Flag {
         }
     }
 
-    pub(super) fn fits(&self, value: &str) -> bool {
+    pub(super) fn accepts(&self, value: &str) -> bool {
         match self.kind {
-            Kind::Switch(_) => truth(value).is_some(),
+            Kind::Switch(_) => parse_bool(value).is_some(),
             Kind::Number(_) => value.parse::<u64>().is_ok(),
             Kind::Text(_) => true,
         }
     }
 
-    /// The variable that says the same.
+    /// Returns the name of the flag's environment variable.
     pub(super) fn variable(&self) -> String {
         match self.name {
             "redis.addr" => "REDIS_ADDR".to_owned(),
@@ -57,7 +57,7 @@ impl Flag {
     }
 }
 
-/// What `redis_exporter` has for servers and a runtime that are none of ours.
+/// Flags of `redis_exporter` for servers and a runtime that Redoubt does not support.
 pub(super) const UNSUPPORTED: [&str; 3] =
     ["is-tile38", "include-search-indexes-metrics", "include-go-runtime-metrics"];
 
@@ -69,17 +69,17 @@ const fn switched_on(name: &'static str, help: &'static str) -> Flag {
     Flag { name, kind: Kind::Switch(true), help }
 }
 
-const fn number(name: &'static str, usual: u64, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Number(usual), help }
+const fn number(name: &'static str, default_value: u64, help: &'static str) -> Flag {
+    Flag { name, kind: Kind::Number(default_value), help }
 }
 
-const fn text(name: &'static str, usual: &'static str, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Text(usual), help }
+const fn text(name: &'static str, default_value: &'static str, help: &'static str) -> Flag {
+    Flag { name, kind: Kind::Text(default_value), help }
 }
 
-/// All of them.
+/// All flags.
 pub(super) const FLAGS: &[Flag] = &[
-    text("redis.addr", "redis://localhost:6379", "the server that /metrics is about; empty: none"),
+    text("redis.addr", "redis://localhost:6379", "server to scrape for /metrics; empty for none"),
     text("redis.user", "", "user for AUTH"),
     text("redis.password", "", "password for AUTH"),
     text(
@@ -87,66 +87,77 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "comma-separated HOST:PORT patterns of /scrape targets that get --redis.password",
     ),
-    text("redis.password-file", "", "JSON object from redis://[USER@]HOST:PORT to passwords"),
-    text("connection-timeout", "15s", "how long to wait for a server"),
+    text("redis.password-file", "", "JSON file that maps redis://[USER@]HOST:PORT to passwords"),
+    text("connection-timeout", "15s", "timeout for connections and replies"),
     text("group", "", "value of a label 'group' on every series"),
-    text("namespace", "redis", "what all names begin with"),
-    text("web.listen-address", ":9121", "where pages are served"),
+    text("namespace", "redis", "prefix of all metric names"),
+    text("web.listen-address", ":9121", "listen address of the HTTP server"),
     text("web.telemetry-path", "/metrics", "path of the metrics"),
-    switch("disable-scrape-endpoint", "no /scrape?target=HOST:PORT"),
-    text("basic-auth-username", "", "who may fetch pages"),
-    text("basic-auth-password", "", "with which password"),
-    text("basic-auth-hash-password", "", "or with the password of this bcrypt hash"),
-    text("tls-server-cert-file", "", "certificate, if pages are served encrypted"),
-    text("tls-server-key-file", "", "its key"),
-    text("tls-server-ca-cert-file", "", "who says who may fetch pages, by certificate"),
-    text("tls-server-min-version", "TLS1.2", "the oldest TLS that is spoken"),
-    text("tls-client-cert-file", "", "certificate to show to servers"),
-    text("tls-client-key-file", "", "its key"),
-    text("tls-ca-cert-file", "", "who says who servers are; without it whom this machine trusts"),
-    text("tls-server-name", "", "the name that a server must have, if not that of its address"),
-    switch("skip-tls-verification", "believe every server"),
-    switched_on("set-client-name", "connections are called redis_exporter"),
-    switch("ping-on-connect", "measure a PING"),
-    text("config-command", "CONFIG", "what CONFIG is called at the server; -: do not ask"),
-    switch("is-cluster", "look for keys at other nodes, too, and serve /discover-cluster-nodes"),
-    switch("cluster-discover-hostnames", "with the names of the nodes, where they have any"),
-    text("check-keys", "", "keys or patterns whose size and value are told: db3=a*,b"),
-    text("check-single-keys", "", "the same for keys alone"),
+    switch("disable-scrape-endpoint", "disable /scrape?target=HOST:PORT"),
+    text("basic-auth-username", "", "user name for HTTP basic authentication"),
+    text("basic-auth-password", "", "password for HTTP basic authentication"),
+    text("basic-auth-hash-password", "", "bcrypt hash of that password, as an alternative"),
+    text("tls-server-cert-file", "", "certificate of the HTTP server; enables TLS"),
+    text("tls-server-key-file", "", "private key of the HTTP server"),
+    text(
+        "tls-server-ca-cert-file",
+        "",
+        "CA certificates that HTTP clients must be signed by (mTLS)",
+    ),
+    text("tls-server-min-version", "TLS1.2", "minimum TLS version of the HTTP server"),
+    text("tls-client-cert-file", "", "client certificate for connections to servers"),
+    text("tls-client-key-file", "", "private key of the client certificate"),
+    text("tls-ca-cert-file", "", "CA certificates to verify servers; defaults to the system's"),
+    text("tls-server-name", "", "name to verify in server certificates; defaults to the host"),
+    switch("skip-tls-verification", "do not verify server certificates"),
+    switched_on("set-client-name", "set the client name to redis_exporter"),
+    switch("ping-on-connect", "send a PING after connecting and export its duration"),
+    text("config-command", "CONFIG", "name of the CONFIG command on the server; - skips it"),
+    switch("is-cluster", "follow cluster redirections for keys, and serve /discover-cluster-nodes"),
+    switch("cluster-discover-hostnames", "discover nodes by their announced hostnames"),
+    text("check-keys", "", "keys or patterns to export size and value for, such as db3=a*,b"),
+    text("check-single-keys", "", "like --check-keys, without patterns"),
     text("count-keys", "", "patterns whose keys are counted"),
-    text("check-streams", "", "streams, or patterns of them, whose state is told"),
-    text("check-single-streams", "", "the same for streams alone"),
-    switch("streams-exclude-consumer-metrics", "without single consumers"),
-    number("check-keys-batch-size", 1000, "keys of one SCAN"),
+    text("check-streams", "", "streams or patterns to export stream metrics for"),
+    text("check-single-streams", "", "like --check-streams, without patterns"),
+    switch("streams-exclude-consumer-metrics", "omit per-consumer stream metrics"),
+    number("check-keys-batch-size", 1000, "COUNT of each SCAN"),
     text("check-key-groups", "", "Lua patterns whose captures name groups of keys"),
-    number("max-distinct-key-groups", 100, "groups that are told by name"),
-    switch("disable-exporting-key-values", "sizes of keys only"),
-    switch("skip-checkkeys-for-role-master", "nothing about keys from a primary"),
-    switch("include-system-metrics", "with the machine's memory"),
-    switch("include-config-metrics", "with all settings"),
-    switched_on("redact-config-metrics", "but those that may hold secrets"),
-    switch("include-modules-metrics", "with the modules"),
-    switch("include-cluster-slot-stats", "with each slot"),
-    switch("include-keysizes-metrics", "with how many keys are how large"),
-    switch("include-sentinel-peer-info", "with each other sentinel"),
-    switch("include-rdb-file-size-metric", "with the size of the snapshot, which must be here"),
-    switched_on("include-metrics-for-empty-databases", "with databases without keys"),
-    switch("exclude-latency-histogram-metrics", "without latencies"),
-    switch("exclude-slowlog-metrics", "without the slow log"),
-    switch("exclude-commandlog-metrics", "without the logs of large commands"),
-    switch("export-client-list", "with each client"),
-    switch("export-client-port", "and its port"),
-    number("export-client-idle-threshold", 0, "count clients that were idle for more seconds"),
-    switch("append-instance-role-label", "every series says the server's role"),
-    switch("redis-only-metrics", "nothing about this process"),
-    text("script", "", "files of Lua scripts that return names and numbers in turn"),
-    switch("lua-script-read-only", "run them by EVAL_RO"),
-    switch("debug", "log everything"),
+    number("max-distinct-key-groups", 100, "maximum number of key groups exported by name"),
+    switch("disable-exporting-key-values", "export the sizes of keys but not their values"),
+    switch("skip-checkkeys-for-role-master", "skip key metrics on primaries"),
+    switch("include-system-metrics", "export the total memory of the host"),
+    switch("include-config-metrics", "export all settings"),
+    switched_on("redact-config-metrics", "omit settings that may hold secrets"),
+    switch("include-modules-metrics", "export module metrics"),
+    switch("include-cluster-slot-stats", "export per-slot statistics"),
+    switch("include-keysizes-metrics", "export the distribution of key sizes"),
+    switch("include-sentinel-peer-info", "export a series for each peer sentinel"),
+    switch(
+        "include-rdb-file-size-metric",
+        "export the size of the RDB file, which must be on this host",
+    ),
+    switched_on("include-metrics-for-empty-databases", "export series for empty databases"),
+    switch("exclude-latency-histogram-metrics", "omit latency metrics"),
+    switch("exclude-slowlog-metrics", "omit slow log metrics"),
+    switch("exclude-commandlog-metrics", "omit COMMANDLOG metrics"),
+    switch("export-client-list", "export per-client metrics from CLIENT LIST"),
+    switch("export-client-port", "add the port to per-client metrics"),
+    number(
+        "export-client-idle-threshold",
+        0,
+        "count clients idle for longer than this many seconds",
+    ),
+    switch("append-instance-role-label", "label every series with the server's role"),
+    switch("redis-only-metrics", "omit the metrics of the exporter process"),
+    text("script", "", "comma-separated Lua script files that return name-value pairs"),
+    switch("lua-script-read-only", "run the scripts with EVAL_RO"),
+    switch("debug", "enable debug logging"),
     text("log-level", "INFO", "DEBUG, INFO, WARN or ERROR"),
     text("log-format", "txt", "txt or json"),
     switch("version", "print the version"),
     switch("is-tile38", "not supported"),
     switch("include-go-runtime-metrics", "not supported"),
     switch("include-search-indexes-metrics", "not supported"),
-    text("check-search-indexes", ".*", "without effect"),
+    text("check-search-indexes", ".*", "accepted for compatibility; has no effect"),
 ];

@@ -1,20 +1,20 @@
-//! Command lines as people have them for `redis_exporter`.
+//! Tests with command lines written for `redis_exporter`.
 
 use super::*;
 
 fn read(line: &str, variables: &[(&str, &str)]) -> Result<Box<Options>, String> {
-    let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+    let arguments: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
     let variable = |name: &str| {
         variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
     };
-    match parse(&words, &variable)? {
-        Asked::Serve(options) => Ok(options),
+    match parse(&arguments, &variable)? {
+        Action::Serve(options) => Ok(options),
         other => Err(format!("{other:?}")),
     }
 }
 
 #[test]
-fn a_flag_has_one_dash_or_two_and_counts_more_than_its_variable() {
+fn flags_take_one_or_two_dashes_and_override_variables() {
     let variables = [
         ("REDIS_ADDR", "redis://env:1"),
         ("REDIS_PASSWORD", "env"),
@@ -24,10 +24,10 @@ fn a_flag_has_one_dash_or_two_and_counts_more_than_its_variable() {
     ];
     let options = read("-redis.addr redis://h:7 --set-client-name=false", &variables).unwrap();
     assert_eq!(options.address, "redis://h:7");
-    assert_eq!(options.manner.password, "env");
+    assert_eq!(options.client_config.password, "env");
     assert_eq!(options.web.address, "127.0.0.1:1");
-    assert!(options.wanted.system && !options.wanted.is_cluster);
-    assert_eq!(options.wanted.client_name, None);
+    assert!(options.selection.system && !options.selection.is_cluster);
+    assert_eq!(options.selection.client_name, None);
 }
 
 #[test]
@@ -35,12 +35,12 @@ fn the_guide_s_command_line_works() {
     let line = "--redis.addr=redis://redis-ha-master:6379 --redis.password=x --include-system-metrics \
          --is-cluster";
     let options = read(line, &[]).unwrap();
-    assert!(options.wanted.system && options.wanted.is_cluster);
+    assert!(options.selection.system && options.selection.is_cluster);
     assert_eq!((&*options.web.address, &*options.web.path), (":9121", "/metrics"));
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
+fn errors_name_the_invalid_argument() {
     for (line, word) in [
         ("--nonsense", "flag provided but not defined: -nonsense"),
         ("--redis.addr", "flag needs an argument: -redis.addr"),

@@ -1,4 +1,4 @@
-//! The pages over a server that answers from a list, so that what is asked is seen.
+//! Tests the endpoints against a mock server with canned replies.
 
 use super::*;
 use std::ffi::OsString;
@@ -6,7 +6,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
-/// Answers each request by the first of `answers` whose name begins it, in RESP; gives its address.
+/// Starts a mock server and returns its address. Each request gets the RESP reply of the first entry that is a prefix
+/// of it.
 pub(crate) fn server(answers: Vec<(String, String)>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -45,7 +46,7 @@ fn listed(answers: &[(&str, &str)]) -> SocketAddr {
 fn service(words: &[&str]) -> Service {
     let words: Vec<OsString> = words.iter().map(OsString::from).collect();
     match options::parse(&words, &|_| None).unwrap() {
-        options::Asked::Serve(options) => Service::new(*options),
+        options::Action::Serve(options) => Service::new(*options),
         other => panic!("{other:?}"),
     }
 }
@@ -69,7 +70,7 @@ fn request(path: &str, query: &[(&str, &str)]) -> Request {
 const INFO: (&str, &str) = ("INFO ALL", "$23\r\n# Memory\r\nused_memory:7\r\n");
 
 #[test]
-fn a_server_that_answers_info_alone_is_up() {
+fn server_that_supports_only_info_is_up() {
     let address = listed(&[INFO]);
     let service = service(&[&format!("--redis.addr={address}"), "--group=g"]);
     let (status, page) = get(&service, "/metrics", &[]);
@@ -86,7 +87,7 @@ fn a_server_that_answers_info_alone_is_up() {
 }
 
 #[test]
-fn a_dead_target_is_down_and_says_why() {
+fn unreachable_target_is_down_and_reports_the_cause() {
     let gone = format!("127.0.0.1:{}", ports::free(1).unwrap());
     let service = service(&["--redis.addr="]);
     let (status, page) = get(&service, "/scrape", &[("target", &gone)]);
@@ -96,7 +97,7 @@ fn a_dead_target_is_down_and_says_why() {
 }
 
 #[test]
-fn a_target_must_be_one() {
+fn invalid_targets_are_rejected() {
     let service = service(&["--redis.addr="]);
     for query in [
         &[][..],
@@ -111,7 +112,7 @@ fn a_target_must_be_one() {
 }
 
 #[test]
-fn passwords_of_others_come_from_the_file_which_can_be_read_anew() {
+fn target_passwords_come_from_a_reloadable_file() {
     let address = listed(&[("AUTH u secret", "+OK\r\n"), ("AUTH", "-WRONGPASS no\r\n"), INFO]);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "{}").unwrap();
@@ -169,7 +170,7 @@ fn nodes_are_listed_for_prometheus() {
 }
 
 #[test]
-fn whoever_must_log_in_is_asked() {
+fn basic_authentication_is_enforced() {
     let hash = bcrypt::hash("p", 4).unwrap();
     for password in
         ["--basic-auth-password=p".to_owned(), format!("--basic-auth-hash-password={hash}")]

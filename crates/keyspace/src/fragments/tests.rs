@@ -1,29 +1,29 @@
-//! Large collections against a model: whatever becomes of them between the steps of walks, what is
-//! recorded is what was there at the cut, and no member comes twice.
+//! Model-based tests for large collections. Regardless of the changes between scan steps, a scan must record the state
+//! at its snapshot point, and each member exactly once.
 
 use super::*;
-use crate::keyspace::{Reached, Stepped};
-use crate::walk::{Recorder, Step, Visitor, WALKS_MAX};
-use crate::{Db, Ended, Entry, LockSet, SHARD_COUNT, Shard};
+use crate::keyspace::{ScanProgress, StepOutcome};
+use crate::snapshot_scan::{Recorder, SCANS_MAX, Step, Visitor};
+use crate::{Db, Entry, ExpiredItem, LockSet, SHARD_COUNT, Shard};
 use base::Millis;
 use base::random::Random;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::thread;
 use structures::{KeyHash, Mover, NewValue, ValueMut, ValueRef};
-use values::fragment::{CHUNK_BYTES, Outline};
+use values::fragment::{CHUNK_BYTES, CollectionHeader};
 use values::{
     Boxed, Collection, Hash, HashLimits, Kind, Object, Set, SetLimits, SortedSet, SortedSetLimits,
 };
 
-/// Databases in play.
+/// The number of databases used.
 const DBS: u32 = 3;
-/// Members of a collection when it is made.
+/// The initial number of members of a collection.
 const MEMBERS: u32 = 2_000;
 
-/// Members by name: the bits of a score or a number that is a value, and an expiry.
+/// Maps member names to a value (a number, or the bits of a score) and an expiry.
 type Members = BTreeMap<Vec<u8>, (u64, Option<Millis>)>;
-/// A kind and members; a string has one without a name.
+/// A type and its members. A string has a single unnamed member.
 type Value = (Kind, Arc<Members>);
 type Model = BTreeMap<(u32, Vec<u8>), (Value, Option<Millis>)>;
 
@@ -31,7 +31,7 @@ fn kind_of(entry: &Entry) -> Kind {
     Kind::of_tag(entry.tag()).0
 }
 
-/// What is in an entry.
+/// Returns the contents of an entry.
 fn value_of(entry: &Entry) -> Value {
     let mut members = Members::new();
     match entry.value() {
@@ -72,53 +72,54 @@ fn number_of(text: &[u8]) -> u64 {
     std::str::from_utf8(text).expect("a number").parse().expect("a number")
 }
 
-/// Keeps what it is given, and whether anything came twice.
+/// The recorded entries, and the number of duplicates.
 #[derive(Debug, Default)]
-struct Kept {
+struct Recording {
     entries: Model,
     twice: usize,
 }
 
-impl Kept {
+impl Recording {
     fn put(&mut self, db: u32, entry: &Entry, value: Value) {
-        let place = (db, entry.key().to_vec());
-        self.twice += usize::from(self.entries.insert(place, (value, entry.expire_at())).is_some());
+        let db_key = (db, entry.key().to_vec());
+        self.twice +=
+            usize::from(self.entries.insert(db_key, (value, entry.expire_at())).is_some());
     }
 }
 
 #[derive(Clone, Debug)]
-struct Keep {
-    kept: Arc<Mutex<Kept>>,
+struct TestRecorder {
+    kept: Arc<Mutex<Recording>>,
     begun: Arc<AtomicUsize>,
-    /// Bytes that live for records alone.
+    /// Bytes that are retained only for records.
     bytes: Arc<AtomicUsize>,
 }
 
-impl Default for Keep {
-    fn default() -> Keep {
-        let kept = Arc::new(Mutex::new(Rank::Spool, Kept::default()));
-        Keep { kept, begun: Arc::default(), bytes: Arc::default() }
+impl Default for TestRecorder {
+    fn default() -> TestRecorder {
+        let kept = Arc::new(Mutex::new(Rank::Spool, Recording::default()));
+        TestRecorder { kept, begun: Arc::default(), bytes: Arc::default() }
     }
 }
 
 #[derive(Debug)]
-struct KeptRecord {
-    keep: Keep,
-    place: (u32, Vec<u8>),
-    outline: Outline,
+struct TestRecord {
+    recorder: TestRecorder,
+    db_key: (u32, Vec<u8>),
+    outline: CollectionHeader,
     bytes: AtomicUsize,
 }
 
-impl Recorder for Keep {
+impl Recorder for TestRecorder {
     fn record(&self, db: u32, entry: &mut Entry, _: Visitor) {
         self.kept.lock().put(db, entry, value_of(entry));
     }
 
-    fn begin(&self, db: u32, entry: &Entry, outline: Outline) -> Arc<dyn Record> {
+    fn begin(&self, db: u32, entry: &Entry, outline: CollectionHeader) -> Arc<dyn Record> {
         self.kept.lock().put(db, entry, (outline.kind, Arc::default()));
         self.begun.fetch_add(1, Ordering::Relaxed);
-        let place = (db, entry.key().to_vec());
-        Arc::new(KeptRecord { keep: self.clone(), place, outline, bytes: AtomicUsize::new(0) })
+        let db_key = (db, entry.key().to_vec());
+        Arc::new(TestRecord { recorder: self.clone(), db_key, outline, bytes: AtomicUsize::new(0) })
     }
 
     fn is_full(&self) -> bool {
@@ -126,7 +127,7 @@ impl Recorder for Keep {
     }
 }
 
-impl Record for KeptRecord {
+impl Record for TestRecord {
     fn push(&self, fragment: Fragment<'_>) {
         let number;
         let (name, kept) = match fragment {
@@ -142,19 +143,19 @@ impl Record for KeptRecord {
             }
             Fragment::Member(member, at) => (member, (0, at)),
         };
-        let mut all = self.keep.kept.lock();
-        let ((_, members), _) = all.entries.get_mut(&self.place).expect("it was begun");
-        let members = Arc::get_mut(members).expect("nobody else has it");
+        let mut all = self.recorder.kept.lock();
+        let ((_, members), _) = all.entries.get_mut(&self.db_key).expect("the record was started");
+        let members = Arc::get_mut(members).expect("there is no other owner");
         let is_twice = members.insert(name.to_vec(), kept).is_some();
         all.twice += usize::from(is_twice);
     }
 
-    fn keep(&self, bytes: usize) {
-        self.keep.bytes.fetch_add(bytes, Ordering::Relaxed);
+    fn retain(&self, bytes: usize) {
+        self.recorder.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    fn let_go(&self, bytes: usize) {
-        self.keep.bytes.fetch_sub(bytes, Ordering::Relaxed);
+    fn release(&self, bytes: usize) {
+        self.recorder.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     fn take(&self) -> Vec<u8> {
@@ -162,22 +163,22 @@ impl Record for KeptRecord {
     }
 
     fn db(&self) -> u32 {
-        self.place.0
+        self.db_key.0
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_complete(&self) -> bool {
         let is_text = self.outline.kind == Kind::String;
-        let members = self.keep.kept.lock().entries[&self.place].0.1.len();
+        let members = self.recorder.kept.lock().entries[&self.db_key].0.1.len();
         let len = if is_text { self.bytes.load(Ordering::Relaxed) } else { members };
         len == self.outline.len
     }
 }
 
-/// A walk under way, with what it must find.
-struct Walking {
-    walk: Arc<Walk>,
-    reached: Reached,
-    keep: Keep,
+/// A running scan and its expected result.
+struct ActiveScan {
+    scan: Arc<SnapshotScan>,
+    reached: ScanProgress,
+    recorder: TestRecorder,
     expected: Model,
 }
 
@@ -186,8 +187,8 @@ struct World {
     model: Model,
     random: Random,
     now: Millis,
-    walking: Vec<Walking>,
-    /// Values that wait to be freed.
+    active: Vec<ActiveScan>,
+    /// Values whose deallocation is deferred.
     limbo: Vec<Object>,
     finished: usize,
     begun: usize,
@@ -200,7 +201,7 @@ impl World {
             model: Model::new(),
             random: Random::from_seed(seed),
             now: Millis(1_000),
-            walking: Vec::new(),
+            active: Vec::new(),
             limbo: Vec::new(),
             finished: 0,
             begun: 0,
@@ -211,17 +212,17 @@ impl World {
         u32::try_from(self.random.below(bound)).expect("small")
     }
 
-    /// Half of the keys share a shard.
+    /// Returns a random key. Half of the keys share a shard.
     fn key(&mut self) -> Vec<u8> {
         let number = self.below(8);
         if number < 4 { format!("{{tag}}{number}") } else { format!("key{number}") }.into_bytes()
     }
 
-    /// A place, more often than not one that holds something.
-    fn place(&mut self) -> (u32, Vec<u8>) {
+    /// Returns a random database and key, usually one that exists.
+    fn db_key(&mut self) -> (u32, Vec<u8>) {
         if !self.model.is_empty() && !self.random.one_in(5) {
             let at = self.below(self.model.len() as u64) as usize;
-            return self.model.keys().nth(at).expect("there are so many").clone();
+            return self.model.keys().nth(at).expect("the index is in range").clone();
         }
         (self.below(DBS.into()), self.key())
     }
@@ -235,7 +236,7 @@ impl World {
         self.random.one_in(one_in).then(|| self.now + Millis(span + 1))
     }
 
-    /// A new value: an integer, or a collection that is large or nearly so.
+    /// Creates a random entry: an integer, or a collection that is large or nearly large.
     fn entry(&mut self, key: &[u8]) -> Entry {
         let (what, number, at) = (self.below(11), self.below(1 << 20), self.expiry(8));
         let count = if self.random.one_in(8) { 150 } else { MEMBERS };
@@ -258,7 +259,7 @@ impl World {
             }
             4..7 => {
                 let mut set = Set::default();
-                // A member takes a third of what it takes in the others.
+                // A set member takes about 33% of the memory of a member of the other types.
                 for number in 0..3 * count {
                     set.add(&name(number), SetLimits::default());
                     if let Some(at) = self.expiry(20).filter(|_| what > 5) {
@@ -290,7 +291,7 @@ impl World {
         entry
     }
 
-    /// Puts `entry` in, as SET, RESTORE and RENAME do.
+    /// Inserts `entry`, as SET, RESTORE and RENAME do.
     fn put(&mut self, db: u32, entry: Entry) {
         let (key, value, at) = (entry.key().to_vec(), value_of(&entry), entry.expire_at());
         let old = self.shard(&key).insert(db, Keyspace::hash(&key), entry);
@@ -299,7 +300,7 @@ impl World {
         self.free(old);
     }
 
-    /// Frees a value now, or later elsewhere.
+    /// Frees a value immediately or defers it.
     fn free(&mut self, entry: Option<Entry>) {
         if let Some(mut entry) = entry
             && self.random.one_in(2)
@@ -309,7 +310,7 @@ impl World {
     }
 
     fn write(&mut self) {
-        let (db, key) = self.place();
+        let (db, key) = self.db_key();
         let hash = Keyspace::hash(&key);
         match self.below(60) {
             0..9 => {
@@ -327,7 +328,8 @@ impl World {
             15 => {
                 let at = self.expiry(4);
                 if self.shard(&key).set_expire_at(db, hash, &key, at) {
-                    self.model.get_mut(&(db, key)).expect("both have it").1 = at;
+                    self.model.get_mut(&(db, key)).expect("exists in the value and the model").1 =
+                        at;
                 }
             }
             16 => self.relocate(db, &key),
@@ -339,7 +341,7 @@ impl World {
         }
     }
 
-    /// Moves what lies in a shard to other places in memory, of large values not all at once.
+    /// Defragments a shard. Large values are relocated incrementally.
     fn relocate(&mut self, db: u32, key: &[u8]) {
         let (mut mover, mut left, mut cursor, mut looked) = (Mover::of_all(), Vec::new(), 0, 0);
         let mut shard = self.shard(key);
@@ -361,9 +363,9 @@ impl World {
         }
     }
 
-    /// RENAME or MOVE.
+    /// Simulates RENAME or MOVE.
     fn rename(&mut self, db: u32, key: &[u8]) {
-        let (to_db, to) = self.place();
+        let (to_db, to) = self.db_key();
         let taken = self.shard(key).remove(db, Keyspace::hash(key), key);
         let Some(entry) = taken else { return };
         self.model.remove(&(db, key.to_vec()));
@@ -381,7 +383,7 @@ impl World {
         let value = match entry.value() {
             ValueRef::Int(number) => NewValue::Int(number),
             ValueRef::Boxed(object) => NewValue::Boxed(object.clone()),
-            ValueRef::Bytes(_) => panic!("no bytes are put in"),
+            ValueRef::Bytes(_) => panic!("the test inserts no inline bytes"),
         };
         let mut copy = Entry::new(&to, value, entry.expire_at());
         copy.set_tag(entry.tag());
@@ -389,25 +391,27 @@ impl World {
         self.put(to_db, copy);
     }
 
-    /// Another type in the place of a value.
+    /// Overwrites a value with one of another type.
     fn convert(&mut self, db: u32, key: &[u8]) {
         let number = self.below(1 << 20);
         let mut shard = self.keyspace.lock(Keyspace::shard_of(key));
         if let Some(mut change) = shard.change(db, Keyspace::hash(key), key) {
             change.set_tagged(Kind::String.tag(0), NewValue::Int(number.into()));
             let value = value_of(change.entry());
-            self.model.get_mut(&(db, key.to_vec())).expect("both have it").0 = value;
+            self.model.get_mut(&(db, key.to_vec())).expect("exists in the value and the model").0 =
+                value;
         }
     }
 
-    /// A change of one member or a few.
+    /// Modifies one or a few members.
     fn edit(&mut self, db: u32, key: &[u8]) {
         let name = format!("member:{:06}", self.below(u64::from(MEMBERS) + 200)).into_bytes();
         let (what, number, at) = (self.below(6), self.below(1 << 10), self.expiry(3));
         let ranks = self.below(u64::from(MEMBERS)) as usize;
         let mut shard = self.keyspace.lock(Keyspace::shard_of(key));
         let Some(mut change) = shard.change(db, Keyspace::hash(key), key) else { return };
-        let ((_, members), _) = self.model.get_mut(&(db, key.to_vec())).expect("both have it");
+        let ((_, members), _) =
+            self.model.get_mut(&(db, key.to_vec())).expect("exists in the value and the model");
         match change.value_mut() {
             ValueMut::Boxed(Object::SortedSet(set)) => {
                 let score = f64::from(number) - 500.0;
@@ -433,7 +437,10 @@ impl World {
                 }
                 _ => {
                     if hash.set_expire_at(&name, at) {
-                        Arc::make_mut(members).get_mut(&name).expect("both have it").1 = at;
+                        Arc::make_mut(members)
+                            .get_mut(&name)
+                            .expect("exists in the value and the model")
+                            .1 = at;
                     }
                 }
             },
@@ -471,7 +478,7 @@ impl World {
         }
     }
 
-    /// A loaded data set comes in the place of a database.
+    /// Replaces a database with a loaded dataset.
     fn replace(&mut self, db: u32) {
         self.model.retain(|(number, _), _| *number != db);
         let mut loaded: Vec<Shard> = (0..SHARD_COUNT).map(|_| Shard::default()).collect();
@@ -485,28 +492,33 @@ impl World {
         });
     }
 
-    /// Time passes, and what has ended is taken out of one shard's database.
+    /// Advances the clock and removes expired items from one database of one shard.
     fn expire(&mut self) {
         self.now = self.now + Millis(self.random.below(15));
-        let ((db, key), now) = (self.place(), self.now);
+        let ((db, key), now) = (self.db_key(), self.now);
         let mut shard = self.keyspace.lock(Keyspace::shard_of(&key));
         let (model, mut soonest) = (&mut self.model, Millis(u64::MAX));
         let mut cursor = 0;
         loop {
             cursor = shard.drain_expired(db, cursor, now, &mut soonest, |ended| match ended {
-                Ended::Key(entry) => {
-                    let (_, at) = model.remove(&(db, entry.key().to_vec())).expect("both have it");
+                ExpiredItem::Key(entry) => {
+                    let (_, at) = model
+                        .remove(&(db, entry.key().to_vec()))
+                        .expect("exists in the value and the model");
                     assert!(at.is_some_and(|at| at <= now));
                 }
-                Ended::Fields { key, fields, emptied, .. } => {
-                    let place = (db, key.to_vec());
-                    let ((_, members), _) = model.get_mut(&place).expect("both have it");
+                ExpiredItem::Fields { key, fields, emptied, .. } => {
+                    let db_key = (db, key.to_vec());
+                    let ((_, members), _) =
+                        model.get_mut(&db_key).expect("exists in the value and the model");
                     for field in fields {
-                        Arc::make_mut(members).remove(field).expect("both have it");
+                        Arc::make_mut(members)
+                            .remove(field)
+                            .expect("exists in the value and the model");
                     }
                     assert_eq!(emptied, members.is_empty());
                     if emptied {
-                        model.remove(&place);
+                        model.remove(&db_key);
                     }
                 }
             });
@@ -516,54 +528,58 @@ impl World {
         }
     }
 
-    fn cut(&mut self) {
-        let keep = Keep::default();
-        let alone = self.keyspace.gate.exclusive();
-        let made = self.keyspace.cut(&alone, Box::new(keep.clone()));
-        assert_eq!(made.is_some(), self.walking.len() < WALKS_MAX);
-        let Some(walk) = made else { return };
-        let (reached, expected) = (Reached::default(), self.model.clone());
-        self.walking.push(Walking { walk, reached, keep, expected });
+    fn start_scan(&mut self) {
+        let recorder = TestRecorder::default();
+        let exclusive = self.keyspace.global_lock.exclusive();
+        let made = self.keyspace.start_scan(&exclusive, Box::new(recorder.clone()));
+        assert_eq!(made.is_some(), self.active.len() < SCANS_MAX);
+        let Some(scan) = made else { return };
+        let (reached, expected) = (ScanProgress::default(), self.model.clone());
+        self.active.push(ActiveScan { scan, reached, recorder, expected });
     }
 
-    fn walk(&mut self, steps: u32) {
-        if self.walking.is_empty() {
+    fn run_scan(&mut self, steps: u32) {
+        if self.active.is_empty() {
             return;
         }
-        let at = self.below(self.walking.len() as u64) as usize;
-        let (keyspace, walking) = (&self.keyspace, &mut self.walking[at]);
-        let goes_on = (0..steps).all(|_| {
-            let step = keyspace.walk_step(&walking.walk, &mut walking.reached);
-            if let Some(Stepped::Fragments(walked, Visit::Last)) = &step {
-                assert!(walked.record().is_whole());
+        let at = self.below(self.active.len() as u64) as usize;
+        let (keyspace, active) = (&self.keyspace, &mut self.active[at]);
+        let proceed = (0..steps).all(|_| {
+            let step = keyspace.scan_step(&active.scan, &mut active.reached);
+            if let Some(StepOutcome::Fragments(collection_scan, Visit::Last)) = &step {
+                assert!(collection_scan.record().is_complete());
             }
             step.is_some()
         });
-        if goes_on {
+        if proceed {
             return;
         }
-        let walking = self.walking.swap_remove(at);
-        assert_eq!(walking.keep.bytes.load(Ordering::Relaxed), 0, "something is kept for nobody");
-        if !walking.walk.is_aborted() {
-            let kept = walking.keep.kept.lock();
-            assert_eq!(kept.twice, 0, "something was recorded twice");
-            compare(&kept.entries, &walking.expected);
+        let active = self.active.swap_remove(at);
+        assert_eq!(
+            active.recorder.bytes.load(Ordering::Relaxed),
+            0,
+            "memory is retained without a scan"
+        );
+        if !active.scan.is_aborted() {
+            let kept = active.recorder.kept.lock();
+            assert_eq!(kept.twice, 0, "an item was recorded twice");
+            compare(&kept.entries, &active.expected);
             self.finished += 1;
-            self.begun += walking.keep.begun.load(Ordering::Relaxed);
+            self.begun += active.recorder.begun.load(Ordering::Relaxed);
         }
     }
 
     fn step(&mut self) {
         match self.below(200) {
-            0..2 => self.cut(),
+            0..2 => self.start_scan(),
             2 if self.random.one_in(2) => self.flush_or_swap(),
-            3 if !self.walking.is_empty() && self.random.one_in(8) => self.walking[0].walk.abort(),
+            3 if !self.active.is_empty() && self.random.one_in(8) => self.active[0].scan.abort(),
             4..12 => self.limbo.clear(),
             12..40 => {
                 let steps = 1 + self.below(40);
-                self.walk(steps);
+                self.run_scan(steps);
             }
-            40..90 => self.walk(1),
+            40..90 => self.run_scan(1),
             90..110 => self.expire(),
             _ => self.write(),
         }
@@ -583,7 +599,7 @@ impl World {
     }
 }
 
-/// A change of one member of a sorted set, or of those of some ranks.
+/// Modifies one member of a sorted set, or a range of ranks.
 fn edit_sorted_set(
     set: &mut SortedSet,
     members: &mut Members,
@@ -602,7 +618,7 @@ fn edit_sorted_set(
         }
         4 => {
             if set.set_expire_at(&name, at) {
-                members.get_mut(&name).expect("both have it").1 = at;
+                members.get_mut(&name).expect("exists in the value and the model").1 = at;
             }
         }
         _ => {
@@ -615,7 +631,7 @@ fn edit_sorted_set(
     }
 }
 
-/// A change of one member of a set.
+/// Modifies one member of a set.
 fn edit_set(set: &mut Set, members: &mut Members, what: u32, name: Vec<u8>, at: Option<Millis>) {
     match what {
         0 | 1 => {
@@ -629,7 +645,7 @@ fn edit_set(set: &mut Set, members: &mut Members, what: u32, name: Vec<u8>, at: 
         }
         _ => {
             if set.set_expire_at(&name, at) {
-                members.get_mut(&name).expect("both have it").1 = at;
+                members.get_mut(&name).expect("exists in the value and the model").1 = at;
             }
         }
     }
@@ -639,13 +655,13 @@ fn edit_set(set: &mut Set, members: &mut Members, what: u32, name: Vec<u8>, at: 
 fn compare(found: &Model, expected: &Model) {
     let places: Vec<_> = found.keys().collect();
     assert_eq!(places, expected.keys().collect::<Vec<_>>());
-    for (place, value) in expected {
-        assert!(&found[place] == value, "{place:?} is another");
+    for (db_key, value) in expected {
+        assert!(&found[db_key] == value, "{db_key:?} differs");
     }
 }
 
 #[test]
-fn walks_record_large_collections_as_they_were_at_the_cut() {
+fn scans_record_large_collections_at_the_snapshot_point() {
     let (mut finished, mut begun) = (0, 0);
     for seed in 0..6 {
         let mut world = World::new(seed);
@@ -660,28 +676,28 @@ fn walks_record_large_collections_as_they_were_at_the_cut() {
                 world.check();
             }
         }
-        while !world.walking.is_empty() {
-            world.walk(500);
+        while !world.active.is_empty() {
+            world.run_scan(500);
             world.limbo.clear();
         }
         world.check();
         (finished, begun) = (finished + world.finished, begun + world.begun);
-        // No side is left behind, so that later changes cost nothing.
+        // No sink remains attached, so later changes have no overhead.
         world.keyspace.each_shard(|_, shard| {
             for (_, db) in shard.dbs() {
                 for entry in db.iter() {
                     let ValueRef::Boxed(object) = entry.value() else { continue };
-                    assert!(object.fragmented().is_none_or(|one| one.sides().is_empty()));
+                    assert!(object.fragmented().is_none_or(|one| one.sinks().is_empty()));
                 }
             }
         });
     }
-    assert!(finished > 15 && begun > 50, "{finished} walks came to their end, {begun} collections");
+    assert!(finished > 15 && begun > 50, "{finished} scans completed, {begun} collections");
 }
 
-/// What is deleted counts as kept, once for all walks, until the last of them has it.
+/// A deleted value counts as retained, once across all scans, until the last scan has saved it.
 #[test]
-fn what_lives_for_walks_alone_is_counted() {
+fn memory_retained_only_for_scans_is_counted() {
     for kind in [Kind::String, Kind::Set, Kind::SortedSet, Kind::Hash] {
         let keyspace = Keyspace::new(1);
         let mut world = World::new(1);
@@ -696,26 +712,28 @@ fn what_lives_for_walks_alone_is_counted() {
         };
         let ((heap_bytes, entry), shard) = (large_one(), Keyspace::shard_of(b"k"));
         keyspace.lock(shard).insert(0, Keyspace::hash(b"k"), entry);
-        let keeps = [Keep::default(), Keep::default()];
-        let walks = keeps.clone().map(|keep| {
-            keyspace.cut(&keyspace.gate.exclusive(), Box::new(keep)).expect("room for two")
+        let keeps = [TestRecorder::default(), TestRecorder::default()];
+        let scans = keeps.clone().map(|recorder| {
+            keyspace
+                .start_scan(&keyspace.global_lock.exclusive(), Box::new(recorder))
+                .expect("two scans may run at once")
         });
-        let kept = || keeps.each_ref().map(|keep| keep.bytes.load(Ordering::Relaxed));
+        let kept = || keeps.each_ref().map(|recorder| recorder.bytes.load(Ordering::Relaxed));
         drop(keyspace.lock(shard).remove(0, Keyspace::hash(b"k"), b"k"));
         let [one, other] = kept();
         let exact = heap_bytes - (heap_bytes / 50)..=heap_bytes + (heap_bytes / 50);
         assert!(one == other && exact.contains(&(one + other)), "{kind:?}: {one} of {heap_bytes}");
-        assert!(keyspace.walk(&walks[0], |_| true));
+        assert!(keyspace.run_scan(&scans[0], |_| true));
         assert_eq!(kept(), [0, other]);
-        walks[1].abort();
-        assert!(!keyspace.walk(&walks[1], |_| true));
+        scans[1].abort();
+        assert!(!keyspace.run_scan(&scans[1], |_| true));
         assert_eq!(kept(), [0, 0]);
     }
 }
 
 const KEYS: [&[u8]; 2] = [b"one", b"other"];
 
-/// Shifts a score from one member of the sorted set to another, or renames it.
+/// Transfers part of a score between two members of the sorted set, or renames the set.
 fn shift(keyspace: &Keyspace, random: &mut Random) {
     let mut shards = KEYS.map(Keyspace::shard_of).into_iter().collect();
     let Some(mut locks) = LockSet::keys(keyspace, &mut shards) else { return };
@@ -733,12 +751,12 @@ fn shift(keyspace: &Keyspace, random: &mut Random) {
         });
         let mut moved = taken.map(|entry| entry.renamed(KEYS[to]));
         shard(to, &mut |shard| {
-            shard.insert(0, hashes[to], moved.take().expect("it was there")).is_some()
+            shard.insert(0, hashes[to], moved.take().expect("the item existed")).is_some()
         });
         return;
     }
     shard(from, &mut |shard| {
-        let mut change = shard.change(0, hashes[from], KEYS[from]).expect("it is there");
+        let mut change = shard.change(0, hashes[from], KEYS[from]).expect("the item exists");
         let ValueMut::Boxed(Object::SortedSet(set)) = change.value_mut() else {
             panic!("a sorted set")
         };
@@ -755,10 +773,10 @@ fn account(number: u32) -> Vec<u8> {
     format!("account:{number:06}").into_bytes()
 }
 
-/// Two writers shift scores between the members of one sorted set and move it from key to key, while
-/// walks are cut again and again: each must find the same total, under real concurrency.
+/// Two writer threads transfer scores between the members of a sorted set and rename it while scans start repeatedly.
+/// Every scan must see the same total.
 #[test]
-fn walks_of_a_moving_collection_are_consistent_among_threads() {
+fn scans_of_a_renamed_collection_are_consistent_across_threads() {
     let keyspace = Keyspace::new(4);
     let mut set = SortedSet::default();
     for number in 0..MEMBERS {
@@ -769,29 +787,31 @@ fn walks_of_a_moving_collection_are_consistent_among_threads() {
     keyspace.lock(Keyspace::shard_of(KEYS[0])).insert(0, Keyspace::hash(KEYS[0]), entry);
     let stop = AtomicBool::new(false);
     let writer = |seed| {
-        let seat = keyspace.gate.seat().expect("a seat");
+        let reader_slot = keyspace.global_lock.reader_slot().expect("a reader slot");
         let mut random = Random::from_seed(seed);
         while !stop.load(Ordering::Acquire) {
-            seat.enter();
+            reader_slot.enter();
             shift(&keyspace, &mut random);
-            seat.leave();
+            reader_slot.leave();
         }
     };
     let walker = || {
         for _ in 0..5 {
-            let keep = Keep::default();
-            let alone = keyspace.gate.exclusive();
-            let walk = keyspace.cut(&alone, Box::new(keep.clone())).expect("room for two");
-            drop(alone);
+            let recorder = TestRecorder::default();
+            let exclusive = keyspace.global_lock.exclusive();
+            let scan = keyspace
+                .start_scan(&exclusive, Box::new(recorder.clone()))
+                .expect("two scans may run at once");
+            drop(exclusive);
             let mut ended = 0;
-            assert!(keyspace.walk(&walk, |step| {
+            assert!(keyspace.run_scan(&scan, |step| {
                 if let Step::LastFragments(record) = step {
-                    assert!(record.is_whole());
+                    assert!(record.is_complete());
                     ended += 1;
                 }
                 true
             }));
-            let kept = keep.kept.lock();
+            let kept = recorder.kept.lock();
             assert_eq!((kept.twice, kept.entries.len(), ended), (0, 1, 1));
             let ((_, members), _) = kept.entries.values().next().expect("one");
             let total: f64 = members.values().map(|(bits, _)| f64::from_bits(*bits)).sum();
@@ -803,7 +823,7 @@ fn walks_of_a_moving_collection_are_consistent_among_threads() {
         scope.spawn(|| writer(2));
         let other = scope.spawn(walker);
         walker();
-        other.join().expect("the other walker");
+        other.join().expect("the other scan thread");
         stop.store(true, Ordering::Release);
     });
 }

@@ -1,46 +1,46 @@
-//! The keyspace against a model: what walks record, what is counted, and when the next key expires.
+//! Model-based tests of the keyspace: snapshot scans, counters and the bound on the next expiry.
 
 use super::*;
-use crate::{Db, Ended, Entry, LockSet, Record, Visitor, WatchFlag};
+use crate::{Db, Entry, ExpiredItem, LockSet, Record, Visitor, WatchFlag};
 use base::Millis;
 use base::random::Random;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 use structures::{NewValue, ValueRef};
-use values::fragment::Outline;
+use values::fragment::CollectionHeader;
 
-/// Databases in play.
+/// The number of databases used.
 const DBS: u32 = 3;
 
 type Model = BTreeMap<(u32, Vec<u8>), (i64, Option<Millis>)>;
 
-/// Keeps what it is given, and whether anything came twice.
+/// The recorded entries, and the number of duplicates.
 #[derive(Default)]
-struct Kept {
+struct Recording {
     entries: Model,
     twice: usize,
 }
 
 #[derive(Clone, Default)]
-struct Keep(Arc<std::sync::OnceLock<Mutex<Kept>>>);
+struct TestRecorder(Arc<std::sync::OnceLock<Mutex<Recording>>>);
 
-impl Keep {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.get_or_init(|| Mutex::new(Rank::Walk, Kept::default())).lock()
+impl TestRecorder {
+    fn kept(&self) -> MutexGuard<'_, Recording> {
+        self.0.get_or_init(|| Mutex::new(Rank::SnapshotScan, Recording::default())).lock()
     }
 }
 
-impl Recorder for Keep {
+impl Recorder for TestRecorder {
     fn record(&self, db: u32, entry: &mut Entry, _: Visitor) {
-        let ValueRef::Int(value) = entry.value() else { panic!("only integers are put in") };
+        let ValueRef::Int(value) = entry.value() else { panic!("the test inserts only integers") };
         let mut kept = self.kept();
         let old = kept.entries.insert((db, entry.key().into()), (value, entry.expire_at()));
         kept.twice += usize::from(old.is_some());
     }
 
-    fn begin(&self, _: u32, entry: &Entry, _: Outline) -> Arc<dyn Record> {
-        panic!("{entry:?} is no integer");
+    fn begin(&self, _: u32, entry: &Entry, _: CollectionHeader) -> Arc<dyn Record> {
+        panic!("{entry:?} is not an integer");
     }
 
     fn is_full(&self) -> bool {
@@ -48,15 +48,15 @@ impl Recorder for Keep {
     }
 }
 
-/// A walk under way, with what it must find.
-struct Walking {
-    walk: Arc<Walk>,
-    reached: Reached,
-    keep: Keep,
+/// A running scan and its expected result.
+struct ActiveScan {
+    scan: Arc<SnapshotScan>,
+    reached: ScanProgress,
+    recorder: TestRecorder,
     expected: Model,
 }
 
-/// A pass over the expired keys of one shard's database, as active expiry makes it.
+/// An active expiry pass over one database of one shard.
 struct Pass {
     shard: u16,
     db: u32,
@@ -69,7 +69,7 @@ struct World {
     model: Model,
     random: Random,
     now: Millis,
-    walking: Vec<Walking>,
+    active: Vec<ActiveScan>,
     pass: Option<Pass>,
     finished: usize,
 }
@@ -81,7 +81,7 @@ impl World {
             model: Model::new(),
             random: Random::from_seed(seed),
             now: Millis(1_000),
-            walking: Vec::new(),
+            active: Vec::new(),
             pass: None,
             finished: 0,
         }
@@ -91,7 +91,8 @@ impl World {
         u32::try_from(self.random.below(bound)).expect("small")
     }
 
-    /// Half of the keys share a shard, so that its table grows, shrinks and is walked in pieces.
+    /// Returns a random key. Half of the keys share a shard, so that its table grows, shrinks and takes several steps
+    /// to scan.
     fn key(&mut self) -> Vec<u8> {
         let number = self.below(400);
         if number < 200 { format!("{{tag}}{number}") } else { format!("key{number}") }.into_bytes()
@@ -112,7 +113,7 @@ impl World {
     fn write(&mut self) {
         let (db, key, value) = (self.below(DBS.into()), self.key(), i64::from(self.below(1 << 30)));
         let (hash, index) = (Keyspace::hash(&key), Keyspace::shard_of(&key));
-        let place = (db, key.clone());
+        let db_key = (db, key.clone());
         match self.below(8) {
             0..3 => {
                 let at = self.expiry();
@@ -122,17 +123,18 @@ impl World {
                 let mut shard = self.keyspace.lock(index);
                 if let Some(mut change) = shard.change(db, hash, &key) {
                     change.set_value(NewValue::Int(value));
-                    self.model.get_mut(&place).expect("both have it").0 = value;
+                    self.model.get_mut(&db_key).expect("exists in the keyspace and the model").0 =
+                        value;
                 }
             }
             4 => {
                 let removed = self.keyspace.lock(index).remove(db, hash, &key);
-                assert_eq!(removed.is_some(), self.model.remove(&place).is_some());
+                assert_eq!(removed.is_some(), self.model.remove(&db_key).is_some());
             }
             5 => {
                 let at = self.expiry();
                 let found = self.keyspace.lock(index).set_expire_at(db, hash, &key, at);
-                let entry = self.model.get_mut(&place);
+                let entry = self.model.get_mut(&db_key);
                 assert_eq!(found, entry.is_some());
                 if let Some(entry) = entry {
                     entry.1 = at;
@@ -149,7 +151,8 @@ impl World {
         let Some(entry) = taken else { return };
         let shard = Keyspace::shard_of(&to);
         self.keyspace.lock(shard).insert(to_db, Keyspace::hash(&to), entry.renamed(&to));
-        let entry = self.model.remove(&(db, key.to_vec())).expect("both have it");
+        let entry =
+            self.model.remove(&(db, key.to_vec())).expect("exists in the keyspace and the model");
         self.model.insert((to_db, to), entry);
     }
 
@@ -178,7 +181,7 @@ impl World {
         }
     }
 
-    /// A loaded data set comes in the place of a database.
+    /// Replaces a database with a loaded dataset.
     fn replace(&mut self, db: u32) {
         self.model.retain(|(number, _), _| *number != db);
         let mut loaded: Vec<Shard> = (0..SHARD_COUNT).map(|_| Shard::default()).collect();
@@ -193,7 +196,7 @@ impl World {
         });
     }
 
-    /// A piece of active expiry; passes are given up in the middle now and then.
+    /// Runs one step of active expiry. Occasionally aborts a pass midway.
     fn expire(&mut self) {
         self.now = self.now + Millis(self.random.below(20));
         if self.random.one_in(10) {
@@ -208,8 +211,10 @@ impl World {
         let (model, db, now) = (&mut self.model, pass.db, self.now);
         let mut shard = self.keyspace.lock(pass.shard);
         pass.cursor = shard.drain_expired(db, pass.cursor, now, &mut pass.soonest, |ended| {
-            let Ended::Key(entry) = ended else { panic!("{ended:?}") };
-            let (_, at) = model.remove(&(db, entry.key().to_vec())).expect("both have it");
+            let ExpiredItem::Key(entry) = ended else { panic!("{ended:?}") };
+            let (_, at) = model
+                .remove(&(db, entry.key().to_vec()))
+                .expect("exists in the keyspace and the model");
             assert!(at.is_some_and(|at| at <= now));
         });
         if pass.cursor == 0 {
@@ -220,38 +225,37 @@ impl World {
         }
     }
 
-    fn cut(&mut self) {
-        let keep = Keep::default();
-        let alone = self.keyspace.gate.exclusive();
-        let made = self.keyspace.cut(&alone, Box::new(keep.clone()));
-        assert_eq!(made.is_some(), self.walking.len() < WALKS_MAX);
-        let Some(walk) = made else { return };
-        let (reached, expected) = (Reached::default(), self.model.clone());
-        self.walking.push(Walking { walk, reached, keep, expected });
+    fn start_scan(&mut self) {
+        let recorder = TestRecorder::default();
+        let exclusive = self.keyspace.global_lock.exclusive();
+        let made = self.keyspace.start_scan(&exclusive, Box::new(recorder.clone()));
+        assert_eq!(made.is_some(), self.active.len() < SCANS_MAX);
+        let Some(scan) = made else { return };
+        let (reached, expected) = (ScanProgress::default(), self.model.clone());
+        self.active.push(ActiveScan { scan, reached, recorder, expected });
     }
 
-    fn walk(&mut self, steps: u32) {
-        if self.walking.is_empty() {
+    fn run_scan(&mut self, steps: u32) {
+        if self.active.is_empty() {
             return;
         }
-        let at = self.below(self.walking.len() as u64) as usize;
-        let goes_on = |walking: &mut Walking| {
-            (0..steps)
-                .all(|_| self.keyspace.walk_step(&walking.walk, &mut walking.reached).is_some())
+        let at = self.below(self.active.len() as u64) as usize;
+        let proceed = |active: &mut ActiveScan| {
+            (0..steps).all(|_| self.keyspace.scan_step(&active.scan, &mut active.reached).is_some())
         };
-        if goes_on(&mut self.walking[at]) {
+        if proceed(&mut self.active[at]) {
             return;
         }
-        let walking = self.walking.swap_remove(at);
-        if !walking.walk.is_aborted() {
-            let kept = walking.keep.kept();
+        let active = self.active.swap_remove(at);
+        if !active.scan.is_aborted() {
+            let kept = active.recorder.kept();
             assert_eq!(kept.twice, 0, "an entry was recorded twice");
-            assert_eq!(kept.entries, walking.expected);
+            assert_eq!(kept.entries, active.expected);
             self.finished += 1;
         }
     }
 
-    /// Counts and bounds hold at any time.
+    /// Checks the counters and bounds, which must hold at all times.
     fn check(&self) {
         let mut found = Model::new();
         let now = self.now;
@@ -273,12 +277,12 @@ impl World {
 
     fn step(&mut self) {
         match self.below(1_000) {
-            0..3 => self.cut(),
+            0..3 => self.start_scan(),
             3..6 => self.flush_or_swap(),
-            6 if !self.walking.is_empty() => self.walking[0].walk.abort(),
+            6 if !self.active.is_empty() => self.active[0].scan.abort(),
             6..300 => {
                 let steps = 1 + self.below(60);
-                self.walk(steps);
+                self.run_scan(steps);
             }
             300..500 => self.expire(),
             _ => self.write(),
@@ -287,7 +291,7 @@ impl World {
 }
 
 #[test]
-fn walks_record_the_cut_whatever_happens_meanwhile() {
+fn scans_record_the_snapshot_point_despite_later_changes() {
     for seed in 0..8 {
         let mut world = World::new(seed);
         for step in 0..6_000 {
@@ -296,18 +300,18 @@ fn walks_record_the_cut_whatever_happens_meanwhile() {
                 world.check();
             }
         }
-        while !world.walking.is_empty() {
-            world.walk(100);
+        while !world.active.is_empty() {
+            world.run_scan(100);
         }
         world.check();
-        assert!(world.finished > 5, "seed {seed}: {} walks came to their end", world.finished);
-        assert_eq!(world.keyspace.walks(), 0);
-        world.keyspace.each_shard(|_, shard| assert!(!shard.is_walked()));
+        assert!(world.finished > 5, "seed {seed}: {} scans completed", world.finished);
+        assert_eq!(world.keyspace.scans(), 0);
+        world.keyspace.each_shard(|_, shard| assert!(!shard.has_scans()));
     }
 }
 
 #[test]
-fn what_is_saved_ahead_of_a_walk_is_counted() {
+fn entries_saved_ahead_of_a_scan_are_counted() {
     let keyspace = Keyspace::new(1);
     let put = |key: &[u8]| {
         let mut shard = keyspace.lock(Keyspace::shard_of(key));
@@ -315,19 +319,21 @@ fn what_is_saved_ahead_of_a_walk_is_counted() {
     };
     put(b"changed");
     put(b"left");
-    let walk = keyspace.cut(&keyspace.gate.exclusive(), Box::new(Keep::default())).expect("room");
-    assert_eq!(walk.ahead_bytes(), 0);
+    let scan = keyspace
+        .start_scan(&keyspace.global_lock.exclusive(), Box::new(TestRecorder::default()))
+        .expect("room");
+    assert_eq!(scan.ahead_bytes(), 0);
     put(b"changed");
     put(b"changed");
     put(b"new");
     let bytes = Entry::new(b"changed", NewValue::Int(7), None).allocated_bytes() as u64;
-    assert_eq!(walk.ahead_bytes(), bytes);
-    assert!(keyspace.walk(&walk, |_| true));
-    assert_eq!(walk.ahead_bytes(), bytes);
+    assert_eq!(scan.ahead_bytes(), bytes);
+    assert!(keyspace.run_scan(&scan, |_| true));
+    assert_eq!(scan.ahead_bytes(), bytes);
 }
 
 #[test]
-fn a_pass_given_up_forgets_no_expiry() {
+fn an_aborted_pass_loses_no_expiry() {
     let keyspace = Keyspace::new(1);
     let mut shard = keyspace.lock(0);
     for number in 0..500 {
@@ -340,7 +346,7 @@ fn a_pass_given_up_forgets_no_expiry() {
     let cursor = shard.drain_expired(0, 0, Millis(100), &mut Millis(u64::MAX), |_| {});
     assert_ne!(cursor, 0);
     assert!(shard.db(0).is_some_and(|db| db.may_have_expired(Millis(100))));
-    // The database the pass began in is elsewhere when it ends.
+    // The database is swapped away between the start and the end of the pass.
     shard.swap(0, 1, Millis(0));
     shard.end_expiry_pass(0, Millis(u64::MAX));
     assert!(shard.db(1).is_some_and(|db| db.may_have_expired(Millis(100))));
@@ -350,7 +356,7 @@ fn a_pass_given_up_forgets_no_expiry() {
 }
 
 #[test]
-fn a_whole_pass_makes_the_bound_exact() {
+fn a_complete_pass_makes_the_bound_exact() {
     let keyspace = Keyspace::new(1);
     let mut shard = keyspace.lock(0);
     for (key, at) in [("a", 100), ("b", 200), ("c", 300)] {
@@ -365,7 +371,7 @@ fn a_whole_pass_makes_the_bound_exact() {
             break;
         }
     }
-    // Set while the pass was under way.
+    // This expiry is set during the pass.
     let entry = Entry::new(b"d", NewValue::Int(1), Some(Millis(250)));
     shard.insert(0, Keyspace::hash(b"d"), entry);
     shard.end_expiry_pass(0, soonest);
@@ -374,10 +380,10 @@ fn a_whole_pass_makes_the_bound_exact() {
     assert!(!db.may_have_expired(Millis(249)) && db.may_have_expired(Millis(250)));
 }
 
-/// Two writers move amounts between accounts while walks are cut again and again: each must find the
-/// same total, under real concurrency.
+/// Two writer threads transfer amounts between accounts while scans start repeatedly. Every scan must see the same
+/// total.
 #[test]
-fn walks_are_consistent_among_threads() {
+fn scans_are_consistent_across_threads() {
     const ACCOUNTS: u32 = 300;
     let keyspace = Keyspace::new(4);
     let name = |number: u32| format!("account{number}").into_bytes();
@@ -388,10 +394,10 @@ fn walks_are_consistent_among_threads() {
     }
     let stop = AtomicBool::new(false);
     let writer = |seed| {
-        let seat = keyspace.gate.seat().expect("a seat");
+        let reader_slot = keyspace.global_lock.reader_slot().expect("a reader slot");
         let mut random = Random::from_seed(seed);
         while !stop.load(Ordering::Acquire) {
-            seat.enter();
+            reader_slot.enter();
             let mut pick = || name(u32::try_from(random.below(ACCOUNTS.into())).expect("small"));
             let (from, to) = (pick(), pick());
             let mut shards = [&from, &to].map(|key| Keyspace::shard_of(key)).into_iter().collect();
@@ -404,7 +410,7 @@ fn walks_are_consistent_among_threads() {
                     shard.insert(0, hash, Entry::new(key, NewValue::Int(value + by), None));
                 }
             }
-            seat.leave();
+            reader_slot.leave();
         }
     };
     thread::scope(|scope| {
@@ -412,12 +418,14 @@ fn walks_are_consistent_among_threads() {
         scope.spawn(|| writer(2));
         let walker = || {
             for _ in 0..15 {
-                let keep = Keep::default();
-                let alone = keyspace.gate.exclusive();
-                let walk = keyspace.cut(&alone, Box::new(keep.clone())).expect("room for two");
-                drop(alone);
-                assert!(keyspace.walk(&walk, |_| true));
-                let kept = keep.kept();
+                let recorder = TestRecorder::default();
+                let exclusive = keyspace.global_lock.exclusive();
+                let scan = keyspace
+                    .start_scan(&exclusive, Box::new(recorder.clone()))
+                    .expect("two scans may run at once");
+                drop(exclusive);
+                assert!(keyspace.run_scan(&scan, |_| true));
+                let kept = recorder.kept();
                 assert_eq!((kept.twice, kept.entries.len()), (0, ACCOUNTS as usize));
                 let total: i64 = kept.entries.values().map(|(value, _)| value).sum();
                 assert_eq!(total, i64::from(ACCOUNTS) * 100);
@@ -425,13 +433,13 @@ fn walks_are_consistent_among_threads() {
         };
         let other = scope.spawn(walker);
         walker();
-        other.join().expect("the other walker");
+        other.join().expect("the other scan thread");
         stop.store(true, Ordering::Release);
     });
 }
 
 #[test]
-fn a_lock_set_is_given_up_while_another_thread_holds_a_shard() {
+fn a_lock_set_fails_while_another_thread_holds_a_shard() {
     let keyspace = Keyspace::new(2);
     let held = keyspace.lock(7);
     thread::scope(|scope| {
@@ -439,7 +447,7 @@ fn a_lock_set_is_given_up_while_another_thread_holds_a_shard() {
             let mut wanted = [9, 7, 3, 9].into_iter().collect();
             assert!(LockSet::keys(&keyspace, &mut wanted).is_none());
             assert_eq!(wanted[..], [3, 7, 9]);
-            // What it had taken is free again.
+            // The locks that the failed attempt acquired have been released.
             assert!(keyspace.try_lock(3).is_some() && keyspace.try_lock(9).is_some());
         });
     });
@@ -448,14 +456,14 @@ fn a_lock_set_is_given_up_while_another_thread_holds_a_shard() {
     let mut locks = LockSet::keys(&keyspace, &mut wanted).expect("all are free");
     assert!(locks.shard(3).is_some() && locks.shard(9).is_some() && locks.shard(4).is_none());
     drop(locks);
-    let mut locks = LockSet::one(&keyspace, 5).expect("it is free");
+    let mut locks = LockSet::one(&keyspace, 5).expect("the shard is unlocked");
     assert!(locks.shard(5).is_some() && locks.shard(4).is_none());
     assert!(locks.extend(&[5, 4, 5]) && locks.shard(4).is_some() && locks.shard(5).is_some());
     assert!(keyspace.try_lock(4).is_none() && keyspace.try_lock(5).is_none());
 }
 
 #[test]
-fn watchers_are_told_of_every_kind_of_change() {
+fn watchers_are_notified_of_every_kind_of_change() {
     type Act = fn(&mut Shard, u64);
     let acts: [(&str, bool, Act); 8] = [
         ("insert", true, |shard, hash| {
@@ -488,7 +496,7 @@ fn watchers_are_told_of_every_kind_of_change() {
 }
 
 #[test]
-fn fields_that_have_ended_are_taken_out() {
+fn expired_fields_are_removed() {
     use values::{Boxed, Hash, HashLimits};
     let keyspace = Keyspace::new(1);
     let mut shard = keyspace.lock(0);
@@ -509,7 +517,9 @@ fn fields_that_have_ended_are_taken_out() {
     shard.begin_expiry_pass(0);
     loop {
         cursor = shard.drain_expired(0, cursor, Millis(100), &mut soonest, |ended| {
-            let Ended::Fields { key, fields, emptied, .. } = ended else { panic!("{ended:?}") };
+            let ExpiredItem::Fields { key, fields, emptied, .. } = ended else {
+                panic!("{ended:?}")
+            };
             let mut fields = fields.to_vec();
             fields.sort();
             told.insert(key.to_vec(), (fields, emptied));
@@ -530,10 +540,9 @@ fn fields_that_have_ended_are_taken_out() {
     assert!(shard.db(0).is_some_and(|db| db.may_have_expired(Millis(200))));
 }
 
-/// A sweep that was given up in the middle has passed members which end later: whoever looks then goes
-/// through what it has passed as well.
+/// An interrupted sweep has already passed members that expire later. The next access must revisit them.
 #[test]
-fn what_ends_behind_a_sweep_that_stands_in_the_middle_is_taken_out() {
+fn members_passed_by_an_interrupted_sweep_still_expire() {
     use values::{Boxed, Kind, Set, SetLimits};
     const MEMBERS: usize = 40_000;
     let keyspace = Keyspace::new(1);
@@ -552,16 +561,16 @@ fn what_ends_behind_a_sweep_that_stands_in_the_middle_is_taken_out() {
     shard.insert(0, hash, entry);
     let mut gone = 0;
     shard.drain_expired(0, 0, Millis(100), &mut Millis(u64::MAX), |ended| {
-        let Ended::Fields { fields, .. } = ended else { panic!("{ended:?}") };
+        let ExpiredItem::Fields { fields, .. } = ended else { panic!("{ended:?}") };
         gone += fields.len();
     });
-    let ended = shard.end_members(0, hash, b"s", Kind::Set, Millis(200));
-    let (members, emptied) = ended.expect("what ends at 200");
+    let ended = shard.expire_members(0, hash, b"s", Kind::Set, Millis(200));
+    let (members, emptied) = ended.expect("items that expire at 200");
     assert_eq!((members.len() + gone, emptied), (MEMBERS, false));
 }
 
 #[test]
-fn a_database_whose_keys_have_gone_is_none() {
+fn an_emptied_database_is_freed() {
     let keyspace = Keyspace::new(1);
     let mut shard = keyspace.lock(0);
     let put = |shard: &mut crate::Shard, db, key: &[u8], at: Option<u64>| {

@@ -1,6 +1,6 @@
-//! Epoll: told that a socket is ready, the loop reads it; sends are made at once.
+//! The epoll driver. The event loop reads a socket when it is ready, and sends are synchronous.
 
-use super::{Driver, Event, Sent};
+use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
@@ -8,14 +8,14 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
-/// Events taken from epoll at once.
+/// The maximum number of events per `epoll_wait` call.
 const EVENTS_MAX: usize = 512;
 /// Epoll data of the wake-up descriptor; listeners count down from below it.
 const WAKE: u64 = u64::MAX;
 /// Epoll data above this is not a connection's slot.
 const LISTENERS: u64 = u64::MAX - 1024;
 
-/// An epoll set and the events taken from it.
+/// An epoll instance and the events last returned by it.
 pub(crate) struct Ready {
     epoll: OwnedFd,
     events: Vec<epoll::Event>,
@@ -34,7 +34,7 @@ impl Ready {
     }
 }
 
-/// To be polled: it can be read when there are events.
+/// The descriptor can be polled. It is readable when events are pending.
 impl AsRawFd for Ready {
     fn as_raw_fd(&self) -> RawFd {
         self.epoll.as_raw_fd()
@@ -97,17 +97,17 @@ impl Driver for Ready {
         slot: usize,
         fd: BorrowedFd<'_>,
         reads: bool,
-        wants_room: bool,
+        wants_write: bool,
     ) -> io::Result<()> {
         let mut interest = epoll::EventFlags::empty();
         interest.set(epoll::EventFlags::IN, reads);
-        interest.set(epoll::EventFlags::OUT, wants_room);
+        interest.set(epoll::EventFlags::OUT, wants_write);
         let data = epoll::EventData::new_u64(slot as u64);
         Ok(epoll::modify(&self.epoll, fd, data, interest)?)
     }
 
     fn ignore(&mut self, _slot: usize, fd: BorrowedFd<'_>) {
-        // If epoll does not know it, there is nothing to forget.
+        // An error means that the descriptor was not registered.
         let _ = epoll::delete(&self.epoll, fd);
     }
 
@@ -134,7 +134,7 @@ impl Driver for Ready {
         Ok(())
     }
 
-    fn next_sent(&mut self) -> Option<Sent> {
+    fn next_sent(&mut self) -> Option<SendCompletion> {
         None
     }
 }

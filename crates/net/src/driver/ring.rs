@@ -1,51 +1,51 @@
-//! `io_uring`: one receive per connection that goes on by itself, and the sends of a turn in one call.
+//! The `io_uring` driver: one multishot receive per connection, and one system call for all sends of an iteration.
 //!
-//! A connection's receive takes buffers of [`Buffers`], which the kernel and we pass to each other; the
-//! loop copies what came and gives the buffer back. A connection's output is handed over whole and
-//! belongs to the driver until the kernel says that it is sent; one send per connection is under way.
-//! A turn makes one system call, which submits its sends and waits for one event more than there are
-//! sends. Should one of them not end at once, that is one too many; so the kernel is told to be content
-//! with less after [`PATIENCE_US`] (Linux 6.12; with an older one a turn makes two calls, one to send and
-//! one to wait).
+//! Receives use the shared [`Buffers`]. The event loop copies the received bytes and returns the buffer to the kernel.
+//! A connection's output buffer is moved into the driver, which owns it until the send completes. Each connection has
+//! at most one send in flight.
 //!
-//! Encrypted connections are read and written through their sockets, which epoll tells of; the ring tells
-//! that epoll has something to tell. So it is with listeners: what the ring itself waits for stays open for some
-//! milliseconds after a process was killed, and whoever starts it again at once would find its port taken.
+//! An iteration makes one system call, which submits its sends and waits for one more completion than there are sends.
+//! If a send does not complete immediately, that count is too high, so the kernel is allowed to return with fewer
+//! completions after [`SEND_WAIT_US`]. This requires Linux 6.12. On older kernels, an iteration makes two calls, one to
+//! submit and one to wait.
 //!
-//! Invariants: a request names a descriptor only until it is submitted, and descriptors are closed after
-//! that; memory of a request is not freed before its end was told; what was told of an older generation
-//! concerns nobody.
+//! TLS connections are read and written through their sockets and watched with epoll, and the ring polls the epoll
+//! descriptor. Listeners also use epoll, because a descriptor that the ring waits on stays open for a few milliseconds
+//! after the process is killed, and an immediate restart would find the port in use.
 //!
-//! Needs Linux 6.1 (deferred task work); a container may forbid it.
+//! Invariants: a request refers to a descriptor only until it is submitted, and descriptors are closed only after that;
+//! the memory of a request is not freed before its completion; completions from an older generation are ignored.
+//!
+//! Requires Linux 6.1 (deferred task work). A container may forbid `io_uring`.
 
 mod buffers;
-mod place;
+mod slot_state;
 
 use super::ready::Ready;
-use super::{Driver, Event, Sent};
+use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
 use buffers::Buffers;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
-use place::{CANCEL, POLL, Place, RECEIVE, SEND, WAKE, parts, word};
+use slot_state::{CANCEL, POLL, RECEIVE, SEND, SlotState, WAKE, decode_tag, encode_tag};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
-/// Requests that are collected before they must be submitted.
+/// The size of the submission queue.
 const SUBMISSIONS: u32 = 1024;
-/// Ends of requests that the kernel can tell before we look.
+/// The size of the completion queue.
 const COMPLETIONS: u32 = 8192;
-/// Attempts to find room for a request.
+/// The maximum number of attempts to add a request to the submission queue.
 const PUSHES_MAX: usize = 1000;
-/// Attempts to hand a connection over before its bytes under way are given up.
+/// The maximum number of waits for a connection's pending requests during `release`, before their bytes are abandoned.
 const RELEASE_TRIES_MAX: usize = 1000;
 
-/// How long a wait expects sends to end, in microseconds.
-const PATIENCE_US: u32 = 100;
+/// How long `wait` waits for sends to complete, in microseconds.
+const SEND_WAIT_US: u32 = 100;
 
-/// Error numbers of the kernel that mean something here.
+/// Kernel error numbers and flags used by this driver.
 const ENOBUFS: i32 = 105;
 const ECANCELED: i32 = 125;
 const POLLIN: u32 = 1;
@@ -53,41 +53,42 @@ const NOSIGNAL: i32 = 0x4000;
 const WAITALL: i32 = 0x100;
 
 #[derive(Debug)]
-struct Sending {
+struct PendingSend {
     slot: usize,
     generation: u32,
     bytes: Vec<u8>,
     done: usize,
 }
 
-/// A ring and what is under way in it.
+/// An `io_uring` instance and its pending operations.
 pub(crate) struct Ring {
     io: IoUring,
     buffers: Buffers,
-    places: Vec<Place>,
-    /// What tells of listeners and encrypted connections.
+    slots: Vec<SlotState>,
+    /// The epoll instance that watches listeners and TLS connections.
     epoll: Ready,
-    /// It is to be polled before the next wait.
+    /// Whether a poll of the epoll descriptor must be queued before the next wait.
     is_to_be_polled: bool,
     wake: RawFd,
-    /// Sends that were begun since the last submission, if the kernel can wait for their end.
-    begun: Option<usize>,
-    sends: Vec<Option<Sending>>,
+    /// The number of sends queued since the last submission, or `None` if the kernel does not support a minimum wait
+    /// time.
+    queued_sends: Option<usize>,
+    sends: Vec<Option<PendingSend>>,
     free_sends: Vec<usize>,
-    /// What was told and not asked for yet; events of connections with their generation.
+    /// Events not yet returned to the event loop, each with the generation of its connection.
     events: VecDeque<(Event, u32)>,
-    sent: VecDeque<Sent>,
+    sent: VecDeque<SendCompletion>,
     ended: Vec<cqueue::Entry>,
 }
 
 impl fmt::Debug for Ring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ring").field("places", &self.places.len()).finish_non_exhaustive()
+        f.debug_struct("Ring").field("slots", &self.slots.len()).finish_non_exhaustive()
     }
 }
 
 impl Ring {
-    /// A ring of this thread's own.
+    /// Creates a ring for the calling thread.
     pub(crate) fn open() -> io::Result<Ring> {
         let io = IoUring::builder()
             .setup_single_issuer()
@@ -96,15 +97,15 @@ impl Ring {
             .setup_cqsize(COMPLETIONS)
             .build(SUBMISSIONS)?;
         let buffers = Buffers::register(&io)?;
-        let begun = io.params().is_feature_min_timeout().then_some(0);
+        let queued_sends = io.params().is_feature_min_timeout().then_some(0);
         Ok(Ring {
             io,
             buffers,
-            places: Vec::new(),
+            slots: Vec::new(),
             epoll: Ready::open()?,
             is_to_be_polled: true,
             wake: -1,
-            begun,
+            queued_sends,
             sends: Vec::new(),
             free_sends: Vec::new(),
             events: VecDeque::new(),
@@ -113,75 +114,77 @@ impl Ring {
         })
     }
 
-    /// Adds a request; all that it points to lives until its end is told.
+    /// Queues a request. All memory that it points to must live until its completion.
     fn push(&mut self, entry: &squeue::Entry) {
         for _ in 0..PUSHES_MAX {
-            // SAFETY: (1) descriptors of requests stay open until they are submitted, since `forget` and
-            // `release` submit before the caller may close one; (2) the only memory that a request points
-            // to is that of a `Sending`, which stays in `sends` until the kernel has told its end, and
-            // is leaked with the ring; buffers of receives belong to `Buffers`, which is never freed.
-            #[allow(unsafe_code, reason = "the kernel is given addresses")]
+            // SAFETY: (1) descriptors of requests stay open until they are submitted, because `forget` and `release`
+            // submit before the caller may close one; (2) a request points only to the memory of a `PendingSend`, which
+            // stays in `sends` until its completion and is leaked if the ring is dropped; receive buffers belong to
+            // `Buffers`, which is never freed.
+            #[allow(unsafe_code, reason = "passes raw pointers to the kernel")]
             let pushed = unsafe { self.io.submission().push(entry) };
             if pushed.is_ok() {
                 return;
             }
-            // If that fails, so will the wait that follows, which ends the loop.
+            // If this fails, the next wait also fails and stops the event loop.
             let _ = self.submit();
         }
-        tracing::error!("io_uring takes no more requests");
+        tracing::error!("Cannot queue an io_uring request: the submission queue is full");
     }
 
     fn submit(&mut self) -> io::Result<()> {
-        self.begun = self.begun.map(|_| 0);
+        self.queued_sends = self.queued_sends.map(|_| 0);
         match self.io.submit() {
             Ok(_) => Ok(()),
-            Err(error) if is_passing(&error) => Ok(()),
+            Err(error) if is_transient(&error) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     fn arm(&mut self, slot: usize) {
-        let Some(place) = self.places.get_mut(slot).filter(|place| !place.is_armed) else { return };
-        place.is_armed = true;
-        let (fd, told) = (Fd(place.fd), word(RECEIVE, place.generation, slot));
-        self.push(&opcode::RecvMulti::new(fd, buffers::GROUP).build().user_data(told));
+        let Some(state) = self.slots.get_mut(slot).filter(|state| !state.is_armed) else { return };
+        state.is_armed = true;
+        let (fd, tag) = (Fd(state.fd), encode_tag(RECEIVE, state.generation, slot));
+        self.push(&opcode::RecvMulti::new(fd, buffers::GROUP).build().user_data(tag));
     }
 
     fn arm_wake(&mut self) {
-        self.push(&opcode::PollAdd::new(Fd(self.wake), POLLIN).build().user_data(word(WAKE, 0, 0)));
+        self.push(
+            &opcode::PollAdd::new(Fd(self.wake), POLLIN).build().user_data(encode_tag(WAKE, 0, 0)),
+        );
     }
 
-    /// The place of a connection that is encrypted.
-    fn encrypted_place(&mut self, slot: usize) -> Option<&mut Place> {
-        self.places.get_mut(slot).filter(|place| place.is_encrypted)
+    /// Returns the state of the connection in `slot` if it uses TLS.
+    fn tls_slot(&mut self, slot: usize) -> Option<&mut SlotState> {
+        self.slots.get_mut(slot).filter(|state| state.is_encrypted)
     }
 
-    /// Takes what epoll has to tell. It is polled again when the loop has seen to that.
+    /// Collects the pending epoll events. The descriptor is polled again after the event loop has handled them.
     fn take_epoll(&mut self) {
         self.is_to_be_polled = true;
-        // What is not told now is told then.
+        // Any events missed now are reported by the next poll.
         let _ = self.epoll.wait(0);
         while let Some(event) = self.epoll.next_event() {
-            let place = event.slot().and_then(|slot| self.places.get(slot));
-            self.events.push_back((event, place.map_or(0, |place| place.generation)));
+            let state = event.slot().and_then(|slot| self.slots.get(slot));
+            self.events.push_back((event, state.map_or(0, |state| state.generation)));
         }
     }
 
-    fn cancel(&mut self, told: u64) {
-        self.push(&opcode::AsyncCancel::new(told).build().user_data(word(CANCEL, 0, 0)));
+    fn cancel(&mut self, tag: u64) {
+        self.push(&opcode::AsyncCancel::new(tag).build().user_data(encode_tag(CANCEL, 0, 0)));
     }
 
-    /// Sends what is left of a send.
+    /// Queues the unsent remainder of a send.
     fn push_send(&mut self, at: usize) {
         let Some(Some(sending)) = self.sends.get(at) else { return };
-        let Some(fd) = self.places.get(sending.slot).map(|place| place.fd) else { return };
+        let Some(fd) = self.slots.get(sending.slot).map(|state| state.fd) else { return };
         let left = sending.bytes.get(sending.done..).unwrap_or_default();
         let len = u32::try_from(left.len()).unwrap_or(u32::MAX);
         let entry = opcode::Send::new(Fd(fd), left.as_ptr(), len).flags(NOSIGNAL | WAITALL);
-        self.push(&entry.build().user_data(word(SEND, 0, at)));
+        self.push(&entry.build().user_data(encode_tag(SEND, 0, at)));
     }
 
-    /// Takes what the kernel has told.
+    /// Processes all available completions.
     fn reap(&mut self) {
         let mut ended = std::mem::take(&mut self.ended);
         ended.extend(self.io.completion());
@@ -192,7 +195,7 @@ impl Ring {
     }
 
     fn take(&mut self, entry: &cqueue::Entry) {
-        let (kind, generation, index) = parts(entry.user_data());
+        let (kind, generation, index) = decode_tag(entry.user_data());
         match kind {
             WAKE => {
                 self.events.push_back((Event::Wake, 0));
@@ -207,32 +210,32 @@ impl Ring {
 
     fn take_received(&mut self, entry: &cqueue::Entry, generation: u32, slot: usize) {
         let buffer = cqueue::buffer_select(entry.flags());
-        let goes_on = cqueue::more(entry.flags());
-        let place = self.places.get_mut(slot).filter(|place| place.generation == generation);
-        let Some(place) = place else {
-            return self.give_back(buffer);
+        let has_more = cqueue::more(entry.flags());
+        let state = self.slots.get_mut(slot).filter(|state| state.generation == generation);
+        let Some(state) = state else {
+            return self.recycle_buffer(buffer);
         };
-        place.is_armed &= goes_on;
-        let reads = place.reads;
+        state.is_armed &= has_more;
+        let reads = state.reads;
         match (usize::try_from(entry.result()), buffer) {
             (Ok(len), Some(buffer)) if len > 0 => {
                 self.events.push_back((Event::Received { slot, buffer, len }, generation));
             }
             (result, buffer) => {
-                self.give_back(buffer);
-                let is_passing = [-ENOBUFS, -ECANCELED].contains(&entry.result());
-                if result.is_ok() || !is_passing {
+                self.recycle_buffer(buffer);
+                let is_transient = [-ENOBUFS, -ECANCELED].contains(&entry.result());
+                if result.is_ok() || !is_transient {
                     self.events.push_back((Event::End { slot }, generation));
                     return;
                 }
             }
         }
-        if reads && !goes_on {
+        if reads && !has_more {
             self.arm(slot);
         }
     }
 
-    fn give_back(&mut self, buffer: Option<u16>) {
+    fn recycle_buffer(&mut self, buffer: Option<u16>) {
         if let Some(buffer) = buffer {
             self.buffers.recycle(buffer);
         }
@@ -240,46 +243,47 @@ impl Ring {
 
     fn take_sent(&mut self, result: i32, at: usize) {
         let Some(Some(sending)) = self.sends.get_mut(at) else { return };
-        let place = self.places.get_mut(sending.slot);
-        let place = place.filter(|place| place.generation == sending.generation);
+        let state = self.slots.get_mut(sending.slot);
+        let state = state.filter(|state| state.generation == sending.generation);
         if let Ok(count) = usize::try_from(result) {
             sending.done += count;
             let is_short = count > 0 && sending.done < sending.bytes.len();
-            if is_short && place.as_ref().is_some_and(|place| !place.is_leaving) {
+            if is_short && state.as_ref().is_some_and(|state| !state.is_leaving) {
                 return self.push_send(at);
             }
         }
-        if let Some(place) = place
+        if let Some(state) = state
             && let Some(Some(sending)) = self.sends.get_mut(at).map(Option::take)
         {
-            place.send = None;
-            let whole = sending.done == sending.bytes.len();
+            state.send = None;
+            let is_complete = sending.done == sending.bytes.len();
             let error = || io::Error::from_raw_os_error(-result.min(-1));
-            let result = if whole { Ok(()) } else { Err(error()) };
-            let Sending { slot, bytes, done, .. } = sending;
-            self.sent.push_back(Sent { slot, bytes, done, result });
+            let result = if is_complete { Ok(()) } else { Err(error()) };
+            let PendingSend { slot, bytes, done, .. } = sending;
+            self.sent.push_back(SendCompletion { slot, bytes, done, result });
         } else if let Some(sending) = self.sends.get_mut(at) {
             *sending = None;
         }
         self.free_sends.push(at);
     }
 
-    /// Ends what is under way for a connection, once everything that names its descriptor is submitted.
+    /// Cancels a connection's pending requests. The cancellations are submitted after all earlier requests for its
+    /// descriptor.
     fn end_requests(&mut self, slot: usize) {
-        let Some(&place) = self.places.get(slot) else { return };
-        if place.is_armed {
-            self.cancel(word(RECEIVE, place.generation, slot));
+        let Some(&state) = self.slots.get(slot) else { return };
+        if state.is_armed {
+            self.cancel(encode_tag(RECEIVE, state.generation, slot));
         }
-        if let Some(at) = place.send {
-            self.cancel(word(SEND, 0, at));
+        if let Some(at) = state.send {
+            self.cancel(encode_tag(SEND, 0, at));
         }
     }
 }
 
-/// Whether the call may simply be made again.
-fn is_passing(error: &io::Error) -> bool {
+/// Returns whether the error is transient, so that the call can be retried.
+fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, ResourceBusy, TimedOut};
-    // ETIME has no kind of its own.
+    // `ETIME` has no `ErrorKind`.
     const ETIME: i32 = 62;
     matches!(error.kind(), Interrupted | ResourceBusy | TimedOut)
         || error.raw_os_error() == Some(ETIME)
@@ -293,21 +297,23 @@ impl Driver for Ring {
     fn wait(&mut self, timeout_ms: u64) -> io::Result<()> {
         if std::mem::take(&mut self.is_to_be_polled) {
             let epoll = Fd(self.epoll.as_raw_fd());
-            self.push(&opcode::PollAdd::new(epoll, POLLIN).build().user_data(word(POLL, 0, 0)));
+            self.push(
+                &opcode::PollAdd::new(epoll, POLLIN).build().user_data(encode_tag(POLL, 0, 0)),
+            );
         }
         let waits = self.events.is_empty() && self.sent.is_empty();
         let timeout_ms = if waits { timeout_ms } else { 0 };
         let nanoseconds = u32::try_from(timeout_ms % 1000 * 1_000_000).unwrap_or(0);
         let timeout = Timespec::new().sec(timeout_ms / 1000).nsec(nanoseconds);
         let mut arguments = SubmitArgs::new().timespec(&timeout);
-        let begun = self.begun.as_mut().map_or(0, std::mem::take);
-        if begun > 0 && waits && timeout_ms > 0 {
-            arguments = arguments.min_wait_usec(PATIENCE_US);
+        let queued_sends = self.queued_sends.as_mut().map_or(0, std::mem::take);
+        if queued_sends > 0 && waits && timeout_ms > 0 {
+            arguments = arguments.min_wait_usec(SEND_WAIT_US);
         }
-        let wanted = if waits { 1 + begun } else { 1 };
+        let wanted = if waits { 1 + queued_sends } else { 1 };
         match self.io.submitter().submit_with_args(wanted, &arguments) {
             Ok(_) => {}
-            Err(error) if is_passing(&error) => {}
+            Err(error) if is_transient(&error) => {}
             Err(error) => return Err(error),
         }
         self.reap();
@@ -318,8 +324,8 @@ impl Driver for Ring {
         loop {
             let (event, generation) = self.events.pop_front()?;
             let Some(slot) = event.slot() else { return Some(event) };
-            // Its connection may be gone since.
-            if self.places.get(slot).is_some_and(|place| place.generation == generation) {
+            // The connection may have been closed in the meantime.
+            if self.slots.get(slot).is_some_and(|state| state.generation == generation) {
                 return Some(event);
             }
             if let Event::Received { buffer, .. } = event {
@@ -343,12 +349,12 @@ impl Driver for Ring {
     }
 
     fn add(&mut self, slot: usize, fd: BorrowedFd<'_>, is_encrypted: bool) -> io::Result<()> {
-        if self.places.len() <= slot {
-            self.places.resize_with(slot + 1, Place::default);
+        if self.slots.len() <= slot {
+            self.slots.resize_with(slot + 1, SlotState::default);
         }
-        self.places[slot].renew(fd.as_raw_fd(), !is_encrypted);
+        self.slots[slot].renew(fd.as_raw_fd(), !is_encrypted);
         if is_encrypted {
-            self.places[slot].is_encrypted = true;
+            self.slots[slot].is_encrypted = true;
             return self.epoll.add(slot, fd, true);
         }
         self.arm(slot);
@@ -360,18 +366,18 @@ impl Driver for Ring {
         slot: usize,
         fd: BorrowedFd<'_>,
         reads: bool,
-        wants_room: bool,
+        wants_write: bool,
     ) -> io::Result<()> {
-        if self.encrypted_place(slot).is_some() {
-            return self.epoll.watch(slot, fd, reads, wants_room);
+        if self.tls_slot(slot).is_some() {
+            return self.epoll.watch(slot, fd, reads, wants_write);
         }
-        let Some(place) = self.places.get_mut(slot) else { return Ok(()) };
-        let (before, generation) = (place.reads, place.generation);
-        place.reads = reads;
+        let Some(state) = self.slots.get_mut(slot) else { return Ok(()) };
+        let (before, generation) = (state.reads, state.generation);
+        state.reads = reads;
         match (before, reads) {
             (false, true) => self.arm(slot),
-            (true, false) if self.places[slot].is_armed => {
-                self.cancel(word(RECEIVE, generation, slot));
+            (true, false) if self.slots[slot].is_armed => {
+                self.cancel(encode_tag(RECEIVE, generation, slot));
             }
             _ => {}
         }
@@ -379,51 +385,51 @@ impl Driver for Ring {
     }
 
     fn ignore(&mut self, slot: usize, fd: BorrowedFd<'_>) {
-        if self.encrypted_place(slot).is_some() {
+        if self.tls_slot(slot).is_some() {
             return self.epoll.ignore(slot, fd);
         }
-        // That a receive cannot be ended is no reason to keep its connection.
+        // Failure to cancel the receive is no reason to keep the connection.
         let _ = self.watch(slot, fd, false, false);
     }
 
     fn forget(&mut self, slot: usize, fd: BorrowedFd<'_>) {
-        if let Some(place) = self.encrypted_place(slot) {
-            place.renew(-1, false);
+        if let Some(state) = self.tls_slot(slot) {
+            state.renew(-1, false);
             return self.epoll.forget(slot, fd);
         }
         self.end_requests(slot);
-        // The descriptor is closed next; what could not be submitted ends in an error.
+        // The descriptor is closed next; a request that could not be submitted fails with an error.
         let _ = self.submit();
-        if let Some(place) = self.places.get_mut(slot) {
-            place.renew(-1, false);
+        if let Some(state) = self.slots.get_mut(slot) {
+            state.renew(-1, false);
         }
     }
 
     fn release(&mut self, slot: usize, connection: &mut Connection) {
-        if let Some(place) = self.encrypted_place(slot) {
-            place.renew(-1, false);
+        if let Some(state) = self.tls_slot(slot) {
+            state.renew(-1, false);
             return self.epoll.release(slot, connection);
         }
         let fd = connection.socket.as_fd();
         self.ignore(slot, fd);
-        if let Some(place) = self.places.get_mut(slot) {
-            place.is_leaving = true;
+        if let Some(state) = self.slots.get_mut(slot) {
+            state.is_leaving = true;
         }
         self.end_requests(slot);
-        let is_over = |place: &Place| !place.is_armed && place.send.is_none();
+        let is_over = |state: &SlotState| !state.is_armed && state.send.is_none();
         for _ in 0..RELEASE_TRIES_MAX {
-            if self.places.get(slot).is_none_or(is_over) || self.io.submit_and_wait(1).is_err() {
+            if self.slots.get(slot).is_none_or(is_over) || self.io.submit_and_wait(1).is_err() {
                 break;
             }
             self.reap();
         }
-        let is_its =
+        let is_own =
             |event: &Event| matches!(event, Event::Received { slot: of, .. } if *of == slot);
-        let (its, others) =
-            std::mem::take(&mut self.events).into_iter().partition(|e| is_its(&e.0));
+        let (own, others) =
+            std::mem::take(&mut self.events).into_iter().partition(|e| is_own(&e.0));
         self.events = others;
-        let its: VecDeque<(Event, u32)> = its;
-        for (event, _) in its {
+        let own: VecDeque<(Event, u32)> = own;
+        for (event, _) in own {
             if let Event::Received { buffer, len, .. } = event {
                 connection.input.extend_from_slice(self.buffers.bytes(buffer, len));
                 self.buffers.recycle(buffer);
@@ -439,8 +445,8 @@ impl Driver for Ring {
             connection.output = sent.bytes;
         }
         connection.in_flight = 0;
-        if let Some(place) = self.places.get_mut(slot) {
-            place.renew(-1, false);
+        if let Some(state) = self.slots.get_mut(slot) {
+            state.renew(-1, false);
         }
     }
 
@@ -453,29 +459,29 @@ impl Driver for Ring {
     }
 
     fn send(&mut self, slot: usize, connection: &mut Connection) -> io::Result<usize> {
-        let Some(place) = self.places.get_mut(slot) else { return Ok(0) };
-        if place.is_encrypted {
+        let Some(state) = self.slots.get_mut(slot) else { return Ok(0) };
+        if state.is_encrypted {
             return connection.write();
         }
-        if place.send.is_some() || connection.unsent() == 0 {
+        if state.send.is_some() || connection.unsent() == 0 {
             return Ok(0);
         }
         let bytes = connection.take_output();
-        let (len, generation) = (bytes.len(), place.generation);
+        let (len, generation) = (bytes.len(), state.generation);
         connection.in_flight = len;
         let at = self.free_sends.pop().unwrap_or_else(|| {
             self.sends.push(None);
             self.sends.len() - 1
         });
-        place.send = Some(at);
-        self.sends[at] = Some(Sending { slot, generation, bytes, done: 0 });
+        state.send = Some(at);
+        self.sends[at] = Some(PendingSend { slot, generation, bytes, done: 0 });
         self.push_send(at);
-        self.begun = self.begun.map(|begun| begun + 1);
+        self.queued_sends = self.queued_sends.map(|queued_sends| queued_sends + 1);
         Ok(len)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.begun.is_some() || self.io.submission().is_empty() {
+        if self.queued_sends.is_some() || self.io.submission().is_empty() {
             return Ok(());
         }
         self.submit()?;
@@ -483,14 +489,14 @@ impl Driver for Ring {
         Ok(())
     }
 
-    fn next_sent(&mut self) -> Option<Sent> {
+    fn next_sent(&mut self) -> Option<SendCompletion> {
         self.sent.pop_front()
     }
 }
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        // The kernel ends requests some time after the ring is closed.
+        // The kernel may still use the send buffers after the ring is closed, so leak them.
         std::mem::take(&mut self.sends).into_iter().flatten().for_each(std::mem::forget);
     }
 }

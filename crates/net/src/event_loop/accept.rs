@@ -1,8 +1,8 @@
-//! New connections: what is listened on, which loop takes a connection, and who is turned away.
+//! Accepts new connections: updates the listeners, assigns each connection to an event loop, and rejects clients.
 
-use super::Running;
-use super::greeters::Greeters;
-use super::handle::Accepted;
+use super::LoopState;
+use super::handle::NewConnection;
+use super::handshakes::HandshakePool;
 use crate::connection::Connection;
 use crate::listener::Listener;
 use engine::Session;
@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use transport::{Read, Socket};
 
-/// Connections accepted from one listener in one turn.
+/// The maximum number of connections accepted from one listener per iteration.
 const ACCEPTS_MAX: u64 = 256;
 
-/// Turns in which a listener that is about to be closed is emptied at most.
+/// The maximum number of accept rounds used to drain a listener before it is closed.
 const LAST_ACCEPTS_MAX: usize = 16;
 
-impl Running<'_> {
-    /// Listens on what is wanted, if that has changed. Whoever connects as the server starts waits for a
-    /// moment first: most loads are over then, and nobody need be told of them.
+impl LoopState<'_> {
+    /// Applies a pending change of the listeners. At startup, accepting is delayed briefly: most loads finish in that
+    /// time, so clients see no LOADING errors.
     pub(super) fn change_listeners(&mut self) {
-        if self.node.loading.load(Ordering::Acquire) && self.now < self.patient_until {
+        if self.node.loading.load(Ordering::Acquire) && self.now < self.accept_delayed_until {
             return;
         }
         let wanted = {
@@ -35,66 +35,66 @@ impl Running<'_> {
             listening.wanted.open.clone()
         };
         for (at, listener) in self.listeners.iter().enumerate() {
-            // One that the driver does not know was stopped for a lack of descriptors.
+            // A listener that is not registered was suspended because descriptors ran out.
             self.driver.stop_listening(at, listener.as_fd());
         }
         let before = std::mem::replace(&mut self.listeners, wanted);
         for listener in before {
-            let goes_on = self.listeners.iter().any(|wanted| Arc::ptr_eq(wanted, &listener));
-            // Whoever has connected already is served.
-            let mut turns = if goes_on { 0 } else { LAST_ACCEPTS_MAX };
-            while turns > 0
+            let is_retained = self.listeners.iter().any(|wanted| Arc::ptr_eq(wanted, &listener));
+            // Serve the clients that have already connected.
+            let mut rounds = if is_retained { 0 } else { LAST_ACCEPTS_MAX };
+            while rounds > 0
                 && self.accept_from(&listener, ACCEPTS_MAX).is_ok_and(|has_more| has_more)
             {
-                turns -= 1;
+                rounds -= 1;
             }
         }
-        self.deaf = (0..self.listeners.len()).collect();
+        self.suspended_listeners = (0..self.listeners.len()).collect();
         self.listen();
     }
 
-    /// Hears the listeners that are not heard.
+    /// Resumes the suspended listeners.
     pub(super) fn listen(&mut self) {
-        for at in std::mem::take(&mut self.deaf) {
+        for at in std::mem::take(&mut self.suspended_listeners) {
             let Some(listener) = self.listeners.get(at) else { continue };
             if let Err(error) = self.driver.listen(at, listener.as_fd()) {
                 tracing::warn!("Cannot watch a listening socket: {error}");
-                self.deaf.push(at);
+                self.suspended_listeners.push(at);
             }
         }
     }
 
     pub(super) fn accept(&mut self, at: usize) {
         let Some(listener) = self.listeners.get(at).cloned() else { return };
-        let greeted_max = self.node.settings.max_new_tls_connections_per_cycle.count();
-        let most = if listener.is_encrypted() { greeted_max } else { ACCEPTS_MAX };
+        let handshakes_max = self.node.settings.max_new_tls_connections_per_cycle.count();
+        let most = if listener.is_encrypted() { handshakes_max } else { ACCEPTS_MAX };
         if let Err(error) = self.accept_from(&listener, most) {
             tracing::warn!("Accepting client connection: {error}");
-            // Descriptors or memory are wanting: the connection keeps waiting, and the driver
-            // would tell of it without end.
+            // The process is out of descriptors or memory. The connection stays pending, so the driver would report it
+            // endlessly.
             if self.driver.stop_listening(at, listener.as_fd()) {
-                self.deaf.push(at);
+                self.suspended_listeners.push(at);
             }
         }
     }
 
-    /// Takes connections that wait, so many at `most`. True if there may be more.
+    /// Accepts up to `most` pending connections. Returns true if more may be pending.
     fn accept_from(&mut self, listener: &Listener, most: u64) -> io::Result<bool> {
         for _ in 0..most {
             let socket = match Socket::accept(listener) {
                 Ok(socket) => socket,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-                // One that went away before it was taken.
+                // The client disconnected before it was accepted.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                 Err(error) => return Err(error),
             };
             if listener.is_encrypted() {
-                if let Err(error) = self.greet(socket) {
+                if let Err(error) = self.start_handshake(socket) {
                     tracing::warn!("Error accepting a client connection: {error}");
                 }
                 continue;
             }
-            let accepted = Accepted::new(socket, listener.is_unix(), false);
+            let accepted = NewConnection::new(socket, listener.is_unix(), false);
             let home = self.choose_home();
             if home == self.home.index {
                 self.adopt(accepted);
@@ -105,33 +105,34 @@ impl Running<'_> {
         Ok(true)
     }
 
-    /// Has a new connection agree on keys before a loop gets it.
-    fn greet(&mut self, socket: Socket) -> io::Result<()> {
-        if self.is_full(self.greeters.as_ref().map_or(0, Greeters::count)) {
+    /// Starts the TLS handshake of a new connection. An event loop gets the connection afterwards.
+    fn start_handshake(&mut self, socket: Socket) -> io::Result<()> {
+        if self.is_full(self.handshakes.as_ref().map_or(0, HandshakePool::count)) {
             // Best effort: the peer may be gone.
             let _ = socket.write(FULL.as_bytes());
             return Ok(());
         }
         let socket = self.node.tls.accept(socket)?;
-        if self.greeters.is_none() {
-            self.greeters = Some(Greeters::start(&self.home.handles)?);
+        if self.handshakes.is_none() {
+            self.handshakes = Some(HandshakePool::start(&self.home.handles)?);
         }
         let home = self.choose_home();
-        if let Some(greeters) = &mut self.greeters {
-            greeters.greet(socket, home, self.now);
+        if let Some(handshakes) = &mut self.handshakes {
+            handshakes.start_handshake(socket, home, self.now);
         }
         Ok(())
     }
 
-    /// Whether there are as many clients as there may be, with so `many` that are about to be. Counts who is turned away.
-    fn is_full(&self, many: usize) -> bool {
-        let clients = (self.node.clients.count() + many) as u64;
+    /// Returns whether `maxclients` is reached, counting `pending` connections that are not clients yet. If so, counts a
+    /// rejected connection.
+    fn is_full(&self, pending: usize) -> bool {
+        let clients = (self.node.clients.count() + pending) as u64;
         let is_full = clients >= self.node.settings.maxclients.get().unsigned_abs();
         self.node.clients.rejected.fetch_add(u64::from(is_full), Ordering::Relaxed);
         is_full
     }
 
-    /// The loop with the fewest connections, the next in turn among equals.
+    /// Returns the event loop with the fewest connections, breaking ties round-robin.
     fn choose_home(&mut self) -> usize {
         let loops = self.home.handles.len();
         let load = |home: usize| self.home.handles[home].connections.load(Ordering::Relaxed);
@@ -144,8 +145,8 @@ impl Running<'_> {
         chosen
     }
 
-    pub(super) fn adopt(&mut self, accepted: Accepted) {
-        let Accepted { socket, is_unix, is_own, early, has_ended } = accepted;
+    pub(super) fn adopt(&mut self, accepted: NewConnection) {
+        let NewConnection { socket, is_unix, is_own, early, has_ended } = accepted;
         let settings = &self.node.settings;
         let (address, local_address, is_local) = describe(&socket, is_unix, settings);
         let refusal = if !is_own && self.is_full(0) {
@@ -198,10 +199,10 @@ impl Running<'_> {
         }
         let certificate = || connection.socket.peer_certificate();
         self.node.accounts.recognise(&connection.session.info, certificate);
-        // What the handshake has left to be sent goes first.
-        connection.in_flight = connection.socket.owed_bytes();
+        // Output left over from the handshake is sent first.
+        connection.in_flight = connection.socket.pending_tls_bytes();
         let read = match () {
-            () if !early.is_empty() => connection.take_in(&early, &mut self.pool),
+            () if !early.is_empty() => connection.append_input(&early, &mut self.pool),
             () if has_ended => Read::End,
             () => Read::Nothing,
         };
@@ -230,7 +231,7 @@ the '--protected-mode no' option. 4) Setup a an authentication password for the 
 You only need to do one of the above things in order for the server to start accepting connections \
 from the outside.\r\n";
 
-/// The peer's address and ours, and whether the peer is on this machine.
+/// Returns the peer address, the local address, and whether the peer is on this host.
 fn describe(socket: &Socket, is_unix: bool, settings: &conf::Settings) -> (String, String, bool) {
     if is_unix {
         let path = String::from_utf8_lossy(&settings.unixsocket.get()).into_owned();

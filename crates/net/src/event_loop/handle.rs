@@ -1,4 +1,4 @@
-//! Loops as others see them: how they are made, woken, told to listen anew, and stopped.
+//! Creates event loops, and lets other threads wake them, change their listeners and stop them.
 
 use crate::listener::{BindError, Listeners};
 use base::lock::{Mutex, Rank};
@@ -12,39 +12,39 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use transport::Socket;
 
-/// What other threads hold of a loop.
+/// A handle through which other threads control an event loop.
 #[derive(Debug)]
 pub struct LoopHandle {
-    pub(super) inbox: Mutex<Vec<Accepted>>,
+    pub(super) inbox: Mutex<Vec<NewConnection>>,
     pub(super) wake: OwnedFd,
     pub(super) stopping: AtomicBool,
     pub(super) connections: AtomicUsize,
-    pub(super) listening: Mutex<Listening>,
+    pub(super) listening: Mutex<ListenerUpdate>,
 }
 
-/// What the first loop is to listen on, and whether it does not yet know it.
+/// The listeners that the first event loop should use, and whether it has yet to apply them.
 #[derive(Debug, Default)]
-pub(super) struct Listening {
+pub(super) struct ListenerUpdate {
     pub(super) wanted: Listeners,
     pub(super) has_changed: bool,
 }
 
-/// A connection on its way to its loop.
+/// An accepted connection that is being passed to its event loop.
 #[derive(Debug)]
-pub(super) struct Accepted {
+pub(super) struct NewConnection {
     pub(super) socket: Socket,
     pub(super) is_unix: bool,
-    /// It comes from this process, which limits such connections itself.
+    /// Whether the connection comes from this process, which limits such connections itself.
     pub(super) is_own: bool,
-    /// What it has sent already.
+    /// Input that has already been received.
     pub(super) early: Vec<u8>,
-    /// It sends no more.
+    /// Whether the peer has finished sending.
     pub(super) has_ended: bool,
 }
 
-impl Accepted {
-    pub(super) fn new(socket: Socket, is_unix: bool, is_own: bool) -> Accepted {
-        Accepted { socket, is_unix, is_own, early: Vec::new(), has_ended: false }
+impl NewConnection {
+    pub(super) fn new(socket: Socket, is_unix: bool, is_own: bool) -> NewConnection {
+        NewConnection { socket, is_unix, is_own, early: Vec::new(), has_ended: false }
     }
 }
 
@@ -54,31 +54,31 @@ impl LoopHandle {
         let _ = rustix::io::write(&self.wake, &1u64.to_ne_bytes());
     }
 
-    /// Gives the loop a connection.
-    pub(super) fn give(&self, accepted: Accepted) {
+    /// Passes a connection to the event loop.
+    pub(super) fn give(&self, accepted: NewConnection) {
         self.inbox.lock().push(accepted);
         self.wake();
     }
 
-    /// Connects to the server from within its process: whatever it listens on, and also when it has all the clients
-    /// that it may have. Otherwise this is a client like others, and has yet to log in. The socket waits.
+    /// Connects to the server from within its process, regardless of its listeners and of `maxclients`. In all other
+    /// respects this is a normal client, which must authenticate. The returned socket is blocking.
     ///
     /// # Errors
-    /// Those of making a pair of sockets.
+    /// Returns an error if the socket pair cannot be created.
     pub fn connect(&self) -> io::Result<Socket> {
-        let (ours, theirs) = UnixStream::pair()?;
-        theirs.set_nonblocking(true)?;
-        let socket = Socket::from(OwnedFd::from(theirs));
+        let (local, remote) = UnixStream::pair()?;
+        remote.set_nonblocking(true)?;
+        let socket = Socket::from(OwnedFd::from(remote));
         self.connections.fetch_add(1, Ordering::Relaxed);
-        self.give(Accepted::new(socket, true, true));
-        Ok(OwnedFd::from(ours).into())
+        self.give(NewConnection::new(socket, true, true));
+        Ok(OwnedFd::from(local).into())
     }
 
-    /// Listens on what the settings say now. Only for the first loop.
+    /// Updates the listeners to match the current settings. Call this only on the first event loop.
     ///
     /// # Errors
-    /// The address that cannot be opened; everything stays as it was then.
-    pub fn listen_anew(&self, settings: &Settings) -> Result<(), BindError> {
+    /// Returns the address that cannot be bound, and leaves the listeners unchanged.
+    pub fn update_listeners(&self, settings: &Settings) -> Result<(), BindError> {
         let mut listening = self.listening.lock();
         listening.wanted = listening.wanted.changed(settings)?;
         listening.has_changed = true;
@@ -87,14 +87,14 @@ impl LoopHandle {
         Ok(())
     }
 
-    /// Ends the loop after its turn.
+    /// Stops the event loop after its current iteration.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.wake();
     }
 }
 
-/// A loop, before it runs.
+/// An event loop that has not started yet.
 #[derive(Debug)]
 pub struct EventLoop {
     pub(super) index: usize,
@@ -102,21 +102,21 @@ pub struct EventLoop {
     pub(super) mailbox: Arc<Mailbox>,
 }
 
-/// Loops that were made together.
+/// A set of event loops that were created together.
 #[derive(Debug)]
 pub struct Loops {
-    /// The loops, each to be run on a thread of its own.
+    /// The event loops, each of which must run on its own thread.
     pub loops: Vec<EventLoop>,
-    /// Their mailboxes.
+    /// The mailboxes of the event loops.
     pub mailboxes: Vec<Arc<Mailbox>>,
-    /// What others hold of them.
+    /// The handles of the event loops.
     pub handles: Vec<Arc<LoopHandle>>,
 }
 
-/// Makes `count` loops and their mailboxes; the first is to listen.
+/// Creates `count` event loops and their mailboxes. The first one gets the listeners.
 ///
 /// # Errors
-/// Those of making the wake-up descriptors.
+/// Returns an error if a wake-up descriptor cannot be created.
 pub fn make_loops(count: usize, listeners: Listeners) -> io::Result<Loops> {
     let mut handles = Vec::new();
     let mut listeners = Some(listeners);
@@ -127,7 +127,7 @@ pub fn make_loops(count: usize, listeners: Listeners) -> io::Result<Loops> {
             wake: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?,
             stopping: AtomicBool::new(false),
             connections: AtomicUsize::new(0),
-            listening: Mutex::new(Rank::Mailbox, Listening { wanted, has_changed: true }),
+            listening: Mutex::new(Rank::Mailbox, ListenerUpdate { wanted, has_changed: true }),
         }));
     }
     let mailboxes: Vec<_> = handles
@@ -148,7 +148,7 @@ pub fn make_loops(count: usize, listeners: Listeners) -> io::Result<Loops> {
 }
 
 impl EventLoop {
-    /// What others hold of it.
+    /// Returns this event loop's handle.
     pub(super) fn handle(&self) -> &LoopHandle {
         &self.handles[self.index]
     }

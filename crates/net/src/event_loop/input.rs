@@ -1,33 +1,33 @@
-//! Phase 1 of a turn: what connections have sent is read.
+//! Phase 1 of an iteration: reads the input of connections.
 
-use super::Running;
-use crate::connection::Hold;
+use super::LoopState;
+use crate::connection::Suspension;
 use engine::stats::add;
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 use transport::Read;
 
-impl Running<'_> {
-    /// Takes bytes that the driver has read.
+impl LoopState<'_> {
+    /// Handles bytes that the driver has received.
     pub(super) fn receive(&mut self, slot: usize, buffer: u16, len: usize) {
         let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
         if connection.closing {
-            // What a connection sends that is being closed is thrown away.
+            // Discard the input of a closing connection.
             if connection.unsent() == 0 {
                 self.kill(slot);
             }
             return;
         }
-        let taken = connection.take_in(self.driver.bytes(buffer, len), &mut self.pool);
+        let taken = connection.append_input(self.driver.bytes(buffer, len), &mut self.pool);
         self.after_read(slot, &taken);
     }
 
-    /// Reads from a connection; `gone` says that it can no longer be written to.
+    /// Reads from a connection. `gone` means that it can no longer be written to.
     pub(super) fn read(&mut self, slot: usize, gone: bool) {
         let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
         if connection.ended {
             if gone {
-                // Nobody will read what it has to say.
+                // The peer can no longer receive the output.
                 connection.drop_output();
                 connection.interest = (false, false);
                 self.driver.ignore(slot, connection.socket.as_fd());
@@ -35,11 +35,11 @@ impl Running<'_> {
             }
             return;
         }
-        if !gone && !connection.closing && connection.is_deaf() {
+        if !gone && !connection.closing && connection.is_input_throttled() {
             return;
         }
         if connection.closing {
-            // Input of a connection that is being closed is thrown away so that epoll stays quiet.
+            // Drain the input of a closing connection, so that epoll stops reporting it.
             let end = connection.socket.read(&mut Vec::with_capacity(4096));
             if connection.unsent() == 0 {
                 self.kill(slot);
@@ -74,10 +74,10 @@ impl Running<'_> {
                         info.address
                     );
                     self.kill(slot);
-                } else if connection.hold == Hold::None && !connection.queued {
+                } else if connection.hold == Suspension::None && !connection.queued {
                     connection.queued = true;
                     self.ready.push(slot);
-                } else if connection.is_deaf() {
+                } else if connection.is_input_throttled() {
                     let wants_write = connection.interest.1;
                     self.watch(slot, wants_write);
                 }

@@ -1,16 +1,16 @@
-//! Mail: what other threads, and this one, have sent to connections of this loop.
+//! Delivers mailbox messages, which any thread can send to the connections of this event loop.
 
-use super::Running;
+use super::LoopState;
 use engine::mailbox::{Mailbox, Message, Push, Via};
 use engine::pubsub::{Kind, confirm};
 use resp::reply::{Protocol, Writer};
 
-impl Running<'_> {
+impl LoopState<'_> {
     pub(super) fn mailbox(&self) -> &Mailbox {
         &self.home.mailbox
     }
 
-    /// Delivers what other threads, and this one, have sent to connections of this loop.
+    /// Delivers all pending mailbox messages.
     pub(super) fn take_mail(&mut self) {
         let (first, messages) = self.home.mailbox.take_numbered();
         for (number, message) in (first..).zip(messages) {
@@ -34,7 +34,7 @@ impl Running<'_> {
                 }
                 Message::Timed(id) => {
                     if let Some(slot) = self.slot_of(id) {
-                        self.look_in_time(slot);
+                        self.schedule_recheck(slot);
                     }
                 }
                 Message::EndShardChannel(id, name) => {
@@ -60,7 +60,7 @@ impl Running<'_> {
         }
     }
 
-    /// Ends a subscription to a shard channel that is another node's from now on.
+    /// Ends a subscription to a shard channel that has moved to another node.
     fn end_shard_channel(&mut self, slot: usize, name: &[u8]) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         if connection.closing || connection.dead {
@@ -74,8 +74,8 @@ impl Running<'_> {
         }
     }
 
-    /// Adds a push, message `number` of the mailbox, to a connection's output: behind its last reply,
-    /// or before it if it was sent before that was made.
+    /// Adds a push, which is mailbox message `number`, to a connection's output. The push follows the last reply,
+    /// unless it was sent before that reply was produced.
     fn push_to(&mut self, slot: usize, push: &Push, number: u64) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         let is_resp3 = connection.session.protocol == Protocol::Resp3;

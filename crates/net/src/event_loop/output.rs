@@ -1,8 +1,8 @@
-//! Phase 4 of a turn: one write per connection, of what the barrier lets pass; and connections whose output
-//! has grown beyond its limits.
+//! Phase 4 of an iteration: one write per connection, of the replies that pass the reply barrier. Also closes
+//! connections that exceed their output limits.
 
-use super::Running;
-use crate::connection::{Connection, Hold};
+use super::LoopState;
+use crate::connection::{Connection, Suspension};
 use base::{Millis, Offset};
 use engine::Node;
 use engine::gates::CLIENTS;
@@ -11,8 +11,8 @@ use engine::stats::{LoopStats, add};
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 
-impl Running<'_> {
-    /// Says that a connection has output to be written in this turn.
+impl LoopState<'_> {
+    /// Marks a connection as having output to write in this iteration.
     pub(super) fn mark_dirty(&mut self, slot: usize) {
         if let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut)
             && !connection.dirty
@@ -22,8 +22,8 @@ impl Running<'_> {
         }
     }
 
-    /// Phase 4: one write per connection. Replies that the barrier does not let pass yet are held back;
-    /// whoever moves it wakes the loop.
+    /// Phase 4: writes once per connection. Replies that cannot pass the reply barrier yet are held, and the thread
+    /// that advances the barrier wakes the event loop.
     pub(super) fn write_all(&mut self) {
         self.node.hand_over();
         while let Some(tag) = self.write_passing() {
@@ -33,8 +33,8 @@ impl Running<'_> {
         }
     }
 
-    /// The offset that the barrier must have passed before what `slot` has to say may leave. Where
-    /// reads wait too, it stays the same, and the connection stands still, until then.
+    /// Returns the offset that the reply barrier must reach before the connection's output can be sent. If reads also
+    /// wait for the barrier, the offset is fixed and the connection stalls until then.
     pub(super) fn tag_of(connection: &mut Connection, node: &Node) -> Offset {
         if node.barrier.orders_reads() {
             *connection.tag.get_or_insert_with(|| node.log.end())
@@ -43,7 +43,7 @@ impl Running<'_> {
         }
     }
 
-    /// The tag of the connection's replies if the barrier holds them. `generation` was read before this call.
+    /// Returns the tag of the connection's replies if the barrier holds them. `generation` was read before this call.
     #[inline]
     fn held_tag(
         connection: &mut Connection,
@@ -62,7 +62,7 @@ impl Running<'_> {
         None
     }
 
-    /// Writes what may go; gives the least tag that was held back.
+    /// Writes the output that passes the reply barrier, and returns the lowest tag that is still held.
     fn write_passing(&mut self) -> Option<Offset> {
         let (mut least, generation) = (None, self.node.barrier.generation());
         let mut dirty = std::mem::take(&mut self.dirty);
@@ -79,7 +79,7 @@ impl Running<'_> {
                 continue;
             }
             connection.dirty = false;
-            if connection.goes_on_once_passed() {
+            if connection.resume_after_barrier() {
                 connection.queued = true;
                 self.ready.push(slot);
             }
@@ -90,7 +90,7 @@ impl Running<'_> {
             let result =
                 if connection.unsent() == 0 { Ok(0) } else { self.driver.send(slot, connection) };
             let Ok(count) = result else {
-                // Nobody will read it.
+                // The peer can no longer receive the output.
                 connection.drop_output();
                 self.end(slot);
                 continue;
@@ -107,15 +107,15 @@ impl Running<'_> {
                 self.kill(slot);
                 continue;
             }
-            if hold == Hold::Writing {
-                self.go_on(slot);
-            } else if may_be_over && hold != Hold::None && !self.is_left_to_run(slot) {
+            if hold == Suspension::Writing {
+                self.resume(slot);
+            } else if may_be_over && hold != Suspension::None && !self.is_left_to_run(slot) {
                 self.kill(slot);
                 continue;
             }
             let Some(connection) = self.slots[slot].as_mut() else { continue };
             if blocked {
-                connection.pile_up();
+                connection.queue_output();
             }
             if blocked && connection.exceeds_output_limit(&self.node.settings, self.now) {
                 self.close_for_output(slot);
@@ -127,17 +127,17 @@ impl Running<'_> {
             self.watch(slot, blocked);
         }
         if self.dirty.is_empty() {
-            // Its memory serves the next turn.
+            // Reuse the allocation in the next iteration.
             self.dirty = dirty;
         }
         least
     }
 
-    /// Asks the driver to tell of what the connection waits for: of input unless there is no more or enough of
-    /// it, and of room in its socket if `wants_write`.
+    /// Updates the events that the driver reports for a connection: input, unless it has ended or is throttled, and
+    /// writability if `wants_write` is set.
     pub(super) fn watch(&mut self, slot: usize, wants_write: bool) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
-        let interest = (!connection.ended && !connection.is_deaf(), wants_write);
+        let interest = (!connection.ended && !connection.is_input_throttled(), wants_write);
         if connection.interest == interest {
             return;
         }
@@ -148,7 +148,7 @@ impl Running<'_> {
         }
     }
 
-    /// Closes a connection whose output has grown beyond its limits.
+    /// Closes a connection that has exceeded its output buffer limits.
     pub(super) fn close_for_output(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_ref() else { return };
         let info = &connection.session.info;
@@ -159,12 +159,12 @@ impl Running<'_> {
         );
         let limits = &self.node.stats.output_buffer_limit_disconnections;
         limits.fetch_add(1, Ordering::Relaxed);
-        // Nobody should see it any more.
+        // Remove the client from the list immediately.
         self.node.clients.remove(info.id);
         self.kill(slot);
     }
 
-    /// Closes connections, the largest first, if all together hold more than they may.
+    /// Evicts clients, largest first, while their total memory exceeds the limit.
     pub(super) fn limit_clients(&mut self) {
         if self.node.shut_gates() & CLIENTS == 0 {
             return;

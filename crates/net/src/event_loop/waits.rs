@@ -1,9 +1,9 @@
-//! Connections that do not go on by themselves: parked ones, and those that wait for keys, replicas or the file.
+//! Suspended connections: those that are parked, and those that wait for keys, replicas or the AOF.
 
-use super::Running;
-use crate::connection::Hold;
+use super::LoopState;
+use crate::connection::Suspension;
 use base::{Millis, Offset};
-use engine::blocking::Waiting;
+use engine::blocking::Waiter;
 use engine::context::Outcome;
 use engine::copies::NO_FILE;
 use engine::mailbox::Answer;
@@ -13,48 +13,48 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What CLIENT UNBLOCK with ERROR answers to whom it unblocks.
+/// The error for a client that is unblocked by CLIENT UNBLOCK with ERROR.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 /// The error for blocked clients when a plain REPLICAOF demotes the server.
 const ROLE_CHANGED: &str = "UNBLOCKED force unblock from blocking operation, instance state changed \
                             (master -> replica?)";
-/// Milliseconds a loop sleeps while clients are paused, who are told when the pause is lifted.
+/// How long an event loop sleeps while clients are paused, in milliseconds. It is also woken when the pause ends.
 const PAUSED_SLEEP_MS: u64 = 10;
 
-/// Connections that do not go on by themselves, in the places where they are looked for: a turn costs
-/// nothing for those that merely wait. A connection that has said enough for a turn is in none of them.
+/// Suspended connections, indexed by what resumes them, so that waiting connections cost nothing per iteration. A
+/// connection that has reached its output limit for the iteration is in none of the lists.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
-    /// Parked because somebody held what they need for a moment: tried again in the next turn.
+pub(super) struct WaitLists {
+    /// Connections parked on a briefly held lock. They are retried in the next iteration.
     parked: Vec<usize>,
-    /// Parked by a pause, a full log, or a key that moves away: tried again now and then.
+    /// Connections parked by a pause, a full log or a migrating key. They are retried periodically.
     postponed: Vec<usize>,
-    /// Those that wait for replicas or the file.
+    /// Connections that wait for replicas or the AOF.
     for_copies: BTreeSet<usize>,
-    /// Blocked connections by the monotonic time at which they are to be looked at.
+    /// Blocked connections, ordered by the monotonic time of their next recheck.
     by_time: BTreeSet<(Millis, usize)>,
-    /// Postponed sessions are not tried again before this.
+    /// The earliest time at which postponed sessions are retried.
     retry_at: Millis,
 }
 
-impl Waits {
-    /// Whether sessions wait for what is held only for a moment.
+impl WaitLists {
+    /// Returns whether any session is waiting for a briefly held lock.
     pub(super) fn any_parked(&self) -> bool {
         !self.parked.is_empty()
     }
 
-    /// When there is something to be looked at.
+    /// Returns the time of the next recheck or retry.
     pub(super) fn wake_at(&self) -> Option<Millis> {
         let postponed = (!self.postponed.is_empty()).then_some(self.retry_at);
         self.by_time.first().map(|(at, _)| *at).into_iter().chain(postponed).min()
     }
 
-    /// Tries postponed sessions again in this turn, at `now`.
+    /// Retries the postponed sessions in this iteration, which started at `now`.
     pub(super) fn retry_now(&mut self, now: Millis) {
         self.retry_at = now;
     }
 
-    /// The connection at `slot`, which was to be looked at at `at`, does not wait any more, or otherwise.
+    /// Removes the blocked connection in `slot`, whose recheck was scheduled for `at`.
     fn leave(&mut self, slot: usize, at: Option<Millis>) {
         self.for_copies.remove(&slot);
         if let Some(at) = at {
@@ -62,7 +62,7 @@ impl Waits {
         }
     }
 
-    /// As [`Waits::leave`]; it leaves the loop as well.
+    /// Like [`WaitLists::leave`], for a connection that also leaves the event loop.
     pub(super) fn forget(&mut self, slot: usize, at: Option<Millis>) {
         self.leave(slot, at);
         self.parked.retain(|&parked| parked != slot);
@@ -70,63 +70,66 @@ impl Waits {
     }
 }
 
-impl Running<'_> {
-    /// Stops a connection; what it has sent beyond the last request that ran stays unparsed.
-    pub(super) fn hold(&mut self, slot: usize, hold: Hold) {
+impl LoopState<'_> {
+    /// Suspends a connection. Its input after the last executed request is parsed again later.
+    pub(super) fn hold(&mut self, slot: usize, hold: Suspension) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.hold = hold;
         connection.rewind();
         let session = &connection.session;
         let for_copies = matches!(session.blocked, Some(Blocked::Replicas { .. }));
-        // A client that waits for the end of its own command does not count.
+        // A client that waits for its own command to finish does not count as blocked.
         let waits = match &session.blocked {
             Some(Blocked::Keys(waiting)) => !waiting.keys.is_empty(),
-            _ => hold == Hold::Blocked,
+            _ => hold == Suspension::Blocked,
         };
         session.info.blocked.store(waits || session.postponed, Ordering::Relaxed);
         session.info.waits_for_copies.store(for_copies, Ordering::Relaxed);
         match hold {
-            Hold::Parked if session.postponed => self.waits.postponed.push(slot),
-            Hold::Parked => self.waits.parked.push(slot),
-            Hold::Blocked => {
+            Suspension::Parked if session.postponed => self.waits.postponed.push(slot),
+            Suspension::Parked => self.waits.parked.push(slot),
+            Suspension::Blocked => {
                 if for_copies {
                     self.waits.for_copies.insert(slot);
                 }
-                self.look_in_time(slot);
+                self.schedule_recheck(slot);
             }
-            Hold::Executing | Hold::Writing | Hold::None => {}
+            Suspension::Executing | Suspension::Writing | Suspension::None => {}
         }
     }
 
-    /// Lets a connection go on.
-    pub(super) fn go_on(&mut self, slot: usize) {
+    /// Resumes a connection.
+    pub(super) fn resume(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
-        connection.hold = Hold::None;
+        connection.hold = Suspension::None;
         connection.session.info.blocked.store(false, Ordering::Relaxed);
         connection.session.info.waits_for_copies.store(false, Ordering::Relaxed);
-        self.waits.leave(slot, connection.look_at.take());
+        self.waits.leave(slot, connection.recheck_at.take());
         if !connection.queued {
             connection.queued = true;
             self.ready.push(slot);
         }
     }
 
-    /// Tries parked connections again, and looks at blocked ones whose time has come.
+    /// Retries parked connections, and rechecks the blocked connections that are due.
     pub(super) fn retry_held(&mut self) {
         let mut again = std::mem::take(&mut self.waits.parked);
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
             let is_pausing = self.node.pause.is_running(self.now)
                 || self.node.is_full()
-                || self.node.taken.any()
+                || self.node.reservations.any()
                 || self.node.slots.hold_some();
             if is_pausing {
                 self.waits.retry_at = self.now + Millis(PAUSED_SLEEP_MS);
             }
         }
         for slot in again {
-            if self.slots[slot].as_ref().is_some_and(|connection| connection.hold == Hold::Parked) {
-                self.go_on(slot);
+            if self.slots[slot]
+                .as_ref()
+                .is_some_and(|connection| connection.hold == Suspension::Parked)
+            {
+                self.resume(slot);
             }
         }
         while let Some(&(at, slot)) = self.waits.by_time.first()
@@ -134,34 +137,34 @@ impl Running<'_> {
         {
             self.waits.by_time.pop_first();
             let Some(connection) = self.slots[slot].as_mut() else { continue };
-            connection.look_at = None;
+            connection.recheck_at = None;
             if self.deadline_of(slot).is_some_and(|at| at <= self.now) {
                 self.time_out(slot);
             } else {
                 self.run_again(slot);
             }
-            // Unless it goes on: somebody serves it at this moment, perhaps in vain, or its time was set anew.
-            self.look_in_time(slot);
+            // It may still be blocked: another thread is trying to serve it, or its deadline has changed.
+            self.schedule_recheck(slot);
         }
     }
 
-    /// Notes when a blocked connection is to be looked at although nothing has happened; not in this turn.
-    pub(super) fn look_in_time(&mut self, slot: usize) {
+    /// Schedules the next timed recheck of a blocked connection, no earlier than the next iteration.
+    pub(super) fn schedule_recheck(&mut self, slot: usize) {
         let again_at = self.again_at(slot).into_iter().chain(self.deadline_of(slot)).min();
         let Some(connection) = self.slots[slot].as_mut() else { return };
-        if let Some(at) = connection.look_at.take() {
+        if let Some(at) = connection.recheck_at.take() {
             self.waits.by_time.remove(&(at, slot));
         }
-        if connection.hold == Hold::Blocked
+        if connection.hold == Suspension::Blocked
             && let Some(at) = again_at
         {
             let at = at.max(self.now + Millis(1));
-            connection.look_at = Some(at);
+            connection.recheck_at = Some(at);
             self.waits.by_time.insert((at, slot));
         }
     }
 
-    /// Runs what waits for time to pass, if it has.
+    /// Executes a blocked request again if its retry time has been reached.
     fn run_again(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_ref() else { return };
         if let Some(Blocked::Keys(waiting)) = &connection.session.blocked
@@ -172,7 +175,7 @@ impl Running<'_> {
         }
     }
 
-    /// When the request of a blocked connection is to be run although nothing has happened.
+    /// Returns the time at which a blocked request is executed again even without an event.
     fn again_at(&self, slot: usize) -> Option<Millis> {
         match self.slots[slot].as_ref()?.session.blocked.as_ref()? {
             Blocked::Keys(waiting) => waiting.again_at(),
@@ -180,7 +183,7 @@ impl Running<'_> {
         }
     }
 
-    /// When a blocked connection is to be answered anyway.
+    /// Returns the time at which a blocked connection times out.
     fn deadline_of(&self, slot: usize) -> Option<Millis> {
         match self.slots[slot].as_ref()?.session.blocked.as_ref()? {
             Blocked::Replicas { deadline, .. } => *deadline,
@@ -189,7 +192,7 @@ impl Running<'_> {
         }
     }
 
-    /// Looks whether what blocked connections wait for has come.
+    /// Checks the conditions of the connections that wait for replicas or the AOF.
     pub(super) fn recheck_blocked(&mut self) {
         for slot in self.waits.for_copies.clone() {
             let Some(connection) = self.slots[slot].as_ref() else { continue };
@@ -202,18 +205,18 @@ impl Running<'_> {
             } else if copies.need_file() && !self.node.settings.appendonly.get() {
                 self.fail_wait(slot, Some(NO_FILE), false);
             } else if copies.are_there(&self.node.replication, &self.node.append_only, offset) {
-                self.answer_wait(slot);
+                self.reply_to_wait(slot);
             }
         }
     }
 
-    /// A blocked connection's time is up.
+    /// Handles the timeout of a blocked connection.
     fn time_out(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_ref() else { return };
         let Some(Blocked::Keys(waiting)) = &connection.session.blocked else {
-            return self.answer_wait(slot);
+            return self.reply_to_wait(slot);
         };
-        // If somebody serves it at this moment, the answer is on its way.
+        // If another thread is serving the client right now, its reply arrives through the mailbox.
         if waiting.claim() {
             let waiting = Arc::clone(waiting);
             self.node.waiters.remove(&waiting);
@@ -221,11 +224,11 @@ impl Running<'_> {
         }
     }
 
-    /// Answers a connection that waited for a key; the claim of its wait has been taken.
+    /// Replies to a connection that was blocked on a key. The wait must already have been claimed.
     pub(super) fn end_wait(
         &mut self,
         slot: usize,
-        waiting: &Arc<Waiting>,
+        waiting: &Arc<Waiter>,
         answer: Answer,
         tag: Offset,
     ) {
@@ -243,7 +246,7 @@ impl Running<'_> {
                 // The script thread has returned the request because the role is changing.
                 *session = *own;
                 connection.unread(waiting.request.request());
-                return self.go_on(slot);
+                return self.resume(slot);
             }
             Answer::Ran(own, outcome, reply) => {
                 *session = *own;
@@ -274,23 +277,23 @@ impl Running<'_> {
             connection.output.extend_from_slice(&reply);
         }
         session.last_write = session.last_write.max(tag);
-        // What is held back already waits for the answer's write as well.
+        // Replies that are already held must also wait for this reply's write.
         connection.tag = connection.tag.map(|held| held.max(tag));
         let has_run_all = connection.consumed == connection.input.len();
         let leaves = has_run_all && connection.session.info.leaves.load(Ordering::Relaxed);
         connection.closing |= close || leaves;
-        self.go_on(slot);
+        self.resume(slot);
         self.after(slot, &outcome);
     }
 
-    /// CLIENT UNBLOCK of a connection that waits for replicas.
+    /// Handles CLIENT UNBLOCK for a connection that waits for replicas.
     pub(super) fn unblock(&mut self, slot: usize, with_error: bool) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         if !matches!(connection.session.blocked, Some(Blocked::Replicas { .. })) {
             return;
         }
         if !with_error {
-            return self.answer_wait(slot);
+            return self.reply_to_wait(slot);
         }
         self.fail_wait(slot, Some(UNBLOCKED), false);
     }
@@ -301,10 +304,12 @@ impl Running<'_> {
         connection.session.blocked = None;
         connection.closing |= close;
         self.node.replication.note_waiting(false);
-        self.answer_late(slot, |reply| error.into_iter().for_each(|text| reply.error(text)));
+        self.send_deferred_reply(slot, |reply| {
+            if let Some(text) = error { reply.error(text); }
+        });
     }
 
-    fn answer_wait(&mut self, slot: usize) {
+    fn reply_to_wait(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         let Some(Blocked::Replicas { copies, offset, .. }) = connection.session.blocked.take()
         else {
@@ -312,26 +317,26 @@ impl Running<'_> {
         };
         let node = self.node;
         node.replication.note_waiting(false);
-        self.answer_late(slot, |reply| {
+        self.send_deferred_reply(slot, |reply| {
             copies.reply(&node.replication, &node.append_only, offset, reply);
         });
     }
 
-    /// Answers a connection that waited for something other than keys, and lets it go on.
-    fn answer_late(&mut self, slot: usize, write: impl FnOnce(&mut Writer<'_>)) {
+    /// Replies to a connection that waited for something other than keys, and resumes it.
+    fn send_deferred_reply(&mut self, slot: usize, write: impl FnOnce(&mut Writer<'_>)) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         if connection.session.wants_late_reply() {
             write(&mut Writer::new(&mut connection.output, connection.session.protocol));
         }
         self.mark_dirty(slot);
-        self.go_on(slot);
+        self.resume(slot);
     }
 
-    /// Answers a SHUTDOWN that did not come about.
+    /// Replies to a SHUTDOWN that failed.
     pub(super) fn shutdown_failed(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         if connection.session.blocked.take().is_some() {
-            self.answer_late(slot, |reply| {
+            self.send_deferred_reply(slot, |reply| {
                 reply.error("ERR Errors trying to SHUTDOWN. Check logs.");
             });
         }

@@ -1,4 +1,4 @@
-//! What pods say of themselves. The API server is not asked: it may not know yet, or be wrong.
+//! Fetches status reports directly from the agents, because the API server's view of a pod can be stale or wrong.
 
 use crate::facts::AGENT_PORT;
 use serde::de::DeserializeOwned;
@@ -8,32 +8,33 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a pod may take to answer.
-const ANSWER: Duration = Duration::from_secs(2);
-/// More than any report needs.
-const ANSWER_BYTES_MAX: u64 = 256 * 1024;
+/// The timeout for fetching a report.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum response size, which exceeds that of any valid report.
+const RESPONSE_BYTES_MAX: u64 = 256 * 1024;
 
-/// The report of the pod at that address; `None` if it does not answer.
+/// Fetches the report of the pod at `address`. Returns `None` if the pod does not respond.
 pub async fn report<R: DeserializeOwned>(address: &str) -> Option<R> {
     if address.is_empty() {
         return None;
     }
-    let answer = timeout(ANSWER, get(address, AGENT_PORT, "/status")).await.ok()?.ok()?;
-    read(&answer)
+    let response = timeout(TIMEOUT, get(address, AGENT_PORT, "/status")).await.ok()?.ok()?;
+    read(&response)
 }
 
 async fn get(address: &str, port: u16, path: &str) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect((address, port)).await?;
     let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(answer)
+    let mut response = Vec::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
+    Ok(response)
 }
 
-/// The report in an answer of HTTP. A pod that is not ready says so in its status, and reports all the same.
-fn read<R: DeserializeOwned>(answer: &[u8]) -> Option<R> {
-    let text = std::str::from_utf8(answer).ok()?;
+/// Parses the report in an HTTP response. A pod that is not ready returns an error status but still includes its
+/// report.
+fn read<R: DeserializeOwned>(response: &[u8]) -> Option<R> {
+    let text = std::str::from_utf8(response).ok()?;
     let (head, body) = text.split_once("\r\n\r\n")?;
     head.starts_with("HTTP/1.").then(|| serde_json::from_str(body.trim()).ok()).flatten()
 }
@@ -44,13 +45,13 @@ mod tests {
     use crate::facts::{Report, Role};
 
     #[test]
-    fn a_report_is_the_body_of_an_answer() {
+    fn report_is_parsed_from_the_response_body() {
         let report = Report { role: Role::Primary, epoch: 3, ..Report::default() };
         let body = serde_json::to_string(&report).unwrap();
-        let answer = format!(
+        let response = format!(
             "HTTP/1.0 503 Service Unavailable\r\nContent-Type: application/json\r\n\r\n{body}\n"
         );
-        assert_eq!(read(answer.as_bytes()), Some(report));
+        assert_eq!(read(response.as_bytes()), Some(report));
         for foreign in ["", "HTTP/1.0 200 OK", "HTTP/1.0 200 OK\r\n\r\n<html>", "\r\n\r\n{}"] {
             assert_eq!(read::<Report>(foreign.as_bytes()), None, "{foreign}");
         }

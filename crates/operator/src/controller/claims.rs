@@ -1,7 +1,7 @@
-//! What would take a claim with it when it is deleted itself.
+//! Detects owner references that would cause a PVC to be garbage-collected.
 //!
-//! Kubernetes deletes what belongs to an object together with it. Other operators let claims belong to the manifest; stateful
-//! sets tie them to themselves or to a pod, if their policy says so.
+//! Kubernetes deletes dependents together with their owner. Other operators make the custom resource the owner of the
+//! PVCs. Depending on its retention policy, a stateful set makes itself or a pod the owner.
 
 use super::{Failure, Operator, list};
 use crate::group::{Group, Owner};
@@ -11,7 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::DynamicObject;
 use kube::{Api, ResourceExt};
 
-/// Finalizers of `OpsTree`'s operator. Its end leaves them on the objects that it served, which then stay for ever.
+/// The finalizers of `OpsTree`'s operator. They remain after that operator is uninstalled, and then block deletion
+/// forever.
 const FINALIZERS: [&str; 4] = [
     "redisFinalizer",
     "redisClusterFinalizer",
@@ -19,7 +20,8 @@ const FINALIZERS: [&str; 4] = [
     "redisSentinelFinalizer",
 ];
 
-/// Whether a claim of the group that belongs to `owner` should not. A later object of the group's name is meant as well.
+/// Returns whether `owner` should be removed from a PVC of the group. Owners match by name, which covers a recreated
+/// group.
 pub fn is_tie(group: &Group, owner: &OwnerReference) -> bool {
     matches!(owner.kind.as_str(), "StatefulSet" | "Pod")
         || (!group.deletes_claims && is_named(&group.owner, owner))
@@ -30,36 +32,36 @@ fn is_named(one: &Owner, reference: &OwnerReference) -> bool {
 }
 
 impl Operator {
-    /// Lets an object go that is being deleted, if only an operator holds it that is gone. Its claims stay, unless the manifest
-    /// wants it otherwise.
+    /// Removes the finalizers of an uninstalled operator from an object that is being deleted. The PVCs are retained
+    /// unless the manifest requests their deletion.
     pub(super) async fn release(&self, kind: &Kind, object: &DynamicObject) -> Result<(), Failure> {
         let (theirs, others) = sorted(object.finalizers());
-        if theirs.is_empty() || self.rivals.of(kind.group).await.is_some() {
+        if theirs.is_empty() || self.conflicts.of(kind.group).await.is_some() {
             return Ok(());
         }
-        let beside = self.beside(kind, object).await?;
-        // Of a manifest that cannot be read the claims stay.
-        let group = kinds::read(object, &beside).unwrap_or_else(|_| {
+        let related = self.related(kind, object).await?;
+        // If the manifest is invalid, retain the PVCs.
+        let group = kinds::read(object, &related).unwrap_or_else(|_| {
             let (kind, name) = (kind.name.to_owned(), object.name_any());
             Group { owner: Owner { kind, name, ..Owner::default() }, ..Group::default() }
         });
         let namespace = object.namespace().unwrap_or_default();
         let api: Api<PersistentVolumeClaim> =
-            Api::namespaced(self.hands.client.clone(), &namespace);
+            Api::namespaced(self.writer.client.clone(), &namespace);
         let is_tie =
             |owner: &OwnerReference| !group.deletes_claims && is_named(&group.owner, owner);
         for claim in
             list::filtered(&api, |claim| claim.owner_references().iter().any(is_tie)).await?
         {
-            self.hands.free_claim(&namespace, &claim.name_any(), is_tie).await?;
+            self.writer.free_claim(&namespace, &claim.name_any(), is_tie).await?;
         }
-        self.hands.keep_finalizers(object, &kind.resource(), &others).await?;
-        self.tell_release(kind, object, &theirs).await;
+        self.writer.keep_finalizers(object, &kind.resource(), &others).await?;
+        self.report_release(kind, object, &theirs).await;
         Ok(())
     }
 }
 
-/// Those that are known, and all others.
+/// Splits finalizers into known and unknown ones.
 fn sorted(finalizers: &[String]) -> (Vec<String>, Vec<String>) {
     finalizers.iter().cloned().partition(|name| FINALIZERS.contains(&name.as_str()))
 }
@@ -70,7 +72,7 @@ mod tests {
     use crate::samples::{FAILOVER, read};
 
     #[test]
-    fn a_claim_is_tied_to_its_manifest_unless_that_wants_it() {
+    fn pvc_owner_is_removed_unless_the_manifest_requests_deletion() {
         let mut group = read(FAILOVER).unwrap();
         let owner = |kind: &str, name: &str| OwnerReference {
             kind: kind.to_owned(),
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_finalizers_are_taken_off() {
+    fn only_known_finalizers_are_removed() {
         let all = ["redisClusterFinalizer", "example.com/backup", "foregroundDeletion"];
         let (theirs, others) = sorted(&all.map(str::to_owned));
         assert_eq!(theirs, ["redisClusterFinalizer"]);

@@ -1,20 +1,20 @@
-//! Why a round for a group ended early. Most of it passes: the next round plans anew.
+//! Errors that end a reconciliation round early. Most are transient, and the next round plans again.
 
 use thiserror::Error;
 
-/// What went wrong.
+/// The cause of a failed reconciliation round.
 #[derive(Debug, Error)]
 pub enum Failure {
-    /// Somebody else leads, or nobody could be asked for too long.
-    #[error("this operator does not lead")]
-    NotLeading,
-    /// The user has to change the manifest, or what it names.
+    /// Another operator is the leader, or the lease could not be renewed in time.
+    #[error("this operator is not the leader")]
+    NotLeader,
+    /// The user must fix the manifest or an object that it references.
     #[error("{0}")]
     Manifest(String),
-    /// The API server refuses, or cannot be reached.
+    /// The API server rejected a request or is unreachable.
     #[error("{}", describe(.0))]
     Kubernetes(Box<kube::Error>),
-    /// A server of the group refuses, or does not answer.
+    /// A server of the group rejected a command or did not respond.
     #[error("{0}")]
     Server(String),
     /// An object that the group needs belongs to something else.
@@ -41,7 +41,7 @@ impl From<kube::Error> for Failure {
 }
 
 impl Failure {
-    /// The reason for conditions and events, if the user has to act on this failure.
+    /// Returns the reason for conditions and events, if the user has to act on this failure.
     pub fn reason(&self) -> Option<&'static str> {
         match self {
             Failure::Manifest(_) => Some("NotServed"),
@@ -61,13 +61,13 @@ impl Failure {
         if self.reason().is_some() { Failure::Reported(self.to_string()) } else { self }
     }
 
-    /// Somebody was faster: what is there now has to be looked at again, and no more.
+    /// Returns whether the object was modified concurrently, in which case the round only needs to be retried.
     pub fn is_conflict(&self) -> bool {
         let Failure::Kubernetes(error) = self else { return false };
         matches!(&**error, kube::Error::Api(status) if status.is_conflict() || status.is_already_exists())
     }
 
-    /// A disruption budget does not allow an eviction now.
+    /// Returns whether a disruption budget currently blocks an eviction.
     pub fn is_over_budget(&self) -> bool {
         let Failure::Kubernetes(error) = self else { return false };
         matches!(&**error, kube::Error::Api(status) if status.code == 429)

@@ -1,7 +1,8 @@
-//! Two operators may run, and one of them acts: the holder of a lease.
+//! Leader election. Several operators can run, and only the holder of a Lease makes changes.
 //!
-//! Whoever renews it may act for [`TERM`] from the moment at which it asked, less a margin; whoever wants it waits until it has
-//! seen the lease unchanged for as long, by its own clock. So no two clocks are ever compared.
+//! The holder may act for [`TERM`], minus a margin, from the moment it requested the renewal. A candidate waits until
+//! it has observed the lease unchanged for the full term on its own clock. Clocks of different hosts are therefore
+//! never compared.
 
 use super::Failure;
 use base::clock::monotonic;
@@ -13,63 +14,63 @@ use kube::{Api, Client};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The lease of the operators.
+/// The name of the operators' Lease.
 const NAME: &str = "redoubt-operator";
-/// How long it is held without being renewed.
+/// How long the lease is valid without a renewal.
 const TERM: Duration = Duration::from_secs(15);
-/// What the holder keeps clear of the end, for a change that is on its way.
+/// How long before the lease expires the holder stops making changes, so that requests in flight can complete.
 const MARGIN: Duration = Duration::from_secs(5);
-/// How often it is renewed, or asked for.
-const EVERY: Duration = Duration::from_secs(3);
+/// The interval between attempts to acquire or renew the lease.
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Whether this operator leads.
+/// The leadership state of this operator.
 #[derive(Debug, Default)]
 pub struct Leader {
-    /// By the clock of this process, in milliseconds.
+    /// The end of the leadership, in milliseconds on the monotonic clock of this process.
     until: AtomicU64,
 }
 
-/// A lease that somebody else holds.
-struct Foreign {
+/// A lease that another operator holds.
+struct ForeignLease {
     version: Option<String>,
     since: u64,
 }
 
 impl Leader {
-    /// Whether it may change something now.
+    /// Checks that this operator may make changes now.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns an error if this operator is not the leader.
     pub fn check(&self) -> Result<(), Failure> {
-        let leads = monotonic().0 < self.until.load(Ordering::Relaxed);
-        if leads { Ok(()) } else { Err(Failure::NotLeading) }
+        let is_leader = monotonic().0 < self.until.load(Ordering::Relaxed);
+        if is_leader { Ok(()) } else { Err(Failure::NotLeader) }
     }
 
-    /// Asks for the lease, and renews it, for as long as the process runs.
+    /// Acquires and renews the lease for the life of the process.
     pub async fn campaign(&self, client: Client, namespace: &str, me: &str) {
         let api: Api<Lease> = Api::namespaced(client, namespace);
         let mut foreign = None;
         loop {
             let led = self.check().is_ok();
-            if let Err(error) = self.ask(&api, me, &mut foreign).await {
-                tracing::warn!("cannot ask for the lease {namespace}/{NAME}: {error}");
+            if let Err(error) = self.try_acquire(&api, me, &mut foreign).await {
+                tracing::warn!("cannot acquire or renew the lease {namespace}/{NAME}: {error}");
             }
             match (led, self.check().is_ok()) {
-                (false, true) => tracing::info!("{me} leads"),
-                (true, false) => tracing::warn!("{me} does not lead any more"),
+                (false, true) => tracing::info!("{me} is now the leader"),
+                (true, false) => tracing::warn!("{me} is no longer the leader"),
                 _ => {}
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(RENEW_INTERVAL).await;
         }
     }
 
-    async fn ask(
+    async fn try_acquire(
         &self,
         api: &Api<Lease>,
         me: &str,
-        foreign: &mut Option<Foreign>,
+        foreign: &mut Option<ForeignLease>,
     ) -> Result<(), kube::Error> {
-        let asked = monotonic().0;
+        let requested_at = monotonic().0;
         let found = api.get_opt(NAME).await?;
         let spec = found.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
@@ -77,9 +78,9 @@ impl Leader {
             self.until.store(0, Ordering::Relaxed);
             let version = found.as_ref().and_then(|lease| lease.metadata.resource_version.clone());
             let seen = foreign.take().filter(|foreign| foreign.version == version);
-            let since = seen.map_or(asked, |foreign| foreign.since);
-            *foreign = Some(Foreign { version, since });
-            if asked.saturating_sub(since) < millis(TERM) {
+            let since = seen.map_or(requested_at, |foreign| foreign.since);
+            *foreign = Some(ForeignLease { version, since });
+            if requested_at.saturating_sub(since) < millis(TERM) {
                 return Ok(());
             }
         }
@@ -108,7 +109,8 @@ impl Leader {
         };
         match written {
             Ok(_) => {
-                self.until.store(asked + millis(TERM.saturating_sub(MARGIN)), Ordering::Relaxed);
+                self.until
+                    .store(requested_at + millis(TERM.saturating_sub(MARGIN)), Ordering::Relaxed);
             }
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             Err(error) => return Err(error),
@@ -116,7 +118,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Lets the next one begin at once.
+    /// Releases the lease so that another operator can take over immediately.
     pub async fn resign(&self, client: Client, namespace: &str) {
         let led = self.check().is_ok();
         self.until.store(0, Ordering::Relaxed);
@@ -129,7 +131,7 @@ impl Leader {
             spec.holder_identity = None;
         }
         if let Err(error) = api.replace(NAME, &PostParams::default(), &lease).await {
-            tracing::warn!("the lease is not given back: {error}");
+            tracing::warn!("cannot release the lease {namespace}/{NAME}: {error}");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 /// The number of objects in a page.
 pub const PAGE_SIZE: u32 = 200;
 
-/// The objects for which `keep` returns true.
+/// Returns the objects for which `keep` returns true.
 ///
 /// # Errors
 /// Returns the error of the API server.

@@ -6,9 +6,9 @@ use std::io::Write as _;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Begins to log what is worth an operator's attention.
+/// Starts logging events of level INFO and above.
 pub(super) fn start() {
-    // A second start keeps the first subscriber.
+    // A second call keeps the first subscriber.
     let _ = tracing::subscriber::set_global_default(Lines);
 }
 
@@ -24,7 +24,7 @@ impl Subscriber for Lines {
         event.record(&mut text);
         let time = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
         let line = format!("{time} {} {}\n", event.metadata().level(), text.0);
-        // Nobody can be told that standard error is closed.
+        // A failure to write to standard error cannot be reported.
         let _ = std::io::stderr().write_all(line.as_bytes());
     }
 

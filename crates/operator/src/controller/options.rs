@@ -15,21 +15,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What `--help` says.
+/// The text of `--help`.
 const HELP: &str = "\
-usage: redoubt-operator run [options]
+Usage: redoubt-operator run [OPTIONS]
 
-Keeps groups of Redoubt as their manifests want them. Several may run; one of them acts.
+Run the operator, which reconciles Redoubt groups. Several operators can run; they elect a leader.
 
-  --namespace NAME       serve that one alone; all by default
-  --once                 take one step for each group, and end
-  --metrics ADDRESS      answer /metrics and /healthz there; 0.0.0.0:8080 by default, - is nowhere
-  --image IMAGE          what pods are made from unless their manifest names an image of ours; REDOUBT_IMAGE says the same
+  --namespace NAME       Watch only this namespace [default: all namespaces]
+  --once                 Execute one step for each group, then exit
+  --metrics ADDRESS      Address for /metrics and /healthz, or - to disable [default: 0.0.0.0:8080]
+  --image IMAGE          Image for pods whose manifest specifies no Redoubt image [env: REDOUBT_IMAGE]
   --image-pull-secret NAME
-                         a pull secret for that image in each group's namespace; can be repeated
-  --cluster-domain NAME  the DNS domain for the host names of new groups; by default from /etc/resolv.conf
-  --node-lost-after SEC  give up the pod of a node that is silent for so long, if others do its work; 300 by default
-  --end-after CHANGES    end behind so many changes, as if killed: for tests
+                         Pull secret for that image in each group's namespace; can be repeated
+  --cluster-domain NAME  DNS domain for the host names of new groups [default: from /etc/resolv.conf]
+  --node-lost-after SEC  Force-delete a pod whose node has been unresponsive for this long, if other
+                         pods have taken over its role [default: 300]
+  --end-after CHANGES    For tests: exit abruptly after this many changes
 ";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +46,7 @@ struct Options {
     is_help: bool,
 }
 
-fn parse(mut words: Parser) -> Result<Options, lexopt::Error> {
+fn parse(mut args: Parser) -> Result<Options, lexopt::Error> {
     let mut options = Options {
         namespace: None,
         is_once: false,
@@ -57,23 +58,23 @@ fn parse(mut words: Parser) -> Result<Options, lexopt::Error> {
         domain: None,
         is_help: false,
     };
-    while let Some(word) = words.next()? {
+    while let Some(word) = args.next()? {
         match word {
             Arg::Long("namespace") | Arg::Short('n') => {
-                options.namespace = Some(words.value()?.string()?);
+                options.namespace = Some(args.value()?.string()?);
             }
             Arg::Long("once") => options.is_once = true,
             Arg::Long("metrics") => {
-                let value = words.value()?;
+                let value = args.value()?;
                 options.metrics = if value == "-" { None } else { Some(value.parse()?) };
             }
-            Arg::Long("image") => options.image = Some(words.value()?.string()?),
-            Arg::Long("image-pull-secret") => options.pull_secrets.push(words.value()?.string()?),
-            Arg::Long("cluster-domain") => options.domain = Some(words.value()?.string()?),
+            Arg::Long("image") => options.image = Some(args.value()?.string()?),
+            Arg::Long("image-pull-secret") => options.pull_secrets.push(args.value()?.string()?),
+            Arg::Long("cluster-domain") => options.domain = Some(args.value()?.string()?),
             Arg::Long("node-lost-after") => {
-                options.node_lost_after = Duration::from_secs(words.value()?.parse()?);
+                options.node_lost_after = Duration::from_secs(args.value()?.parse()?);
             }
-            Arg::Long("end-after") => options.end_after = Some(words.value()?.parse()?),
+            Arg::Long("end-after") => options.end_after = Some(args.value()?.parse()?),
             Arg::Long("help") | Arg::Short('h') => options.is_help = true,
             other => return Err(other.unexpected()),
         }
@@ -81,41 +82,41 @@ fn parse(mut words: Parser) -> Result<Options, lexopt::Error> {
     Ok(options)
 }
 
-/// Runs the operator; gives its exit code.
-pub fn main(words: &[OsString]) -> ExitCode {
-    let complain = |text: &dyn Display, code: u8| {
-        // Nobody can be told that standard error is closed.
+/// Runs the operator and returns its exit code.
+pub fn main(args: &[OsString]) -> ExitCode {
+    let fail = |text: &dyn Display, code: u8| {
+        // A failure to write to standard error cannot be reported.
         let _ = writeln!(io::stderr(), "redoubt-operator: {text}");
         ExitCode::from(code)
     };
-    let options = match parse(Parser::from_args(words)) {
+    let options = match parse(Parser::from_args(args)) {
         Ok(options) => options,
-        Err(error) => return complain(&format!("{error}; see redoubt-operator run --help"), 2),
+        Err(error) => return fail(&format!("{error}; see redoubt-operator run --help"), 2),
     };
     if options.is_help {
-        let said = io::stdout().write_all(HELP.as_bytes());
-        return if said.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+        let result = io::stdout().write_all(HELP.as_bytes());
+        return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     log::start();
     let ran = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     match ran.map_err(Into::into).and_then(|runtime| runtime.block_on(run(options))) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => complain(&error, 1),
+        Err(error) => fail(&error, 1),
     }
 }
 
-/// Runs until it is told to end.
+/// Runs until the process receives SIGTERM or SIGINT.
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let mut config = Config::infer().await?;
-    // An eviction that a budget forbids is answered so as well, and is no reason to wait here.
+    // An eviction blocked by a disruption budget also returns 429, which must not delay the round with retries.
     config.default_retry = false;
     let home = env::var("POD_NAMESPACE").unwrap_or_else(|_| config.default_namespace.clone());
     let me =
         env::var("POD_NAME").unwrap_or_else(|_| format!("redoubt-operator-{}", std::process::id()));
     let client = Client::try_from(config)?;
     let mut operator = Operator::new(client.clone(), &me, options.namespace);
-    operator.patience.node = options.node_lost_after;
-    operator.hands.end_after = options.end_after;
+    operator.timeouts.node = options.node_lost_after;
+    operator.writer.end_after = options.end_after;
     let environment = &mut operator.environment;
     environment.image =
         options.image.filter(|image| !image.is_empty()).unwrap_or(environment.image.clone());
@@ -126,7 +127,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let operator = Arc::new(operator);
 
     if let Some(address) = options.metrics {
-        Arc::clone(&operator.numbers).serve(address, Arc::clone(&operator.leader))?;
+        Arc::clone(&operator.counters).serve(address, Arc::clone(&operator.leader))?;
     }
     let leader = Arc::clone(&operator.leader);
     let campaign = leader.campaign(client.clone(), &home, &me);
@@ -135,7 +136,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         () = campaign => {}
         () = work(&operator, options.is_once) => {}
-        () = operator.rivals.watch(client.clone(), operator.namespace.as_deref()) => {}
+        () = operator.conflicts.watch(client.clone(), operator.namespace.as_deref()) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
@@ -143,7 +144,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The cluster domain in the search list of a pod's `resolv.conf`, which contains `svc.DOMAIN`.
+/// Extracts the cluster domain from the search list of a pod's `resolv.conf`, which contains `svc.DOMAIN`.
 fn cluster_domain(resolver: &str) -> Option<String> {
     let search = resolver.lines().find_map(|line| line.strip_prefix("search"))?;
     let domain = search
@@ -180,8 +181,8 @@ mod tests {
     }
 
     #[test]
-    fn options_are_words_with_values() {
-        let parsed = |words: &[&str]| parse(Parser::from_args(words));
+    fn options_are_parsed() {
+        let parsed = |args: &[&str]| parse(Parser::from_args(args));
         let all =
             parsed(&["--namespace", "shop", "--once", "--metrics=-", "--node-lost-after", "30"])
                 .unwrap();

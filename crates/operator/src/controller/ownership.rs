@@ -1,9 +1,9 @@
 //! Applies a group's shared objects, but never over an object that belongs to something else.
 
-use super::hands::MANAGER;
+use super::writer::MANAGER;
 use super::{Failure, Operator};
 use crate::group::{Group, Naming};
-use crate::kinds::{self, Beside};
+use crate::kinds::{self, RelatedObjects};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use serde_json::Value;
@@ -18,7 +18,7 @@ impl Operator {
         &self,
         objects: Vec<DynamicObject>,
         group: &Group,
-        beside: &Beside,
+        related: &RelatedObjects,
     ) -> Result<Option<Failure>, Failure> {
         let mut first = None;
         for object in objects {
@@ -27,7 +27,7 @@ impl Operator {
             if !self.applied.is_due(&object, &text).await {
                 continue;
             }
-            match self.apply_if_owned(&object, group, beside).await {
+            match self.apply_if_owned(&object, group, related).await {
                 Ok(()) => self.applied.note(&object, text).await,
                 // The role must not be bound to a service account that is not the group's.
                 Err(failure @ Failure::NameConflict(_)) if is_identity(&object) => {
@@ -44,18 +44,18 @@ impl Operator {
         &self,
         object: &DynamicObject,
         group: &Group,
-        beside: &Beside,
+        related: &RelatedObjects,
     ) -> Result<(), Failure> {
         let name = object.name_any();
-        let existing = self.hands.api_of(object)?.get_opt(&name).await?;
-        if existing.is_some_and(|existing| !is_owned(&existing, group, beside)) {
+        let existing = self.writer.api_of(object)?.get_opt(&name).await?;
+        if existing.is_some_and(|existing| !is_owned(&existing, group, related)) {
             let kind = object.types.as_ref().map_or("", |types| &types.kind);
             return Err(Failure::NameConflict(format!(
                 "cannot create the {kind} {name}: one exists and does not belong to this group. Rename the group, delete \
-                 that object, or hand it over with the label {MANAGED_BY}={MANAGER}"
+                 that object, or let the operator adopt it with the label {MANAGED_BY}={MANAGER}"
             )));
         }
-        self.hands.apply(object).await
+        self.writer.apply(object).await
     }
 }
 
@@ -63,12 +63,13 @@ fn is_identity(object: &DynamicObject) -> bool {
     object.types.as_ref().is_some_and(|types| ["ServiceAccount", "Role"].contains(&&*types.kind))
 }
 
-/// Whether an existing object was created for the group's manifest, by this operator or an earlier one, or was handed over.
-fn is_owned(existing: &DynamicObject, group: &Group, beside: &Beside) -> bool {
+/// Returns whether an existing object was created for the group's manifest, by this operator or a previous one, or is
+/// labelled for adoption.
+fn is_owned(existing: &DynamicObject, group: &Group, related: &RelatedObjects) -> bool {
     let owners = existing.owner_references();
     let is_manifest = owners.iter().any(|owner| {
         owner.kind == group.owner.kind && owner.name == group.owner.name
-            || kinds::of_group(group, beside).any(|other| other.uid().as_ref() == Some(&owner.uid))
+            || kinds::of_group(group, related).any(|other| other.uid().as_ref() == Some(&owner.uid))
     });
     let is_handed_over =
         owners.is_empty() && existing.labels().get(MANAGED_BY).is_some_and(|name| name == MANAGER);
@@ -100,7 +101,7 @@ mod tests {
             let metadata = json!({ "ownerReferences": owners, "labels": { MANAGED_BY: manager } });
             let existing = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
             assert_eq!(
-                is_owned(&existing, &own("{}").unwrap(), &Beside::default()),
+                is_owned(&existing, &own("{}").unwrap(), &RelatedObjects::default()),
                 expected,
                 "{metadata}"
             );

@@ -1,10 +1,10 @@
-//! A pod as Kubernetes describes it, in the planner's words.
+//! Converts the Kubernetes status of pods and nodes into the planner's types.
 
-use super::intent;
-use crate::plan::{Restorer, Stage};
+use super::desired;
+use crate::plan::{RestorePod, Stage};
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 
-/// Reasons for which a container does not start, and will not by waiting alone.
+/// Container waiting reasons that are not expected to resolve by themselves.
 const STUCK: [&str; 9] = [
     "CrashLoopBackOff",
     "CreateContainerConfigError",
@@ -17,7 +17,7 @@ const STUCK: [&str; 9] = [
     "RunContainerError",
 ];
 
-/// Taints of nodes that somebody is emptying, or about to.
+/// Taints of nodes that are being drained or are about to be.
 const LEAVING: [&str; 5] = [
     "DeletionCandidateOfClusterAutoscaler",
     "ToBeDeletedByClusterAutoscaler",
@@ -26,14 +26,14 @@ const LEAVING: [&str; 5] = [
     "node.kubernetes.io/unschedulable",
 ];
 
-/// How far a pod has come.
+/// Returns the lifecycle stage of a pod.
 pub fn stage(pod: &Pod) -> Stage {
     if pod.metadata.deletion_timestamp.is_some() {
-        return Stage::Ending;
+        return Stage::Terminating;
     }
     let Some(status) = &pod.status else { return Stage::Starting };
     if matches!(status.phase.as_deref(), Some("Failed" | "Succeeded")) {
-        return Stage::Ended;
+        return Stage::Terminated;
     }
     if has_condition(pod, "Ready") {
         return Stage::Ready;
@@ -43,19 +43,19 @@ pub fn stage(pod: &Pod) -> Stage {
     containers.into_iter().find_map(stuck).map_or(Stage::Starting, Stage::Stuck)
 }
 
-/// How far a pod has come that restores a backup.
-pub fn restorer(pod: &Pod) -> Restorer {
+/// Returns the state of the pod that restores a backup.
+pub fn restorer(pod: &Pod) -> RestorePod {
     let status = pod.status.as_ref();
     let stage = stage(pod);
     let container = status.and_then(|status| status.container_statuses.as_ref()?.first());
     let stuck = if let Stage::Stuck(reason) = &stage { Some(reason.clone()) } else { None };
-    Restorer {
+    RestorePod {
         name: pod.metadata.name.clone().unwrap_or_default(),
         uid: pod.metadata.uid.clone().unwrap_or_default(),
-        template: intent::template(pod),
+        template: desired::template(pod),
         stage,
         is_done: status.is_some_and(|status| status.phase.as_deref() == Some("Succeeded")),
-        complaint: container.and_then(complaint).or(stuck),
+        failure_message: container.and_then(failure_message).or(stuck),
     }
 }
 
@@ -67,29 +67,29 @@ fn has_condition(pod: &Pod, kind: &str) -> bool {
 fn stuck(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.as_deref().filter(|reason| STUCK.contains(reason))?;
-    // What it said itself tells more.
-    let said = complaint(container);
-    let message = said.as_deref().or(waiting.message.as_deref()).unwrap_or_default();
+    // The container's own termination message is more informative.
+    let reported = failure_message(container);
+    let message = reported.as_deref().or(waiting.message.as_deref()).unwrap_or_default();
     Some(format!("{}: {reason} {message}", container.name).trim_end().to_owned())
 }
 
-/// What a container said when it failed last, or else why it ended.
-fn complaint(container: &ContainerStatus) -> Option<String> {
+/// Returns the termination message of a container's last failure, or else its termination reason.
+fn failure_message(container: &ContainerStatus) -> Option<String> {
     let states = [&container.state, &container.last_state].into_iter().flatten();
     let mut ends = states.filter_map(|state| state.terminated.as_ref());
     let end = ends.find(|end| end.exit_code != 0)?;
-    let said = end.message.as_deref().map(str::trim).filter(|said| !said.is_empty());
-    said.map(str::to_owned).or(end.reason.clone())
+    let reported = end.message.as_deref().map(str::trim).filter(|reported| !reported.is_empty());
+    reported.map(str::to_owned).or(end.reason.clone())
 }
 
-/// Whether a node is heard of.
-pub fn is_heard(node: &Node) -> bool {
+/// Returns whether a node has the `Ready` condition.
+pub fn is_node_ready(node: &Node) -> bool {
     let conditions = node.status.iter().filter_map(|status| status.conditions.as_ref()).flatten();
     conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Whether somebody empties a node.
-pub fn is_emptied(node: &Node) -> bool {
+/// Returns whether a node is being drained.
+pub fn is_draining(node: &Node) -> bool {
     let Some(spec) = &node.spec else { return false };
     let mut taints = spec.taints.iter().flatten();
     spec.unschedulable == Some(true) || taints.any(|taint| LEAVING.contains(&taint.key.as_str()))
@@ -126,13 +126,16 @@ mod tests {
         check(failed, &Stage::Stuck("redis: CrashLoopBackOff no backup".to_owned()));
         let ready = json!([{ "type": "Ready", "status": "True" }]);
         check(json!({ "status": { "phase": "Running", "conditions": ready } }), &Stage::Ready);
-        check(json!({ "status": { "phase": "Failed" } }), &Stage::Ended);
+        check(json!({ "status": { "phase": "Failed" } }), &Stage::Terminated);
         let ending = json!({ "deletionTimestamp": "2026-01-01T00:00:00Z" });
-        check(json!({ "metadata": ending, "status": { "conditions": ready } }), &Stage::Ending);
+        check(
+            json!({ "metadata": ending, "status": { "conditions": ready } }),
+            &Stage::Terminating,
+        );
     }
 
     #[test]
-    fn a_pod_that_restores_a_backup_says_why_it_has_failed() {
+    fn restore_pod_reports_its_failure() {
         let end =
             |code: i32| json!({ "terminated": { "exitCode": code, "message": "no backup\n" } });
         let wait = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
@@ -148,17 +151,17 @@ mod tests {
                 "state": state, "lastState": last,
             }] });
             let pod: Pod = serde_json::from_value(json!({ "status": status })).unwrap();
-            let Restorer { is_done, complaint, .. } = restorer(&pod);
-            assert_eq!((is_done, complaint.as_deref()), expected, "{status}");
+            let RestorePod { is_done, failure_message, .. } = restorer(&pod);
+            assert_eq!((is_done, failure_message.as_deref()), expected, "{status}");
         }
     }
 
     #[test]
-    fn a_cordoned_node_is_being_emptied() {
+    fn cordoned_node_counts_as_draining() {
         let node = |spec: Value| serde_json::from_value::<Node>(json!({ "spec": spec })).unwrap();
-        assert!(is_emptied(&node(json!({ "unschedulable": true }))));
+        assert!(is_draining(&node(json!({ "unschedulable": true }))));
         let taint = json!([{ "key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule" }]);
-        assert!(is_emptied(&node(json!({ "taints": taint }))));
-        assert!(!is_emptied(&node(json!({}))) && !is_heard(&node(json!({}))));
+        assert!(is_draining(&node(json!({ "taints": taint }))));
+        assert!(!is_draining(&node(json!({}))) && !is_node_ready(&node(json!({}))));
     }
 }

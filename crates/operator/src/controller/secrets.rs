@@ -1,7 +1,7 @@
-//! How the operator logs in at the servers of a group.
+//! The credentials with which the operator authenticates to the servers of a group.
 
 use super::servers::Servers;
-use super::{Failure, Hands};
+use super::{Failure, KubeWriter};
 use crate::group::{Group, SecretKey, Tls};
 use crate::objects;
 use k8s_openapi::ByteString;
@@ -11,28 +11,28 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use wireclient::Secure;
+use wireclient::TlsOptions;
 use wireclient::tls::Connector;
 
 type Data = BTreeMap<String, ByteString>;
 
-/// How a group's servers are reached, with what its secrets hold. `former` is the group with which all worked last: some of its
-/// pods may be left.
+/// Builds the connection settings for a group's servers from its secrets. `former` is the last known good group, some
+/// of whose pods may still exist.
 ///
 /// # Errors
-/// A secret is not there, or lacks what the manifest says it has.
+/// Returns an error if a secret or a key that the manifest references does not exist.
 pub async fn servers(
-    hands: &Hands,
+    writer: &KubeWriter,
     group: &Group,
     former: Option<&Group>,
 ) -> Result<Servers, Failure> {
-    let api: Api<Secret> = Api::namespaced(hands.client.clone(), &group.owner.namespace);
-    make(hands, &api, group).await?;
+    let api: Api<Secret> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
+    make(writer, &api, group).await?;
     let mut passwords = Vec::new();
     if let Some(at) = &group.password {
         passwords.push(text(&data(&api, &at.secret).await?, &at.secret, &at.key)?);
     }
-    // It may have been deleted, with all who knew it.
+    // The previous secret may have been deleted, along with all pods that used it.
     if let Some(at) = group.former_password(former)
         && let Ok(secret) = data(&api, &at.secret).await
     {
@@ -40,7 +40,7 @@ pub async fn servers(
     }
     let connector = match &group.tls {
         Some(tls) => {
-            Some(connector(tls, &data(&api, &tls.secret).await?, &folder(&group.owner.uid))?)
+            Some(connector(tls, &data(&api, &tls.secret).await?, &directory(&group.owner.uid))?)
         }
         None => None,
     };
@@ -49,8 +49,8 @@ pub async fn servers(
     Ok(Servers { port: group.port, internal_password, passwords, connector })
 }
 
-/// Makes those that nobody has written and the group needs.
-async fn make(hands: &Hands, api: &Api<Secret>, group: &Group) -> Result<(), Failure> {
+/// Generates the secrets that the group needs and that do not exist yet.
+async fn make(writer: &KubeWriter, api: &Api<Secret>, group: &Group) -> Result<(), Failure> {
     let password = group
         .password
         .as_ref()
@@ -66,46 +66,48 @@ async fn make(hands: &Hands, api: &Api<Secret>, group: &Group) -> Result<(), Fai
     }
     let made = objects::secrets(group).map_err(|error| Failure::Manifest(error.to_string()))?;
     for secret in &made {
-        hands.make_secret(secret).await?;
+        writer.make_secret(secret).await?;
     }
     Ok(())
 }
 
 async fn data(api: &Api<Secret>, name: &str) -> Result<Data, Failure> {
     let secret = api.get_opt(name).await?;
-    let secret = secret.ok_or_else(|| Failure::Manifest(format!("there is no secret {name}")))?;
+    let secret = secret.ok_or_else(|| Failure::Manifest(format!("secret {name} not found")))?;
     Ok(secret.data.unwrap_or_default())
 }
 
 fn text(data: &Data, secret: &str, key: &str) -> Result<String, Failure> {
     let value = data.get(key).and_then(|value| String::from_utf8(value.0.clone()).ok());
-    let value = value
-        .ok_or_else(|| Failure::Manifest(format!("the secret {secret} has no text at {key}")))?;
+    let value = value.ok_or_else(|| {
+        Failure::Manifest(format!("key {key} of secret {secret} is missing or is not UTF-8"))
+    })?;
     Ok(value.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-fn folder(uid: &str) -> PathBuf {
+fn directory(uid: &str) -> PathBuf {
     std::env::temp_dir().join(format!("redoubt-operator-{uid}"))
 }
 
-/// Certificates are read from files: these are for this process alone.
-fn connector(tls: &Tls, data: &Data, folder: &Path) -> Result<Connector, Failure> {
-    let mut secure = Secure::default();
+/// Creates a TLS connector. It loads certificates from files, so they are written to a private directory.
+fn connector(tls: &Tls, data: &Data, directory: &Path) -> Result<Connector, Failure> {
+    let mut secure = TlsOptions::default();
     secure.is_on = true;
-    let failed =
-        |error: String| Failure::Manifest(format!("the certificates of {}: {error}", tls.secret));
+    let failed = |error: String| {
+        Failure::Manifest(format!("cannot load the certificates in secret {}: {error}", tls.secret))
+    };
     for (key, option) in tls.keys.iter().zip(["--cert", "--key", "--cacert"]) {
         let content = text(data, &tls.secret, key)?;
-        let path = folder.join(option.trim_start_matches('-'));
-        write(&path, folder, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
+        let path = directory.join(option.trim_start_matches('-'));
+        write(&path, directory, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
         secure.set_value(option, &path.to_string_lossy());
     }
     let connector = secure.connector().map_err(&failed)?;
-    connector.ok_or_else(|| failed("they encrypt nothing".to_owned()))
+    connector.ok_or_else(|| failed("TLS is not enabled".to_owned()))
 }
 
-fn write(path: &Path, folder: &Path, content: &[u8]) -> std::io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+fn write(path: &Path, directory: &Path, content: &[u8]) -> std::io::Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut file = std::fs::OpenOptions::new()
         .write(true)
         .create(true)

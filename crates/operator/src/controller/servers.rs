@@ -1,61 +1,61 @@
-//! What servers are asked and told in their own protocol: nodes of a cluster, and primaries that have to hand over.
+//! Sends commands to the servers of a group, to manage cluster nodes and to start switchovers.
 
 use super::Failure;
 use crate::facts::INTERNAL_USER;
-use crate::plan::{Order, View};
+use crate::plan::{ClusterOperation, View};
 use base::HostPort;
 use std::time::Duration;
 use wireclient::tls::Connector;
 use wireclient::{Address, Client, ClientError, member};
 
-/// How long a server may take to answer.
-const ANSWER: Duration = Duration::from_secs(2);
-/// How long a primary tries to hand its role over.
+/// The timeout for a server's reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a switchover, in milliseconds.
 const HANDOVER_MS: &str = "10000";
 
-/// Where a server is.
+/// The network location of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Spot {
-    /// Its address, which changes.
+pub struct PodAddress {
+    /// The IP address, which changes when the pod is recreated.
     pub address: String,
-    /// Its name, which its certificate has.
+    /// The DNS name, which the server's certificate contains.
     pub host: String,
 }
 
-/// How the servers of a group are reached.
+/// The connection settings for the servers of a group.
 #[derive(Clone)]
 pub struct Servers {
-    /// Their port.
+    /// The port of the servers.
     pub port: u16,
     /// The password of the internal user. Servers of other operators and earlier releases do not have that user.
     pub internal_password: String,
-    /// The passwords of the default user: the one that there is to be, and the one that servers may still have.
+    /// The passwords of the default user: the desired one, and the previous one that servers may still use.
     pub passwords: Vec<String>,
-    /// If connections are encrypted.
+    /// The TLS connector, if TLS is enabled.
     pub connector: Option<Connector>,
 }
 
 impl Servers {
-    fn connect(&self, to: &Spot) -> Result<Client, ClientError> {
+    fn connect(&self, to: &PodAddress) -> Result<Client, ClientError> {
         let address = Address::Tcp(HostPort::new(to.address.clone(), self.port));
         let tls = self.connector.as_ref().map(|connector| (connector, Some(to.host.as_str())));
-        let mut client = Client::connect_over(&address, ANSWER, tls)?;
+        let mut client = Client::connect_over(&address, TIMEOUT, tls)?;
         match client.log_in(Some(INTERNAL_USER), &self.internal_password) {
             Err(ClientError::Refused(_)) => {}
             other => return other.map(|()| client),
         }
-        let mut answer = Ok(());
+        let mut reply = Ok(());
         for password in &self.passwords {
-            answer = client.log_in(None, password);
-            if !matches!(answer, Err(ClientError::Refused(_))) {
+            reply = client.log_in(None, password);
+            if !matches!(reply, Err(ClientError::Refused(_))) {
                 break;
             }
         }
-        answer.map(|()| client)
+        reply.map(|()| client)
     }
 
-    /// What a node says of its cluster; `None` if it does not answer, or is in none.
-    pub fn view(&self, of: &Spot) -> Option<View> {
+    /// Returns a node's view of its cluster, or `None` if the node does not respond or is not in cluster mode.
+    pub fn view(&self, of: &PodAddress) -> Option<View> {
         let mut client = self.connect(of).ok()?;
         let text = client.call(&["CLUSTER", "NODES"]).ok()?;
         let (mine, others) =
@@ -73,33 +73,45 @@ impl Servers {
         Some(View { me: mine.into_iter().next()?, others, is_moving, keys })
     }
 
-    /// How many replicas a primary has, and where its stream ends; `None` if it does not answer, or leads nobody.
-    pub fn leads(&self, at: &Spot) -> Option<(usize, i64)> {
+    /// Returns the replica count and replication offset of a primary, or `None` if the server does not respond or is
+    /// not a primary.
+    pub fn primary_progress(&self, at: &PodAddress) -> Option<(usize, i64)> {
         let role = self.connect(at).and_then(|mut client| client.call(&["ROLE"])).ok()?;
         let [role, offset, replicas] = role.as_array()? else { return None };
         let is_primary = role.as_text().as_deref() == Some("master");
         is_primary.then_some((replicas.as_array()?.len(), offset.as_integer()?))
     }
 
-    /// Says `words`; a refusal that has one of `known` in it means that it was said before.
-    fn say(&self, to: &Spot, words: &[String], known: &[&str]) -> Result<(), Failure> {
-        let answer = self.connect(to).and_then(|mut client| client.call(words));
+    /// Sends a command. An error that contains one of `known` means that the command was already applied, and is
+    /// ignored.
+    fn send_command(
+        &self,
+        to: &PodAddress,
+        args: &[String],
+        known: &[&str],
+    ) -> Result<(), Failure> {
+        let reply = self.connect(to).and_then(|mut client| client.call(args));
         let failed =
-            |error: &str| Failure::Server(format!("{}: {}: {error}", to.host, words.join(" ")));
-        let answer = answer.map_err(|error| failed(&error.to_string()))?;
-        match answer.as_error() {
+            |error: &str| Failure::Server(format!("{}: {}: {error}", to.host, args.join(" ")));
+        let reply = reply.map_err(|error| failed(&error.to_string()))?;
+        match reply.as_error() {
             Some(error) if !known.iter().any(|known| error.contains(known)) => Err(failed(&error)),
             _ => Ok(()),
         }
     }
 
-    /// Does what an order says. `spot` tells where a pod is.
+    /// Executes a cluster operation. `pod_address` returns the address of a pod.
     ///
     /// # Errors
-    /// A server refuses, or does not answer.
-    pub fn obey(&self, order: &Order, spot: impl Fn(&str) -> Option<Spot>) -> Result<(), Failure> {
-        let spot =
-            |pod: &str| spot(pod).ok_or_else(|| Failure::Server(format!("{pod} has no address")));
+    /// Returns an error if a server rejects a command or does not respond.
+    pub fn execute(
+        &self,
+        order: &ClusterOperation,
+        pod_address: impl Fn(&str) -> Option<PodAddress>,
+    ) -> Result<(), Failure> {
+        let pod_address = |pod: &str| {
+            pod_address(pod).ok_or_else(|| Failure::Server(format!("pod {pod} has no IP address")))
+        };
         let cluster = |rest: &[&str]| -> Vec<String> {
             ["CLUSTER"].iter().chain(rest).map(|word| (*word).to_owned()).collect()
         };
@@ -107,55 +119,65 @@ impl Servers {
             slots.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]).collect()
         };
         match order {
-            Order::Take { at, epoch, slots } => {
-                let at = spot(at)?;
+            ClusterOperation::AssignSlots { at, epoch, slots } => {
+                let at = pod_address(at)?;
                 if *epoch > 0 {
-                    let words = cluster(&["SET-CONFIG-EPOCH", &epoch.to_string()]);
-                    self.say(&at, &words, &["already non-zero", "does not know any other node"])?;
+                    let args = cluster(&["SET-CONFIG-EPOCH", &epoch.to_string()]);
+                    self.send_command(
+                        &at,
+                        &args,
+                        &["already non-zero", "does not know any other node"],
+                    )?;
                 }
-                let words = [cluster(&["ADDSLOTSRANGE"]), ranges(slots)].concat();
-                self.say(&at, &words, &[])
+                let args = [cluster(&["ADDSLOTSRANGE"]), ranges(slots)].concat();
+                self.send_command(&at, &args, &[])
             }
-            Order::Meet { at, whom } => {
-                let at = spot(at)?;
+            ClusterOperation::Meet { at, whom } => {
+                let at = pod_address(at)?;
                 for pod in whom {
-                    let words = cluster(&["MEET", &spot(pod)?.address, &self.port.to_string()]);
-                    self.say(&at, &words, &[])?;
+                    let args =
+                        cluster(&["MEET", &pod_address(pod)?.address, &self.port.to_string()]);
+                    self.send_command(&at, &args, &[])?;
                 }
                 Ok(())
             }
-            Order::Follow { at, primary } => {
-                self.say(&spot(at)?, &cluster(&["REPLICATE", primary]), &[])
+            ClusterOperation::Replicate { at, primary } => {
+                self.send_command(&pod_address(at)?, &cluster(&["REPLICATE", primary]), &[])
             }
-            Order::Move { from, to, slots } => {
+            ClusterOperation::MigrateSlots { from, to, slots } => {
                 let (slots, to) = (ranges(slots), cluster(&["NODE", to])[1..].to_vec());
-                let words = [cluster(&["MIGRATESLOTS", "SLOTSRANGE"]), slots, to].concat();
-                self.say(&spot(from)?, &words, &[])
+                let args = [cluster(&["MIGRATESLOTS", "SLOTSRANGE"]), slots, to].concat();
+                self.send_command(&pod_address(from)?, &args, &[])
             }
-            Order::Forget { at, id } => {
+            ClusterOperation::Forget { at, id } => {
                 for pod in at {
-                    self.say(&spot(pod)?, &cluster(&["FORGET", id]), &["Unknown node"])?;
+                    self.send_command(
+                        &pod_address(pod)?,
+                        &cluster(&["FORGET", id]),
+                        &["Unknown node"],
+                    )?;
                 }
                 Ok(())
             }
         }
     }
 
-    /// Lets a replica of a cluster take over from its primary.
+    /// Starts a manual failover on a cluster replica.
     ///
     /// # Errors
-    /// It refuses, or does not answer.
-    pub fn take_over(&self, at: &Spot) -> Result<(), Failure> {
-        // It leads already.
+    /// Returns an error if the server rejects the command or does not respond.
+    pub fn take_over(&self, at: &PodAddress) -> Result<(), Failure> {
+        // The node is already a primary.
         let known = ["You should send CLUSTER FAILOVER to a replica"];
-        self.say(at, &["CLUSTER".to_owned(), "FAILOVER".to_owned()], &known)
+        self.send_command(at, &["CLUSTER".to_owned(), "FAILOVER".to_owned()], &known)
     }
 
-    /// Lets a primary hand its role over to one of its replicas, which it knows by a name of its own.
+    /// Starts a switchover from a primary to one of its replicas, using the name under which the primary lists that
+    /// replica.
     ///
     /// # Errors
-    /// It refuses, does not answer, or does not know the replica.
-    pub fn hand_over(&self, from: &Spot, to: &Spot) -> Result<(), Failure> {
+    /// Returns an error if the primary rejects the command, does not respond, or does not list the replica.
+    pub fn switch_over(&self, from: &PodAddress, to: &PodAddress) -> Result<(), Failure> {
         let failed = |error: String| Failure::Server(format!("{}: {error}", from.host));
         let role = self.connect(from).and_then(|mut client| client.call(&["ROLE"]));
         let role = role.map_err(|error| failed(error.to_string()))?;
@@ -167,13 +189,13 @@ impl Servers {
             is_it.then(|| (host.into_owned(), port.into_owned()))
         });
         let (host, port) =
-            known.ok_or_else(|| failed(format!("{} does not replicate it", to.host)))?;
-        let words = ["FAILOVER", "TO", &host, &port, "TIMEOUT", HANDOVER_MS].map(str::to_owned);
-        self.say(from, &words, &["already in progress"])
+            known.ok_or_else(|| failed(format!("{} is not a replica of this server", to.host)))?;
+        let args = ["FAILOVER", "TO", &host, &port, "TIMEOUT", HANDOVER_MS].map(str::to_owned);
+        self.send_command(from, &args, &["already in progress"])
     }
 }
 
-/// Whether both are names of one host, of which one may be longer: `db-0.db.shop.svc` and
+/// Returns whether both names refer to the same host. One may be more qualified: `db-0.db.shop.svc` and
 /// `db-0.db.shop.svc.cluster.local`.
 fn is_name_of(one: &str, other: &str) -> bool {
     let (short, long) = if one.len() < other.len() { (one, other) } else { (other, one) };

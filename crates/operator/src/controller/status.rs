@@ -1,20 +1,20 @@
-//! How a group fares, in the status of the object that asks for it: ours, and what users of the other operators read there.
+//! Builds the status of a group's custom resource: Redoubt's fields, and those that users of other operators expect.
 
 use super::Failure;
 use crate::facts::{BackupReport, Role};
 use crate::group::Group;
 use crate::kinds::api::Status;
-use crate::plan::{Condition, Pod, Seen, Stage, Step, Wanted, conditions};
+use crate::plan::{Condition, DesiredState, ObservedState, Pod, Stage, Step, conditions};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-/// Backups that lack more than that are told.
+/// The backup lag, in seconds, above which the backup is reported as late.
 const LATE_S: i64 = 300;
 
-/// What happened in a round.
+/// The outcome of a reconciliation round.
 pub(super) struct Outcome<'a> {
-    /// The step that was taken or attempted.
+    /// The step that was executed or attempted.
     pub step: &'a Step,
     /// Why a shared object, such as a Service, could not be applied.
     pub obstacle: Option<&'a Failure>,
@@ -22,11 +22,11 @@ pub(super) struct Outcome<'a> {
     pub rejection: Option<&'a Failure>,
 }
 
-/// The status of a group. `former` is its current status.
+/// Returns the status of a group. `former` is its current status.
 pub(super) fn of(
     group: &Group,
-    wanted: &Wanted,
-    seen: &Seen,
+    wanted: &DesiredState,
+    seen: &ObservedState,
     outcome: &Outcome<'_>,
     backups: Option<&BackupReport>,
     former: &Value,
@@ -39,12 +39,15 @@ pub(super) fn of(
     let last_backup = backups.map(|report| &report.backup).filter(|name| !name.is_empty());
     let servers: Vec<(&String, &Pod)> =
         seen.pods.iter().filter(|(_, pod)| !pod.is_witness).collect();
-    let primaries: Vec<&str> =
-        servers.iter().filter(|(_, pod)| leads(pod)).map(|(name, _)| name.as_str()).collect();
+    let primaries: Vec<&str> = servers
+        .iter()
+        .filter(|(_, pod)| is_primary_pod(pod))
+        .map(|(name, _)| name.as_str())
+        .collect();
     let ready = |is_primary: bool| {
         servers
             .iter()
-            .filter(|(_, pod)| pod.stage == Stage::Ready && leads(pod) == is_primary)
+            .filter(|(_, pod)| pod.stage == Stage::Ready && is_primary_pod(pod) == is_primary)
             .count()
     };
     let reports = || servers.iter().filter_map(|(_, pod)| pod.report.as_ref());
@@ -57,7 +60,7 @@ pub(super) fn of(
     let count = wanted.members.iter().filter(|member| !member.is_witness).count();
     let mut versions = reports().map(|report| report.version.clone());
     let mut status = json!(Status {
-        conditions: told(&holding, &former["conditions"]),
+        conditions: to_json(&holding, &former["conditions"]),
         ready: format!("{}/{count}", ready(true) + ready(false)),
         last_failover: (has_moved && !primary.is_empty())
             .then(now)
@@ -65,25 +68,30 @@ pub(super) fn of(
         primary,
         in_sync: replicas().filter(|report| report.is_in_sync).count(),
         lag: replicas().map(|report| report.lag).max().unwrap_or(0),
-        // Its pod may be away for a moment.
+        // The backup pod may be briefly unavailable.
         last_backup: last_backup.cloned().or_else(|| known("lastBackup")),
         version: versions.find(|version| !version.is_empty()).unwrap_or_default(),
         servers: servers.len() / usize::from(wanted.shards.unwrap_or(1).max(1)),
         selector: selector.join(","),
     });
     let is_ready = holding.iter().any(|condition| condition.kind == "Ready" && condition.holds);
-    let theirs =
-        theirs(group, seen, is_ready, [ready(true), ready(false)], primaries.first().copied());
-    if let (Some(status), Value::Object(theirs)) = (status.as_object_mut(), theirs) {
-        status.extend(theirs);
+    let compat_status = compat_status(
+        group,
+        seen,
+        is_ready,
+        [ready(true), ready(false)],
+        primaries.first().copied(),
+    );
+    if let (Some(status), Value::Object(compat_status)) = (status.as_object_mut(), compat_status) {
+        status.extend(compat_status);
     }
     status
 }
 
-/// What users of a kind read in its status.
-fn theirs(
+/// Returns the status fields that the original operator of the kind provides.
+fn compat_status(
     group: &Group,
-    seen: &Seen,
+    seen: &ObservedState,
     is_ready: bool,
     ready: [usize; 2],
     primary: Option<&str>,
@@ -120,10 +128,10 @@ fn theirs(
     }
 }
 
-/// The status of an object whose round failed before the group was inspected.
+/// Returns the status of an object whose round failed before the group was inspected.
 pub(super) fn refusal(reason: &'static str, message: &str, object: &DynamicObject) -> Value {
     let condition = Condition { kind: "Ready", holds: false, reason, message: message.to_owned() };
-    json!({ "conditions": told(&[condition], &object.data["status"]["conditions"]) })
+    json!({ "conditions": to_json(&[condition], &object.data["status"]["conditions"]) })
 }
 
 /// Adds the condition `ReconcileFailed`. A group without one of its shared objects is not ready.
@@ -145,7 +153,7 @@ fn add_failures(conditions: &mut Vec<Condition>, outcome: &Outcome<'_>) {
     });
 }
 
-fn leads(pod: &Pod) -> bool {
+fn is_primary_pod(pod: &Pod) -> bool {
     match (&pod.view, &pod.report) {
         (Some(view), _) => !view.me.slots.is_empty(),
         (None, Some(report)) => report.role == Role::Primary,
@@ -153,7 +161,7 @@ fn leads(pod: &Pod) -> bool {
     }
 }
 
-/// A condition that holds if there are items to list.
+/// Returns a condition that is true if there are items to list.
 fn listing(kind: &'static str, reason: &'static str, items: &[String]) -> Condition {
     let holds = !items.is_empty();
     Condition {
@@ -164,13 +172,13 @@ fn listing(kind: &'static str, reason: &'static str, items: &[String]) -> Condit
     }
 }
 
-/// Whether every change is kept, within some minutes.
+/// Returns the `BackedUp` condition, which is true if the backup lags by no more than a few minutes.
 fn backed_up(report: &BackupReport, now: i64) -> Condition {
     let until = i64::try_from(report.kept_until).unwrap_or_default();
     let (holds, reason, message) = match () {
-        () if report.backup.is_empty() => (false, "NoBackup", "no backup is whole yet"),
-        () if now - until > LATE_S => (false, "Late", "nothing has been kept for five minutes"),
-        () => (true, "Kept", "every change is kept"),
+        () if report.backup.is_empty() => (false, "NoBackup", "no backup has completed yet"),
+        () if now - until > LATE_S => (false, "Late", "the backup is more than 5 minutes behind"),
+        () => (true, "Kept", "continuous backup is up to date"),
     };
     Condition { kind: "BackedUp", holds, reason, message: message.to_owned() }
 }
@@ -179,11 +187,11 @@ fn now() -> String {
     Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Conditions as Kubernetes writes them. The time is that of the last change of what holds.
-fn told(conditions: &[Condition], former: &Value) -> Vec<Value> {
+/// Formats conditions for Kubernetes. The transition time changes only when the condition's status does.
+fn to_json(conditions: &[Condition], former: &Value) -> Vec<Value> {
     let known =
         |kind: &str| former.as_array().and_then(|all| all.iter().find(|one| one["type"] == kind));
-    let tell = |condition: &Condition| {
+    let format_condition = |condition: &Condition| {
         let status = if condition.holds { "True" } else { "False" };
         let unchanged = known(condition.kind).filter(|one| one["status"] == status);
         let since = unchanged.map(|one| one["lastTransitionTime"].clone()).filter(Value::is_string);
@@ -195,7 +203,7 @@ fn told(conditions: &[Condition], former: &Value) -> Vec<Value> {
             "lastTransitionTime": since.unwrap_or_else(|| json!(now())),
         })
     };
-    conditions.iter().map(tell).collect()
+    conditions.iter().map(format_condition).collect()
 }
 
 #[cfg(test)]
@@ -207,8 +215,11 @@ mod tests {
         let old = json!([{ "type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z" }]);
         let condition =
             |holds| Condition { kind: "Ready", holds, reason: "R", message: String::new() };
-        assert_eq!(told(&[condition(true)], &old)[0]["lastTransitionTime"], "2026-01-01T00:00:00Z");
-        let changed = &told(&[condition(false)], &old)[0];
+        assert_eq!(
+            to_json(&[condition(true)], &old)[0]["lastTransitionTime"],
+            "2026-01-01T00:00:00Z"
+        );
+        let changed = &to_json(&[condition(false)], &old)[0];
         assert_ne!(changed["lastTransitionTime"], "2026-01-01T00:00:00Z");
         assert_eq!((&changed["status"], &changed["reason"]), (&json!("False"), &json!("R")));
     }

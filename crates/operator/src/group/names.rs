@@ -1,15 +1,15 @@
-//! How the objects of a group are called, and which labels find its pods.
+//! The names of a group's objects and the labels of its pods.
 //!
-//! Names and labels are those that users of a kind of manifest have in their scripts, monitors and network policies. Ours
-//! stand beside them: `redoubt.io/kind`, `/group`, `/shard` and `/role` find the same in all kinds.
+//! Names and labels match those of the kind's original operator, which users rely on in scripts, monitoring and network
+//! policies. Redoubt adds `redoubt.io/kind`, `/group`, `/shard` and `/role`, which have the same meaning for all kinds.
 
 use super::{Group, Member, Naming, SecretKey, Shape};
 use std::collections::BTreeMap;
 
-/// Labels of a pod, or those that find some.
+/// The labels of a pod, or a label selector.
 pub type Labels = BTreeMap<String, String>;
 
-/// The label that says who takes writes. Only a group's own agents set it.
+/// The label that identifies the primary. Only the group's agents set it.
 pub const ROLE_LABEL: &str = "redoubt.io/role";
 const PRIMARY: &str = "primary";
 const REPLICA: &str = "replica";
@@ -19,7 +19,7 @@ pub(crate) fn labels<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
 }
 
 impl Group {
-    /// The start of the names of the group's objects.
+    /// Returns the name prefix of the group's objects.
     pub fn prefix(&self) -> String {
         match self.naming {
             Naming::Failover => format!("rfr-{}", self.owner.name),
@@ -27,8 +27,8 @@ impl Group {
         }
     }
 
-    /// The name of its config map, lease, service account, role, role binding and network policy. An application often has
-    /// such objects under the name of the group.
+    /// Returns the name of the group's config map, lease, service account, role, role binding and network policy. An
+    /// application often already has such objects under the name of the group.
     pub fn base(&self) -> String {
         match self.environment.domain {
             Some(_) if self.naming != Naming::Failover => format!("{}-redoubt", self.owner.name),
@@ -36,19 +36,20 @@ impl Group {
         }
     }
 
-    /// The secret with the password of the internal user.
+    /// Returns the secret with the password of the internal user.
     pub fn internal_secret(&self) -> SecretKey {
         let secret = format!("{}-redoubt-internal", self.prefix());
         SecretKey { secret, key: "password".into(), is_made: true }
     }
 
-    /// The DNS name of a service. It is fully qualified, because musl ignores the search domains if `ndots` is low.
+    /// Returns the DNS name of a Service. It is fully qualified, because musl ignores the search domains if `ndots` is
+    /// low.
     pub fn service_host(&self, service: &str) -> String {
         let name = format!("{service}.{}.svc", self.owner.namespace);
         self.environment.domain.iter().fold(name, |name, domain| format!("{name}.{domain}"))
     }
 
-    /// The service that gives a pod its name in DNS.
+    /// Returns the headless Service that provides a pod's DNS name.
     pub fn subdomain(&self, member: &Member) -> String {
         match self.naming {
             Naming::Failover => self.prefix(),
@@ -57,12 +58,12 @@ impl Group {
         }
     }
 
-    /// The name by which others reach a pod, whatever its address is.
+    /// Returns the stable DNS name of a pod.
     pub fn host(&self, member: &Member) -> String {
         format!("{}.{}", member.name, self.service_host(&self.subdomain(member)))
     }
 
-    /// The name of the volume with the data, as the claims' template is called, for a set of pods such as `rfr-shop`.
+    /// Returns the name of the data volume, which is that of the PVC template, for a set of pods such as `rfr-shop`.
     pub(super) fn volume(&self, set: &str) -> String {
         let named = self.claim.as_ref().and_then(|claim| claim.metadata.name.clone());
         match self.naming {
@@ -72,27 +73,27 @@ impl Group {
         }
     }
 
-    /// The name of a pod's volume with the data.
+    /// Returns the name of a pod's data volume.
     pub fn data_volume(&self, member: &Member) -> String {
         self.volume(set(&member.name))
     }
 
-    /// A Redis Cluster.
+    /// Returns whether the group is a Redis Cluster.
     pub fn is_sharded(&self) -> bool {
         matches!(self.shape, Shape::Sharded { .. })
     }
 
-    /// What finds all pods of the group, and no others.
+    /// Returns the selector that matches exactly the pods of the group.
     pub fn selector(&self) -> Labels {
         labels([("redoubt.io/kind", &self.owner.kind), ("redoubt.io/group", &self.owner.name)])
     }
 
-    /// The lease that says who was made primary last.
+    /// Returns the name of the Lease that records the most recently elected primary.
     pub fn lease(&self) -> String {
         self.base()
     }
 
-    /// The labels of a pod when it is made. It has no role yet.
+    /// Returns the labels of a new pod, which has no role yet.
     pub fn labels(&self, member: &Member) -> Labels {
         let component = if member.is_witness { "sentinel" } else { "redis" };
         let mut all = self.pod_labels.clone();
@@ -115,7 +116,7 @@ impl Group {
         all
     }
 
-    /// The labels of everything that belongs to the group.
+    /// Returns the labels of all objects of the group.
     pub fn shared_labels(&self) -> Labels {
         let of = self.owner.name.as_str();
         let mut all = self.selector();
@@ -147,28 +148,28 @@ impl Group {
         }
     }
 
-    /// What the pod of a primary bears beside its labels.
+    /// Returns the additional labels of a primary's pod.
     pub fn primary_labels(&self) -> Labels {
         self.role(PRIMARY, "master")
     }
 
-    /// And that of a replica.
+    /// Returns the additional labels of a replica's pod.
     pub fn replica_labels(&self) -> Labels {
         self.role(REPLICA, "slave")
     }
 
-    fn role(&self, ours: &str, theirs: &str) -> Labels {
-        let mut role = labels([(ROLE_LABEL, ours)]);
+    fn role(&self, native: &str, original: &str) -> Labels {
+        let mut role = labels([(ROLE_LABEL, native)]);
         role.extend(match self.naming {
-            Naming::Failover => labels([("redisfailovers-role", theirs)]),
-            Naming::OpsTree => labels([("redis-role", theirs)]),
+            Naming::Failover => labels([("redisfailovers-role", original)]),
+            Naming::OpsTree => labels([("redis-role", original)]),
             Naming::Own | Naming::Enterprise => Labels::new(),
         });
         role
     }
 }
 
-/// The pods that are counted through together: `rfr-shop` of `rfr-shop-0`.
+/// Returns a pod name without its ordinal: `rfr-shop` for `rfr-shop-0`.
 fn set(pod: &str) -> &str {
     pod.rsplit_once('-').map_or(pod, |(set, _)| set)
 }

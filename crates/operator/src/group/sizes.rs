@@ -1,8 +1,8 @@
-//! Amounts of memory: as Kubernetes writes them (`6Gi`), and as Redis and Redis Enterprise do (`6gb`, `0.1GB`).
+//! Parses sizes in the notation of Kubernetes (`6Gi`) and in that of Redis and Redis Enterprise (`6gb`, `0.1GB`).
 
-/// Bytes of an amount such as `512Mi`, `2G` or `1500m`.
+/// Parses a Kubernetes quantity such as `512Mi`, `2G` or `1500m` into bytes.
 pub(crate) fn of_quantity(text: &str) -> Option<u64> {
-    let at = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
+    let at = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(at.unwrap_or(text.len()));
     let factor = match unit {
         "" => 1.0,
@@ -20,9 +20,9 @@ pub(crate) fn of_quantity(text: &str) -> Option<u64> {
     times(number, factor)
 }
 
-/// Bytes of an amount such as `10GB`, whose units are powers of 1024.
+/// Parses a size such as `10GB`, whose units are powers of 1024, into bytes.
 pub(crate) fn of_memory(text: &str) -> Option<u64> {
-    let at = text.find(|letter: char| letter.is_ascii_alphabetic());
+    let at = text.find(|character: char| character.is_ascii_alphabetic());
     let (number, unit) = text.split_at(at.unwrap_or(text.len()));
     let factor = match unit.to_ascii_lowercase().trim_end_matches('b').trim_end_matches('i') {
         "" => 1.0,
@@ -41,7 +41,7 @@ const GIB: f64 = 1024.0 * 1024.0 * 1024.0;
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
     clippy::cast_precision_loss,
-    reason = "what does not fit is refused before"
+    reason = "the range is checked before the cast"
 )]
 fn times(number: &str, factor: f64) -> Option<u64> {
     let bytes = number.parse::<f64>().ok()? * factor;

@@ -1,43 +1,45 @@
-//! Nodes of a cluster find each other again after all of them have got new addresses.
+//! Reconnects the nodes of a cluster after all their IP addresses have changed.
 //!
-//! They remember each other by address. One that moves alone tells the others; when all have moved nobody can. Their
-//! names lead to the new addresses, and `CLUSTER MEET` makes a node known there that is known already.
+//! Nodes store each other's IP addresses. A single node that moves notifies the others, but if all have moved, none can
+//! reach another. Their DNS names resolve to the new addresses, and `CLUSTER MEET` updates the address of a node that
+//! is already known.
 
 use super::Agent;
-use super::reach::{Reach, call};
+use super::connector::{Connector, call};
 use base::HostPort;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks.
+/// The polling interval.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How long the pod's own node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for a reply from the local node.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Minds that for as long as the process lives.
+/// Reconnects moved nodes for the life of the process.
 pub(super) fn run(agent: &Agent) {
     let mut node = None;
     loop {
         thread::sleep(PERIOD);
-        let running = agent.board.running().filter(|started| started.mounted.facts.is_sharded);
+        let running = agent.shared.running().filter(|started| started.mounted.facts.is_sharded);
         let Some(started) = running else {
             node = None;
             continue;
         };
         if node.is_none() {
-            let reach = Reach::new(&started.mounted, &agent.board.passwords(), &agent.paths);
-            node = reach.server(&agent.options.server_host(), PATIENCE);
+            let connector =
+                Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
+            node = connector.server(&agent.options.server_host(), TIMEOUT);
         }
-        let answer = call(&mut node, &["CLUSTER", "NODES"]);
-        let Some(text) = answer.as_ref().and_then(resp::Value::as_text) else { continue };
+        let reply = call(&mut node, &["CLUSTER", "NODES"]);
+        let Some(text) = reply.as_ref().and_then(resp::Value::as_text) else { continue };
         let port = started.mounted.facts.port;
         for lost in lost(&text) {
             let address = (lost.name, port).to_socket_addrs().ok().and_then(|mut all| all.next());
             if let Some(ip) = address.map(|address| address.ip()).filter(|ip| lost.ip != Some(*ip))
             {
-                super::tell(&format!(
-                    "{} is at {} now",
+                super::log(&format!(
+                    "node {} has moved to {}; sending CLUSTER MEET",
                     lost.name,
                     HostPort::new(ip.to_string(), port)
                 ));
@@ -47,24 +49,24 @@ pub(super) fn run(agent: &Agent) {
     }
 }
 
-/// A node that cannot be reached where it was.
+/// A node that is unreachable at its last known address.
 #[derive(Debug, PartialEq, Eq)]
-struct Lost<'a> {
+struct UnreachableNode<'a> {
     name: &'a str,
     ip: Option<IpAddr>,
 }
 
-/// The nodes without a link that have told their names, by the answer to `CLUSTER NODES`:
+/// Returns the disconnected nodes that have announced a host name. `text` is the reply to `CLUSTER NODES`:
 /// `ID HOST:PORT@BUS,NAME FLAGS PRIMARY PING PONG EPOCH LINK SLOTS...`
-fn lost(text: &str) -> Vec<Lost<'_>> {
+fn lost(text: &str) -> Vec<UnreachableNode<'_>> {
     let lines = text.lines().filter_map(|line| {
         let mut words = line.split(' ').skip(1);
         let (address, name) = words.next()?.split_once(',')?;
-        // Further names of other kinds may follow.
+        // Auxiliary fields may follow the host name.
         let name = name.split(',').next().filter(|name| !name.is_empty())?;
         let is_linked = words.nth(5)? == "connected";
         let ip = address.rsplit_once(':').and_then(|(ip, _)| ip.parse().ok());
-        (!is_linked).then_some(Lost { name, ip })
+        (!is_linked).then_some(UnreachableNode { name, ip })
     });
     lines.collect()
 }
@@ -75,7 +77,7 @@ mod tests {
 
     #[test]
     fn only_named_nodes_without_a_link_are_looked_for() {
-        // As stock 7.0.15 answers.
+        // The format of Redis 7.0.15.
         let text = "\
             07c3 10.0.0.1:6379@16379,db-0.db myself,master - 0 0 1 connected 0-5460\n\
             e7d1 10.0.0.2:6379@16379,db-1.db master - 1426238316232 0 2 disconnected 5461-10922\n\
@@ -85,8 +87,8 @@ mod tests {
             junk\n";
         let ip = |ip: &str| Some(ip.parse().unwrap());
         let expected = [
-            Lost { name: "db-1.db", ip: ip("10.0.0.2") },
-            Lost { name: "db-4.db", ip: ip("2001:db8::5") },
+            UnreachableNode { name: "db-1.db", ip: ip("10.0.0.2") },
+            UnreachableNode { name: "db-4.db", ip: ip("2001:db8::5") },
         ];
         assert_eq!(lost(text), expected);
     }

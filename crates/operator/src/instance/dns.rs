@@ -15,11 +15,11 @@ const CONFIRMATIONS: u32 = 3;
 /// Returns once the name resolves.
 pub(super) fn run(agent: &Agent) {
     let Some(ip) = agent.options.ip.filter(|_| agent.kubernetes.is_some()) else { return };
-    agent.board.set_stale_name(true);
+    agent.shared.set_stale_name(true);
     let mut confirmed = 0;
     while confirmed < CONFIRMATIONS {
         thread::sleep(POLL_INTERVAL);
-        let Some(started) = agent.board.running() else { continue };
+        let Some(started) = agent.shared.running() else { continue };
         // The final dot bypasses /etc/hosts, where the kubelet lists the pod's own fully qualified name.
         let is_qualified = started.host.split('.').next_back() != Some("svc");
         let name = format!("{}{}", started.host, if is_qualified { "." } else { "" });
@@ -27,5 +27,5 @@ pub(super) fn run(agent: &Agent) {
         let is_current = found.is_ok_and(|mut all| all.any(|address| address.ip() == ip));
         confirmed = if is_current { confirmed + 1 } else { 0 };
     }
-    agent.board.set_stale_name(false);
+    agent.shared.set_stale_name(false);
 }

@@ -1,6 +1,7 @@
-//! What is mounted into the pod: the group's facts, and what its user wants.
+//! The files mounted into the pod: the group configuration, and the user's settings and secrets.
 //!
-//! The files change under a running agent. They are read again and compared, however they were replaced.
+//! The files can change while the agent runs. The agent rereads and compares them, so it does not matter how they were
+//! replaced.
 
 use super::paths::Paths;
 use crate::facts::{Facts, Peer};
@@ -9,34 +10,34 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// What is mounted at this moment.
+/// The current content of the mounted files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Mounted {
-    /// The group.
+pub(super) struct MountedFiles {
+    /// The group configuration.
     pub(super) facts: Facts,
     /// The user's settings.
     pub(super) settings: String,
-    /// The password that all nodes ask for; empty for none.
+    /// The password that all nodes require; empty for none.
     pub(super) password: String,
-    /// The password that the others may still go by, if it is another one.
+    /// The previous password, if other pods may still use it.
     pub(super) former_password: Option<String>,
-    /// The user's users.
+    /// The user's ACL file.
     pub(super) users: Option<String>,
     /// The password of the internal user.
     pub(super) internal_password: Option<String>,
 }
 
-impl Mounted {
-    /// Reads everything.
+impl MountedFiles {
+    /// Reads all mounted files.
     ///
     /// # Errors
-    /// One line about what is missing, or cannot be read.
-    pub(super) fn read(paths: &Paths) -> Result<Mounted, String> {
+    /// Returns a message if a required file is missing or a file cannot be read.
+    pub(super) fn read(paths: &Paths) -> Result<MountedFiles, String> {
         let facts = needed(&paths.facts())?;
         let facts: Facts = serde_json::from_str(&facts)
             .map_err(|error| format!("cannot read {}: {error}", paths.facts().display()))?;
         let settings = optional(&paths.settings())?.unwrap_or_default();
-        // Whoever makes a file of a word often leaves a line end there.
+        // A file with a single value often ends with a newline.
         let word = |path: &Path| {
             let text = optional(path)?;
             Ok::<_, String>(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()))
@@ -51,10 +52,10 @@ impl Mounted {
             Some(path) => Some(needed(&paths.at(path))?),
             None => optional(&paths.users())?,
         };
-        Ok(Mounted { facts, settings, password, former_password, users, internal_password })
+        Ok(MountedFiles { facts, settings, password, former_password, users, internal_password })
     }
 
-    /// The pod called `name`, and whether that is a sentinel without data.
+    /// Returns the pod named `name`, and whether it is a witness.
     pub(super) fn member(&self, name: &str) -> Option<(&Peer, bool)> {
         let is_meant = |peer: &&Peer| peer.name == name;
         let server = self.facts.servers.iter().find(is_meant).map(|peer| (peer, false));
@@ -71,7 +72,7 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), String> {
         .map_err(|error| format!("cannot write {}: {}", path.display(), base::reason(&error)))
 }
 
-/// The password of a user who has put it among the settings.
+/// Returns the value of `requirepass` in the user's settings, or an empty string.
 fn password_in(settings: &str) -> String {
     let line =
         settings.lines().rev().map(str::trim).find(|line| {
@@ -102,27 +103,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_mounted_is_read_and_what_is_missing_is_told() {
+    fn mounted_files_are_read_and_missing_files_are_reported() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::new(root.path());
-        assert!(Mounted::read(&paths).unwrap_err().contains("group.json"));
+        assert!(MountedFiles::read(&paths).unwrap_err().contains("group.json"));
         let put = |path: std::path::PathBuf, text: &str| {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
-        // A field that only a later version knows is passed over.
+        // A field from a later version is ignored.
         put(
             paths.facts(),
             r#"{"name":"m","servers":[{"name":"a","host":"a.x"}],"witnesses":[{"name":"w","host":"w.x"}],"later":1}"#,
         );
         put(paths.settings(), "maxmemory 1gb\nRequirePass \"among settings\"\n");
-        let mounted = Mounted::read(&paths).unwrap();
+        let mounted = MountedFiles::read(&paths).unwrap();
         assert_eq!((mounted.password.as_str(), mounted.users.as_ref()), ("among settings", None));
         put(paths.password(), "secret\n");
-        let mounted = Mounted::read(&paths).unwrap();
+        let mounted = MountedFiles::read(&paths).unwrap();
         assert_eq!((&*mounted.password, mounted.former_password), ("secret", None));
         put(paths.former_password(), "old\n");
-        let mounted = Mounted::read(&paths).unwrap();
+        let mounted = MountedFiles::read(&paths).unwrap();
         assert_eq!(mounted.former_password.as_deref(), Some("old"));
         let host =
             |name: &str| mounted.member(name).map(|(peer, is_witness)| (&*peer.host, is_witness));

@@ -5,10 +5,10 @@
 //! Clients are then disconnected, and reach the new primary when they reconnect.
 
 use super::Agent;
-use super::board::Started;
-use super::files::Mounted;
-use super::reach::{Reach, refusal};
-use super::settings::Sound;
+use super::connector::{Connector, refusal};
+use super::files::MountedFiles;
+use super::settings::ValidSettings;
+use super::shared::ServerStart;
 use crate::facts::Role;
 use base::{HostPort, Millis, clock};
 use std::thread;
@@ -39,16 +39,16 @@ pub(super) fn run(agent: &Agent) {
     let (mut state, mut number, mut demoted) = (State::Off, 0, None);
     loop {
         thread::sleep(POLL_INTERVAL);
-        let running = agent.board.running().filter(|started| !started.mounted.facts.is_sharded);
+        let running = agent.shared.running().filter(|started| !started.mounted.facts.is_sharded);
         let Some(started) = running else { continue };
         if number != started.number {
             number = started.number;
             state = if started.was_primary { State::On } else { State::Off };
         }
-        let (role, now) = (agent.board.seen().role, clock::monotonic());
+        let (role, now) = (agent.shared.seen().role, clock::monotonic());
         demoted = demoted.or(Some(now)).filter(|_| role == Role::Replica);
         let since = if agent.kubernetes.is_some() {
-            demoted.zip(agent.board.labelled_replica()).map(|(demoted, label)| demoted.max(label))
+            demoted.zip(agent.shared.labelled_replica()).map(|(demoted, label)| demoted.max(label))
         } else {
             demoted
         };
@@ -60,7 +60,7 @@ pub(super) fn run(agent: &Agent) {
     }
 }
 
-/// The state that follows `state`. `labelled` is how long the pod has been labelled as a replica.
+/// Returns the state that follows `state`. `labelled` is how long the pod has been labelled as a replica.
 fn next(state: State, role: Role, labelled: Option<Millis>) -> State {
     match (state, labelled) {
         _ if role == Role::Primary => State::On,
@@ -70,10 +70,10 @@ fn next(state: State, role: Role, labelled: Option<Millis>) -> State {
     }
 }
 
-fn enter(state: State, agent: &Agent, started: &Started) -> Result<(), String> {
-    let reach = Reach::new(&started.mounted, &agent.board.passwords(), &agent.paths);
-    let server = reach.server(&agent.options.server_host(), TIMEOUT);
-    let mut server = server.ok_or("the server does not answer")?;
+fn enter(state: State, agent: &Agent, started: &ServerStart) -> Result<(), String> {
+    let connector = Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
+    let server = connector.server(&agent.options.server_host(), TIMEOUT);
+    let mut server = server.ok_or("the server does not respond")?;
     let [forward, disconnect] = SETTINGS;
     if state == State::On {
         return call(&mut server, &["CONFIG", "SET", forward, "yes", disconnect, "yes"]);
@@ -84,15 +84,15 @@ fn enter(state: State, agent: &Agent, started: &Started) -> Result<(), String> {
         call(&mut server, &["CLIENT", "KILL", "TYPE", "normal", "LADDR", &address])?;
     }
     if state == State::Off {
-        let values = Sound::read(&Mounted::read(&agent.paths)?).values;
+        let values = ValidSettings::read(&MountedFiles::read(&agent.paths)?).values;
         let [first, second] = SETTINGS.map(|name| values.get(name).map_or("no", String::as_str));
         call(&mut server, &["CONFIG", "SET", forward, first, disconnect, second])?;
     }
     Ok(())
 }
 
-fn call(server: &mut Client, words: &[&str]) -> Result<(), String> {
-    refusal(&server.call(words).map_err(|error| error.to_string())?)
+fn call(server: &mut Client, args: &[&str]) -> Result<(), String> {
+    refusal(&server.call(args).map_err(|error| error.to_string())?)
 }
 
 #[cfg(test)]

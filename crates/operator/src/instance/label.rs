@@ -1,130 +1,134 @@
-//! Tells the cluster who is the primary: by the lease, and by labels, which services go by.
+//! Publishes the primary to Kubernetes through the lease and through the pod labels that Services select.
 //!
-//! The sentinels have decided that. So nothing here stops a primary, but for one case: the lease is somebody else's
-//! since a later election, who does lead. Then this one was cut off when that was held, and follows the new one.
+//! The sentinels choose the primary, so this module demotes one in only one case: the lease is held by a pod that was
+//! elected in a later epoch and is the primary. This server was then isolated during that election, and becomes a
+//! replica of the new primary.
 
 use super::Agent;
-use super::board::Started;
-use super::lease::{Held, Kubernetes};
-use super::reach::{Reach, call, refusal};
-use super::seen::Seen;
+use super::connector::{Connector, call, refusal};
+use super::lease::{Kubernetes, LeaseState};
+use super::observation::Observation;
+use super::shared::ServerStart;
 use crate::facts::Role;
 use base::{HostPort, Millis};
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks at what the watcher has seen.
+/// The interval for polling the watcher's observation.
 const PERIOD: Duration = Duration::from_millis(25);
-/// A lease and labels that hold are written again after so long.
+/// The interval at which an unchanged lease and labels are rewritten.
 const RENEW: Millis = Millis(10_000);
-/// The same while the other sentinels are gone, when only the lease lets a primary go on.
+/// The renewal interval while the other sentinels are unreachable and only the lease lets the primary accept writes.
 const RENEW_ALONE: Millis = Millis(250);
-/// After a call that failed.
+/// The retry interval after a failed request.
 const RETRY: Millis = Millis(500);
-/// How long the pod's own server may take to answer.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The timeout for a server's reply.
+const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What is to be told, and by whom.
+/// The role to publish, and the server start that it applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct News {
+struct RoleUpdate {
     leads: bool,
     epoch: u64,
     number: u64,
 }
 
-/// What the lease means for a primary.
+/// The ownership of the lease from a primary's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Claim {
-    /// It is this one's already, or may be taken.
-    Ours,
-    /// Another was elected later.
-    Theirs,
+enum LeaseOwner {
+    /// This pod holds the lease or may acquire it.
+    ThisPod,
+    /// Another pod was elected in a later epoch.
+    OtherPod,
 }
 
-fn weigh(held: &Held, pod: &str, epoch: u64) -> Claim {
-    let is_ours = held.holder.is_empty() || held.holder == pod || held.epoch <= epoch;
-    if is_ours { Claim::Ours } else { Claim::Theirs }
+fn lease_owner(held: &LeaseState, pod: &str, epoch: u64) -> LeaseOwner {
+    let is_own = held.holder.is_empty() || held.holder == pod || held.epoch <= epoch;
+    if is_own { LeaseOwner::ThisPod } else { LeaseOwner::OtherPod }
 }
 
-/// What a pod has to tell; `None` while it is not clear.
-fn news(seen: &Seen, is_sharded: bool, number: u64) -> Option<News> {
+/// Returns the role to publish, or `None` while it is undetermined.
+fn role_update(seen: &Observation, is_sharded: bool, number: u64) -> Option<RoleUpdate> {
     let leads = if is_sharded { seen.role == Role::Primary } else { seen.leads() };
     let is_clear = leads || seen.role == Role::Replica;
-    is_clear.then_some(News { leads, epoch: seen.epoch, number })
+    is_clear.then_some(RoleUpdate { leads, epoch: seen.epoch, number })
 }
 
-/// Tells it for as long as the process lives.
+/// Publishes the role for the life of the process.
 pub(super) fn run(agent: &Agent) {
     let Some(kubernetes) = &agent.kubernetes else { return };
-    let (mut told, mut tried) = (None, Millis(0));
-    let mut complaint = String::new();
+    let (mut published, mut tried) = (None, Millis(0));
+    let mut last_error = String::new();
     let mut held = None;
     loop {
         thread::sleep(PERIOD);
-        let Some(started) = agent.board.running().filter(|started| !started.is_witness) else {
+        let Some(started) = agent.shared.running().filter(|started| !started.is_witness) else {
             continue;
         };
         let is_sharded = started.mounted.facts.is_sharded;
-        let Some(news) = news(&agent.board.seen(), is_sharded, started.number) else { continue };
-        let is_new = told.as_ref() != Some(&news);
+        let Some(role_update) = role_update(&agent.shared.seen(), is_sharded, started.number)
+        else {
+            continue;
+        };
+        let is_new = published.as_ref() != Some(&role_update);
         let period = match () {
-            () if !complaint.is_empty() => RETRY,
+            () if !last_error.is_empty() => RETRY,
             () if is_new => Millis(0),
-            () if agent.board.is_alone() => RENEW_ALONE,
+            () if agent.shared.is_alone() => RENEW_ALONE,
             () => RENEW,
         };
         if base::clock::monotonic().since(tried) < period {
             continue;
         }
-        let result = tell(agent, kubernetes, &started, &news, &mut held, is_new);
+        let result = log(agent, kubernetes, &started, &role_update, &mut held, is_new);
         tried = base::clock::monotonic();
         let error =
             result.err().map(|error| format!("cannot label the pod with its role: {error}"));
-        agent.board.set_label(news.leads, error.clone());
+        agent.shared.set_label(role_update.leads, error.clone());
         let text = error.unwrap_or_default();
         if text.is_empty() {
-            told = Some(news);
+            published = Some(role_update);
         } else {
             held = None;
         }
-        if text != complaint && !text.is_empty() {
-            super::tell(&text);
+        if text != last_error && !text.is_empty() {
+            super::log(&text);
         }
-        complaint = text;
+        last_error = text;
     }
 }
 
-fn tell(
+fn log(
     agent: &Agent,
     kubernetes: &Kubernetes,
-    started: &Started,
-    news: &News,
-    held: &mut Option<Held>,
+    started: &ServerStart,
+    role_update: &RoleUpdate,
+    held: &mut Option<LeaseState>,
     is_new: bool,
 ) -> Result<(), String> {
     let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
-    if !news.leads {
+    if !role_update.leads {
         *held = None;
         return kubernetes.label(pod, [(pod, &facts.replica_labels)]);
     }
-    if !facts.is_sharded && !take_lease(agent, kubernetes, started, news.epoch, held)? {
+    if !facts.is_sharded && !take_lease(agent, kubernetes, started, role_update.epoch, held)? {
         return Ok(());
     }
-    // Whoever led takes no writes any more, or passes them on: its label does not have to go first.
+    // The old primary rejects or forwards writes, so its label does not have to be removed first.
     let loses = |name: &str| is_new && !facts.is_sharded && name != pod;
     let others = facts.servers.iter().filter(|peer| loses(&peer.name));
     let others = others.map(|peer| (peer.name.as_str(), &facts.replica_labels));
-    // Clients wait for this one, and the first goes over the connection that is open.
+    // Label this pod first: clients are waiting for it, and the first request uses the open connection.
     kubernetes.label(pod, [(pod, &facts.primary_labels)].into_iter().chain(others))
 }
 
-/// Writes the lease; false if it is somebody else's.
+/// Acquires or renews the lease. Returns false if it belongs to a newer primary.
 fn take_lease(
     agent: &Agent,
     kubernetes: &Kubernetes,
-    started: &Started,
+    started: &ServerStart,
     epoch: u64,
-    held: &mut Option<Held>,
+    held: &mut Option<LeaseState>,
 ) -> Result<bool, String> {
     let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
     loop {
@@ -132,43 +136,45 @@ fn take_lease(
             Some(known) => known,
             None => kubernetes.lease(facts)?,
         };
-        if weigh(&known, pod, epoch) == Claim::Theirs && yields_to(agent, started, &known)? {
+        if lease_owner(&known, pod, epoch) == LeaseOwner::OtherPod
+            && yields_to(agent, started, &known)?
+        {
             return Ok(false);
         }
-        // Somebody was quicker: what does it say now?
+        // After a concurrent update, read the lease again.
         *held = kubernetes.give(&known, facts, pod, epoch)?;
         if held.is_some() {
-            agent.board.renew(base::clock::monotonic());
+            agent.shared.renew(base::clock::monotonic());
             return Ok(true);
         }
     }
 }
 
-/// Makes this server a replica of the pod that was elected later. False if that does not lead: its group may have lost
-/// what it knew of elections, and counts them anew.
-fn yields_to(agent: &Agent, started: &Started, held: &Held) -> Result<bool, String> {
+/// Makes this server a replica of the pod that was elected later. Returns false if that pod is not a primary: the group
+/// may have lost its election state and restarted its epochs.
+fn yields_to(agent: &Agent, started: &ServerStart, held: &LeaseState) -> Result<bool, String> {
     let servers = &started.mounted.facts.servers;
     let Some(holder) = servers.iter().find(|peer| peer.name == held.holder) else {
         return Ok(false);
     };
-    let reach = Reach::new(&started.mounted, &agent.board.passwords(), &agent.paths);
-    let ask = |host: &str, words: &[&str]| {
-        let mut server = reach.server(host, PATIENCE);
-        call(&mut server, words).ok_or_else(|| format!("the server at {host} does not answer"))
+    let connector = Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
+    let send_command = |host: &str, args: &[&str]| {
+        let mut server = connector.server(host, TIMEOUT);
+        call(&mut server, args).ok_or_else(|| format!("the server at {host} does not respond"))
     };
-    let mut seen = Seen::default();
-    let answer = ask(&holder.host, &["INFO", "replication"])?;
-    seen.read_info(&answer.as_text().unwrap_or_default(), &holder.host);
+    let mut seen = Observation::default();
+    let reply = send_command(&holder.host, &["INFO", "replication"])?;
+    seen.read_info(&reply.as_text().unwrap_or_default(), &holder.host);
     if seen.role != Role::Primary {
         return Ok(false);
     }
-    super::tell(&format!(
-        "{} was elected later, in epoch {}: following it",
+    super::log(&format!(
+        "{} was elected primary in the later epoch {}; becoming its replica",
         held.holder, held.epoch
     ));
-    let HostPort { host, port } = reach.server_at(&holder.host);
+    let HostPort { host, port } = connector.server_at(&holder.host);
     let own = agent.options.server_host();
-    refusal(&ask(&own, &["REPLICAOF", &host, &port.to_string()])?)?;
+    refusal(&send_command(&own, &["REPLICAOF", &host, &port.to_string()])?)?;
     Ok(true)
 }
 
@@ -179,28 +185,30 @@ mod tests {
     #[test]
     fn only_a_later_election_takes_the_role_away() {
         for (holder, held_epoch, epoch, expected) in [
-            ("", 0, 0, Claim::Ours),
-            ("a", 9, 3, Claim::Ours),
-            ("b", 2, 3, Claim::Ours),
-            ("b", 3, 3, Claim::Ours),
-            ("b", 4, 3, Claim::Theirs),
+            ("", 0, 0, LeaseOwner::ThisPod),
+            ("a", 9, 3, LeaseOwner::ThisPod),
+            ("b", 2, 3, LeaseOwner::ThisPod),
+            ("b", 3, 3, LeaseOwner::ThisPod),
+            ("b", 4, 3, LeaseOwner::OtherPod),
         ] {
-            let mut held = Held::default();
+            let mut held = LeaseState::default();
             (held.holder, held.epoch) = (holder.to_owned(), held_epoch);
-            assert_eq!(weigh(&held, "a", epoch), expected, "{holder} {held_epoch} {epoch}");
+            assert_eq!(lease_owner(&held, "a", epoch), expected, "{holder} {held_epoch} {epoch}");
         }
     }
 
     #[test]
-    fn nothing_is_told_before_the_sentinel_agrees() {
-        let seen = |role, named: Option<&str>| Seen {
+    fn role_is_not_published_before_the_sentinel_agrees() {
+        let seen = |role, named: Option<&str>| Observation {
             role,
             primary: "a.x".to_owned(),
             named: named.map(|host| HostPort::new(host, 6379)),
             epoch: 4,
-            ..Seen::default()
+            ..Observation::default()
         };
-        let leads = |seen: &Seen, is_sharded| news(seen, is_sharded, 1).map(|news| news.leads);
+        let leads = |seen: &Observation, is_sharded| {
+            role_update(seen, is_sharded, 1).map(|role_update| role_update.leads)
+        };
         assert_eq!(leads(&seen(Role::Primary, None), false), None);
         assert_eq!(leads(&seen(Role::Primary, Some("b.x")), false), None);
         assert_eq!(leads(&seen(Role::Primary, Some("a.x")), false), Some(true));

@@ -1,6 +1,6 @@
-//! The API server, as far as a pod needs it: its group's lease, labels of pods, and the password of a group that it follows.
+//! The agent's Kubernetes client. It accesses the group's lease, the pod labels and the password of an upstream group.
 //!
-//! Calls block until they have an answer or time out.
+//! Calls block until they receive a response or time out.
 
 use super::options::Options;
 use super::paths::Paths;
@@ -24,15 +24,15 @@ use tokio::runtime::{Builder, Runtime};
 /// that calls to an overloaded API server complete.
 const TIMEOUT_MIN_MS: u64 = 2_000;
 const TIMEOUT_MAX_MS: u64 = 16_000;
-/// Which group the lease is of: an earlier one of the same name may have left it.
+/// The annotation with the UID of the lease's group. A deleted group with the same name may have left the lease behind.
 const GROUP: &str = "redoubt.io/group";
-/// What the API server answers.
+/// HTTP status codes of the API server.
 const FORBIDDEN: u16 = 403;
 const NOT_FOUND: u16 = 404;
-/// What readers of the lease are told of how long it holds.
+/// The duration that the lease advertises to its readers.
 const SECONDS: i32 = 15;
 
-/// The way to the API server.
+/// A blocking client for the API server.
 pub(super) struct Kubernetes {
     runtime: Runtime,
     client: Client,
@@ -40,30 +40,30 @@ pub(super) struct Kubernetes {
     timeout_ms: AtomicU64,
 }
 
-/// The lease as it was read; it can be written once from there.
+/// The lease as it was read. It can serve as the base of one update.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Held {
-    /// The pod that was made primary last; empty for none.
+pub(super) struct LeaseState {
+    /// The most recently elected primary; empty for none.
     pub(super) holder: String,
-    /// The epoch in which it was.
+    /// The epoch of that election.
     pub(super) epoch: u64,
-    /// `None` if there is no such object yet.
+    /// `None` if the Lease does not exist yet.
     object: Option<Lease>,
 }
 
-impl Held {
-    fn read(object: Lease, group: &str) -> Held {
+impl LeaseState {
+    fn read(object: Lease, group: &str) -> LeaseState {
         let noted = object.metadata.annotations.as_ref().and_then(|notes| notes.get(GROUP));
         if noted.is_some_and(|noted| noted != group) {
-            return Held { object: Some(object), ..Held::default() };
+            return LeaseState { object: Some(object), ..LeaseState::default() };
         }
         let spec = object.spec.as_ref();
         let holder = spec.and_then(|spec| spec.holder_identity.clone()).unwrap_or_default();
         let epoch = spec.and_then(|spec| spec.lease_transitions).unwrap_or_default();
-        Held { holder, epoch: u64::try_from(epoch).unwrap_or_default(), object: Some(object) }
+        LeaseState { holder, epoch: u64::try_from(epoch).unwrap_or_default(), object: Some(object) }
     }
 
-    /// The object that says that `holder` leads since `epoch`.
+    /// Returns a Lease that records `holder` as the primary since `epoch`.
     fn given_to(&self, facts: &Facts, holder: &str, epoch: u64, now: Timestamp) -> Lease {
         let mut object = self.object.clone().unwrap_or_else(|| Lease {
             metadata: ObjectMeta { name: Some(facts.lease.clone()), ..ObjectMeta::default() },
@@ -87,16 +87,17 @@ impl Held {
 }
 
 impl Kubernetes {
-    /// Finds the API server that the environment names; `None` if it names none.
+    /// Creates a client for the API server in the environment variables. Returns `None` if they specify none.
     ///
     /// # Errors
-    /// One line if it cannot be used.
+    /// Returns a message if the client cannot be configured.
     pub(super) fn find(paths: &Paths, options: &Options) -> Result<Option<Kubernetes>, String> {
-        let told = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let Some(host) = told("KUBERNETES_SERVICE_HOST") else { return Ok(None) };
-        let port = told("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok());
+        let env_var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let Some(host) = env_var("KUBERNETES_SERVICE_HOST") else { return Ok(None) };
+        let port = env_var("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok());
         let address = base::HostPort::new(host, port.unwrap_or(443));
-        let cannot = |error: &dyn std::fmt::Display| format!("cannot use the API server: {error}");
+        let cannot =
+            |error: &dyn std::fmt::Display| format!("cannot create the Kubernetes client: {error}");
         let mut config =
             Config::new(format!("https://{address}/").parse().map_err(|error| cannot(&error))?);
         // Without a list, the client loads the system's CAs, and the image has none. The file is reloaded when it changes.
@@ -106,7 +107,8 @@ impl Kubernetes {
         config.default_retry = false;
         let namespace = options.namespace.clone();
         let namespace = namespace.or_else(|| fs::read_to_string(paths.account("namespace")).ok());
-        let namespace = namespace.ok_or("POD_NAMESPACE does not say where this pod is")?;
+        let namespace =
+            namespace.ok_or("cannot determine the namespace: POD_NAMESPACE is not set")?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| cannot(&error))?;
         let client = {
@@ -124,24 +126,24 @@ impl Kubernetes {
     /// Reads the lease of a group.
     ///
     /// # Errors
-    /// Why that is not possible now.
-    pub(super) fn lease(&self, facts: &Facts) -> Result<Held, String> {
+    /// Returns an error if the request to the API server fails.
+    pub(super) fn lease(&self, facts: &Facts) -> Result<LeaseState, String> {
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), &self.namespace);
         let found = self.wait(leases.get_opt(&facts.lease))?.map_err(|error| error.to_string())?;
-        Ok(found.map(|object| Held::read(object, &facts.uid)).unwrap_or_default())
+        Ok(found.map(|object| LeaseState::read(object, &facts.uid)).unwrap_or_default())
     }
 
-    /// Gives the lease to `holder`, if nobody has written it since `held` was read; `None` if somebody has.
+    /// Assigns the lease to `holder`. Returns `None` if the lease was modified after `held` was read.
     ///
     /// # Errors
-    /// Why that is not possible now.
+    /// Returns an error if the request to the API server fails.
     pub(super) fn give(
         &self,
-        held: &Held,
+        held: &LeaseState,
         facts: &Facts,
         holder: &str,
         epoch: u64,
-    ) -> Result<Option<Held>, String> {
+    ) -> Result<Option<LeaseState>, String> {
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), &self.namespace);
         let now = i64::try_from(base::clock::unix_us()).unwrap_or(i64::MAX);
         let now = Timestamp::from_microsecond(now).map_err(|error| error.to_string())?;
@@ -153,7 +155,7 @@ impl Kubernetes {
             self.wait(leases.create(&how, &object))?
         };
         match written {
-            Ok(object) => Ok(Some(Held::read(object, &facts.uid))),
+            Ok(object) => Ok(Some(LeaseState::read(object, &facts.uid))),
             Err(Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
                 Ok(None)
             }
@@ -161,24 +163,25 @@ impl Kubernetes {
         }
     }
 
-    /// A word in a secret that the group may read.
+    /// Reads a value from a secret that the group has access to.
     ///
     /// # Errors
-    /// Why that is not possible now.
+    /// Returns an error if the request fails, or the key is missing or is not UTF-8.
     pub(super) fn secret(&self, name: &str, key: &str) -> Result<String, String> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let secret = self.wait(secrets.get(name))?.map_err(|error| error.to_string())?;
         let value = secret.data.and_then(|mut data| data.remove(key));
         let text = value.and_then(|value| String::from_utf8(value.0).ok());
-        let text = text.ok_or_else(|| format!("the secret {name} has no text at {key}"))?;
+        let text =
+            text.ok_or_else(|| format!("key {key} of secret {name} is missing or is not UTF-8"))?;
         Ok(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// Puts labels on pods, on all at once; `own` is the agent's. Another one that has left the group may not be changed any
-    /// more, of which the API server knows before this pod does.
+    /// Labels pods concurrently. `own` is the agent's pod. Access to another pod may be denied because it has left the
+    /// group, which the API server learns before this pod does; that error is ignored.
     ///
     /// # Errors
-    /// Why that is not possible now.
+    /// Returns an error if the request to the API server fails.
     pub(super) fn label<'p>(
         &self,
         own: &str,
@@ -205,7 +208,7 @@ impl Kubernetes {
         let elapsed_ms = base::clock::monotonic().since(start).0;
         self.timeout_ms
             .store((2 * elapsed_ms).clamp(TIMEOUT_MIN_MS, TIMEOUT_MAX_MS), Ordering::Relaxed);
-        result.map_err(|_| "the API server does not answer".to_owned())
+        result.map_err(|_| "the request to the API server timed out".to_owned())
     }
 }
 
@@ -214,11 +217,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewal_keeps_when_the_lease_was_taken() {
+    fn renewal_preserves_the_acquire_time() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let facts = Facts { lease: "m".to_owned(), uid: "1".to_owned(), ..Facts::default() };
-        let first = Held::default().given_to(&facts, "db-0", 3, at(10));
-        let first = Held::read(first, "1");
+        let first = LeaseState::default().given_to(&facts, "db-0", 3, at(10));
+        let first = LeaseState::read(first, "1");
         assert_eq!((first.holder.as_str(), first.epoch), ("db-0", 3));
         let times = |lease: &Lease| {
             let spec = lease.spec.clone().unwrap();
@@ -230,10 +233,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_of_an_earlier_group_says_nothing() {
+    fn lease_of_a_deleted_group_is_ignored() {
         let earlier = Facts { uid: "1".to_owned(), ..Facts::default() };
-        let left = Held::default().given_to(&earlier, "db-0", 3, Timestamp::UNIX_EPOCH);
-        let held = Held::read(left, "2");
+        let left = LeaseState::default().given_to(&earlier, "db-0", 3, Timestamp::UNIX_EPOCH);
+        let held = LeaseState::read(left, "2");
         assert_eq!((held.holder.as_str(), held.epoch, held.object.is_some()), ("", 0, true));
     }
 }

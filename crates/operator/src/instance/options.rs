@@ -1,4 +1,4 @@
-//! The command line of the agent, and what its pod tells it by the environment.
+//! The agent's command line and environment variables.
 
 use crate::facts::MEMORY_LIMIT_VARIABLE;
 use base::Millis;
@@ -10,71 +10,71 @@ use std::path::PathBuf;
 pub(super) const HELP: &str = "\
 Usage: redoubt-operator instance [--root DIR] [--old-password SECONDS]
 
-Runs the Redoubt server of a pod: starts it as the group wants it, applies what changes, and
-answers at port 8181 to /startup, /live, /ready and /status.
+Run the agent of a pod. It starts the Redoubt server, applies configuration changes, and serves
+/startup, /live, /ready and /status on port 8181.
 
-  --root DIR              look for all files under DIR: for trying it without Kubernetes
-  --old-password SECONDS  how long clients may still log in by a password that was replaced,
-                          once all servers know the new one (3600)
+  --root DIR              Resolve all paths under DIR, for testing without Kubernetes
+  --old-password SECONDS  How long the previous password remains valid after all servers
+                          accept the new one [default: 3600]
 
 Environment: POD_NAME, POD_IP, POD_NAMESPACE, and REDOUBT_MEMORY_LIMIT in bytes.
 ";
 
-/// How long clients may still log in by a password that was replaced.
+/// The default grace period during which clients can still authenticate with the previous password.
 const OLD_PASSWORD_MS: Millis = Millis(3_600_000);
 
-/// What the agent was started with.
+/// The agent's options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Options {
-    /// The folder under which everything lies.
+    /// The root directory of all paths.
     pub(super) root: PathBuf,
-    /// How long a password that was replaced is still good.
+    /// How long the previous password remains valid.
     pub(super) old_password: Millis,
     /// The name of the pod.
     pub(super) pod: String,
-    /// The address of the pod, if it is told.
+    /// The IP address of the pod, if specified.
     pub(super) ip: Option<IpAddr>,
-    /// The namespace of the pod, if it is told.
+    /// The namespace of the pod, if specified.
     pub(super) namespace: Option<String>,
     /// The memory limit of the container, in bytes.
     pub(super) memory_limit: Option<u64>,
 }
 
 impl Options {
-    /// The address to listen on, if that is not every address of the machine: a pod that is told a loopback address
-    /// shares the machine with others like it.
+    /// Returns the address to bind, or `None` for all addresses. A pod with a loopback address shares its host with
+    /// other such pods.
     pub(super) fn own_address(&self) -> Option<IpAddr> {
         self.ip.filter(IpAddr::is_loopback)
     }
 
-    /// Where the agent reaches its server.
+    /// Returns the host at which the agent connects to its server.
     pub(super) fn server_host(&self) -> String {
         self.own_address().map_or_else(|| "127.0.0.1".to_owned(), |ip| ip.to_string())
     }
 }
 
-/// Reads the command line; `None` if it asks for help.
+/// Parses the command line. Returns `None` for `--help`.
 ///
 /// # Errors
-/// One line.
-pub(super) fn parse(words: &[OsString]) -> Result<Option<Options>, String> {
-    let told = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    parse_with(words, &told).map_err(|error| error.to_string())
+/// Returns a message if an argument or an environment variable is invalid.
+pub(super) fn parse(args: &[OsString]) -> Result<Option<Options>, String> {
+    let env_var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    parse_with(args, &env_var).map_err(|error| error.to_string())
 }
 
 fn parse_with(
-    words: &[OsString],
-    told: &dyn Fn(&str) -> Option<String>,
+    args: &[OsString],
+    env_var: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Option<Options>, lexopt::Error> {
     let mut options = Options {
         root: PathBuf::from("/"),
         old_password: OLD_PASSWORD_MS,
-        pod: told("POD_NAME").or_else(|| told("HOSTNAME")).unwrap_or_default(),
+        pod: env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).unwrap_or_default(),
         ip: None,
-        namespace: told("POD_NAMESPACE"),
-        memory_limit: told(MEMORY_LIMIT_VARIABLE).and_then(|bytes| bytes.parse().ok()),
+        namespace: env_var("POD_NAMESPACE"),
+        memory_limit: env_var(MEMORY_LIMIT_VARIABLE).and_then(|bytes| bytes.parse().ok()),
     };
-    let mut parser = Parser::from_args(words);
+    let mut parser = Parser::from_args(args);
     while let Some(argument) = parser.next()? {
         match argument {
             Arg::Long("root") => options.root = parser.value()?.into(),
@@ -87,10 +87,10 @@ fn parse_with(
         }
     }
     if options.pod.is_empty() {
-        return Err("POD_NAME does not say which pod this is".into());
+        return Err("cannot determine the pod name: POD_NAME is not set".into());
     }
-    if let Some(ip) = told("POD_IP") {
-        let wrong = |_| lexopt::Error::from(format!("POD_IP is no address: '{ip}'"));
+    if let Some(ip) = env_var("POD_IP") {
+        let wrong = |_| lexopt::Error::from(format!("POD_IP is not a valid IP address: '{ip}'"));
         options.ip = Some(ip.parse().map_err(wrong)?);
     }
     Ok(Some(options))
@@ -101,16 +101,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_is_told_who_it_is() {
-        let parse = |words: &[&str], environment: &[(&str, &str)]| {
-            let words: Vec<OsString> = words.iter().map(OsString::from).collect();
-            let told = |name: &str| {
+    fn pod_identity_comes_from_the_environment() {
+        let parse = |args: &[&str], environment: &[(&str, &str)]| {
+            let args: Vec<OsString> = args.iter().map(OsString::from).collect();
+            let env_var = |name: &str| {
                 environment
                     .iter()
                     .find(|(key, _)| *key == name)
                     .map(|(_, value)| (*value).to_owned())
             };
-            parse_with(&words, &told).map_err(|error| error.to_string())
+            parse_with(&args, &env_var).map_err(|error| error.to_string())
         };
         let pod = [("POD_NAME", "db-0"), ("POD_IP", "10.1.2.3")];
         let options = parse(&["--root", "/x", "--old-password", "5"], &pod).unwrap().unwrap();

@@ -1,32 +1,34 @@
-//! A password that changes while clients, replicas and sentinels log in by it, and none of them is refused.
+//! Password rotation that never rejects a client, replica or sentinel.
 //!
 //! ```text
-//! asked    requirepass: what clients have been told; the last one that is taken away
-//! shown    masterauth: what this node logs in by, until every pod has the internal user
-//! wanted   what the operator has mounted
+//! required   requirepass: the password that clients use; it is replaced last
+//! presented  masterauth: the password that this node authenticates with, until every pod has the internal user
+//! wanted     the password that the operator has mounted
 //! ```
 //!
-//! All three are taken by a node. Once all nodes take the one that is wanted it is shown; and after a grace time, in
-//! which clients learn it, it is the only one. The server's file has the first two, so that a restart goes on there.
+//! A node accepts all three. Once all nodes accept the wanted password, each node starts presenting it. After a grace
+//! period for updating clients, it becomes the only password. The server's configuration file stores the first two, so
+//! a restart resumes the rotation.
 //!
-//! Between a password and none there is nothing that clients could do to please both kinds of nodes. So a group that gets
-//! its first password, or loses it, goes on as before until all nodes want the change, and then all turn within a second or
-//! two. Meanwhile each shows the password, also where nobody asks for one: that hinders no login between nodes.
+//! A client cannot satisfy both a node that requires a password and a node that has none. When a group enables or
+//! disables its password, it therefore continues unchanged until all nodes have received the change, and then all
+//! switch within 1-2 s. Meanwhile each node presents the password even to nodes that require none, which does not
+//! prevent authentication between nodes.
 
 use crate::facts::{Facts, INTERNAL_USER};
 use base::Millis;
 
-/// How long nodes that do not answer are waited for. They take the new password when they come back.
+/// How long to wait for unresponsive nodes. They accept the new password when they return.
 const SILENCE_MAX: Millis = Millis(60_000);
 
 /// The passwords of a node; empty for none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Passwords {
-    /// What clients have been told.
-    pub(super) asked: String,
-    /// What this node logs in by.
-    pub(super) shown: String,
-    /// What it is to be.
+    /// The password that clients use.
+    pub(super) required: String,
+    /// The password with which this node authenticates to others.
+    pub(super) presented: String,
+    /// The desired password.
     pub(super) wanted: String,
     /// The passwords that the internal user has had since the server started, newest first.
     pub(super) internal: Vec<String>,
@@ -39,62 +41,63 @@ pub(super) struct Credentials {
     pub(super) password: String,
 }
 
-/// What the other nodes say to the password that is wanted: whether they take it; or whether they, too, want one, or none.
+/// Whether the other nodes are ready for the desired password: they accept it, or they also want to enable or disable
+/// authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Others {
-    /// All take it.
+pub(super) enum PeerReadiness {
+    /// All nodes are ready.
     Agree,
-    /// Somebody does not know it yet.
+    /// At least one node has not received the change yet.
     Refuse,
-    /// Who answers takes it, but not all answer.
-    Silent,
+    /// All nodes that respond are ready, but some do not respond.
+    Unresponsive,
 }
 
-/// What is to be done next.
+/// The next step of a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Log in by the new password from now on.
-    Show,
-    /// Take the old ones away.
-    Forget,
-    /// Ask for the first password from now on, or for none any more.
-    Turn,
+    /// Start authenticating with the new password.
+    PresentNew,
+    /// Stop accepting the old passwords.
+    DropOld,
+    /// Enable or disable the password requirement.
+    ToggleAuth,
 }
 
 impl Passwords {
-    /// Those of a node that has had `asked` and `shown`, and is to have `wanted`.
-    pub(super) fn new(asked: &str, shown: &str, wanted: &str) -> Passwords {
-        let shown = if shown.is_empty() { wanted } else { shown };
+    /// Creates the state of a node that has used `required` and `presented`, and must change to `wanted`.
+    pub(super) fn new(required: &str, presented: &str, wanted: &str) -> Passwords {
+        let presented = if presented.is_empty() { wanted } else { presented };
         Passwords {
-            asked: asked.to_owned(),
-            shown: shown.to_owned(),
+            required: required.to_owned(),
+            presented: presented.to_owned(),
             wanted: wanted.to_owned(),
             internal: Vec::new(),
         }
     }
 
-    /// The same with another password wanted.
+    /// Returns a copy with a different desired password.
     pub(super) fn changed(&self, wanted: &str) -> Passwords {
         Passwords {
             internal: self.internal.clone(),
-            ..Passwords::new(&self.asked, &self.shown, wanted)
+            ..Passwords::new(&self.required, &self.presented, wanted)
         }
     }
 
-    /// Whether there is nothing more to be done.
+    /// Returns whether the rotation is complete.
     pub(super) fn are_settled(&self) -> bool {
-        self.asked == self.wanted && self.shown == self.wanted
+        self.required == self.wanted && self.presented == self.wanted
     }
 
-    /// Whether clients are still to be asked for a first password, or still asked for the last one.
-    pub(super) fn are_to_turn(&self) -> bool {
-        self.asked.is_empty() != self.wanted.is_empty()
+    /// Returns whether the password requirement still has to be enabled or disabled.
+    pub(super) fn toggles_auth(&self) -> bool {
+        self.required.is_empty() != self.wanted.is_empty()
     }
 
-    /// All that there are, the newest first; an empty one stands alone.
+    /// Returns all passwords, newest first, or a single empty string if there are none.
     pub(super) fn all(&self) -> Vec<&str> {
         let mut all = Vec::new();
-        for password in [&self.wanted, &self.shown, &self.asked] {
+        for password in [&self.wanted, &self.presented, &self.required] {
             if !password.is_empty() && !all.contains(&password.as_str()) {
                 all.push(password);
             }
@@ -102,27 +105,32 @@ impl Passwords {
         if all.is_empty() { vec![""] } else { all }
     }
 
-    /// What to do next, `waited` after the last step.
-    pub(super) fn next(&self, others: Others, waited: Millis, grace: Millis) -> Option<Step> {
+    /// Returns the next step, given that `waited` has elapsed since the previous one.
+    pub(super) fn next(
+        &self,
+        others: PeerReadiness,
+        waited: Millis,
+        grace: Millis,
+    ) -> Option<Step> {
         let are_ready = match others {
-            Others::Agree => true,
-            Others::Refuse => false,
-            Others::Silent => waited >= SILENCE_MAX,
+            PeerReadiness::Agree => true,
+            PeerReadiness::Refuse => false,
+            PeerReadiness::Unresponsive => waited >= SILENCE_MAX,
         };
-        if self.are_to_turn() {
-            return are_ready.then_some(Step::Turn);
+        if self.toggles_auth() {
+            return are_ready.then_some(Step::ToggleAuth);
         }
-        if self.shown != self.wanted {
-            return are_ready.then_some(Step::Show);
+        if self.presented != self.wanted {
+            return are_ready.then_some(Step::PresentNew);
         }
-        (self.asked != self.wanted && waited >= grace).then_some(Step::Forget)
+        (self.required != self.wanted && waited >= grace).then_some(Step::DropOld)
     }
 
-    /// The credentials with which this node authenticates to the others.
+    /// Returns the credentials with which this node authenticates to the others.
     pub(super) fn peer_login(&self, facts: &Facts) -> Credentials {
         match self.internal.first().filter(|_| facts.has_internal_user) {
             Some(password) => Credentials { user: INTERNAL_USER, password: password.clone() },
-            None => Credentials { user: "", password: self.shown.clone() },
+            None => Credentials { user: "", password: self.presented.clone() },
         }
     }
 
@@ -141,46 +149,49 @@ mod tests {
     const GRACE: Millis = Millis(9);
 
     #[test]
-    fn nobody_shows_a_password_that_somebody_refuses() {
+    fn new_password_is_not_used_until_all_nodes_accept_it() {
         let changed = Passwords::new("old", "old", "old").changed("new");
         assert_eq!(changed.all(), ["new", "old"]);
         for (others, waited, expected) in [
-            (Others::Refuse, Millis(0), None),
-            (Others::Refuse, Millis(1_000_000), None),
-            (Others::Silent, Millis(0), None),
-            (Others::Silent, SILENCE_MAX, Some(Step::Show)),
-            (Others::Agree, Millis(0), Some(Step::Show)),
+            (PeerReadiness::Refuse, Millis(0), None),
+            (PeerReadiness::Refuse, Millis(1_000_000), None),
+            (PeerReadiness::Unresponsive, Millis(0), None),
+            (PeerReadiness::Unresponsive, SILENCE_MAX, Some(Step::PresentNew)),
+            (PeerReadiness::Agree, Millis(0), Some(Step::PresentNew)),
         ] {
             assert_eq!(changed.next(others, waited, GRACE), expected, "{others:?} {waited:?}");
         }
     }
 
     #[test]
-    fn clients_have_time_to_learn_it() {
-        let shown = Passwords::new("old", "new", "new");
-        assert!(!shown.are_settled());
-        assert_eq!(shown.next(Others::Agree, Millis(8), GRACE), None);
-        assert_eq!(shown.next(Others::Agree, GRACE, GRACE), Some(Step::Forget));
+    fn old_password_is_valid_during_the_grace_period() {
+        let presented = Passwords::new("old", "new", "new");
+        assert!(!presented.are_settled());
+        assert_eq!(presented.next(PeerReadiness::Agree, Millis(8), GRACE), None);
+        assert_eq!(presented.next(PeerReadiness::Agree, GRACE, GRACE), Some(Step::DropOld));
         let done = Passwords::new("new", "new", "new");
         assert!(done.are_settled());
-        assert_eq!(done.next(Others::Agree, GRACE, GRACE), None);
+        assert_eq!(done.next(PeerReadiness::Agree, GRACE, GRACE), None);
     }
 
     #[test]
-    fn a_first_password_is_asked_for_and_the_last_one_forgotten_once_all_want_that() {
-        for (old, new, shown) in [("", "new", "new"), ("old", "", "old")] {
+    fn password_is_enabled_or_disabled_once_all_nodes_agree() {
+        for (old, new, presented) in [("", "new", "new"), ("old", "", "old")] {
             let changed = Passwords::new(old, old, new);
-            assert_eq!((changed.shown.as_str(), changed.all()), (shown, vec![shown]));
-            let is_open = |passwords: &Passwords| passwords.asked.is_empty();
+            assert_eq!((changed.presented.as_str(), changed.all()), (presented, vec![presented]));
+            let is_open = |passwords: &Passwords| passwords.required.is_empty();
             assert_eq!(is_open(&changed), old.is_empty());
-            assert_eq!(changed.next(Others::Refuse, SILENCE_MAX, GRACE), None);
-            assert_eq!(changed.next(Others::Agree, Millis(0), GRACE), Some(Step::Turn));
-            let turned = Passwords { asked: new.to_owned(), ..changed };
+            assert_eq!(changed.next(PeerReadiness::Refuse, SILENCE_MAX, GRACE), None);
+            assert_eq!(
+                changed.next(PeerReadiness::Agree, Millis(0), GRACE),
+                Some(Step::ToggleAuth)
+            );
+            let turned = Passwords { required: new.to_owned(), ..changed };
             assert_eq!(is_open(&turned), new.is_empty());
-            // Somebody may still ask for the last one.
+            // Another node may still require the old password.
             assert_eq!(turned.are_settled(), old.is_empty());
-            let next = turned.next(Others::Agree, Millis(0), GRACE);
-            assert_eq!(next, new.is_empty().then_some(Step::Show));
+            let next = turned.next(PeerReadiness::Agree, Millis(0), GRACE);
+            assert_eq!(next, new.is_empty().then_some(Step::PresentNew));
         }
         assert!(Passwords::default().are_settled() && Passwords::default().all() == [""]);
         assert!(Passwords::new("a", "b", "c").all() == ["c", "b", "a"]);

@@ -1,13 +1,13 @@
-//! Where things lie: as `facts.rs` says, under a folder if one is given.
+//! The paths that `facts.rs` defines, optionally under a root directory.
 
 use crate::facts::{
-    DATA_FOLDER, FACTS_FILE, FORMER_PASSWORD, GROUP_FOLDER, INTERNAL_FOLDER, PASSWORD_FOLDER,
-    SETTINGS_FILE, TLS_FOLDER, USERS_FOLDER,
+    DATA_DIR, FACTS_FILE, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, SETTINGS_FILE,
+    TLS_DIR, USERS_DIR,
 };
 use std::path::{Path, PathBuf};
 
-/// Where Kubernetes mounts what a pod needs to talk to the API server.
-const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The mount path of the pod's service account credentials.
+const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// The agent's paths.
 #[derive(Clone, Debug)]
@@ -25,82 +25,82 @@ impl Paths {
         }
     }
 
-    /// The same paths, for the pod of that name.
+    /// Returns the same paths for the pod named `pod`.
     pub(super) fn of_pod(self, pod: &str) -> Paths {
         Paths { pod: pod.to_owned(), ..self }
     }
 
-    /// Whether these are the paths of a witness.
+    /// Returns whether these are the paths of a witness.
     pub(super) fn is_witness(&self, facts: &crate::facts::Facts) -> bool {
         facts.witnesses.iter().any(|peer| peer.name == self.pod)
     }
 
-    /// An absolute path of the pod.
-    pub(super) fn at(&self, folder: &str) -> PathBuf {
-        self.root.join(folder.trim_start_matches('/'))
+    /// Resolves an absolute path of the pod under the root directory.
+    pub(super) fn at(&self, directory: &str) -> PathBuf {
+        self.root.join(directory.trim_start_matches('/'))
     }
 
-    /// The group's facts, as the operator writes them.
+    /// The group configuration that the operator writes.
     pub(super) fn facts(&self) -> PathBuf {
-        self.at(GROUP_FOLDER).join(FACTS_FILE)
+        self.at(GROUP_DIR).join(FACTS_FILE)
     }
 
     /// The user's settings.
     pub(super) fn settings(&self) -> PathBuf {
-        self.at(GROUP_FOLDER).join(SETTINGS_FILE)
+        self.at(GROUP_DIR).join(SETTINGS_FILE)
     }
 
     /// The group's password.
     pub(super) fn password(&self) -> PathBuf {
-        self.at(PASSWORD_FOLDER).join("password")
+        self.at(PASSWORD_DIR).join("password")
     }
 
-    /// The one that others may still go by.
+    /// The previous password, which other pods may still use.
     pub(super) fn former_password(&self) -> PathBuf {
-        self.at(PASSWORD_FOLDER).join(FORMER_PASSWORD)
+        self.at(PASSWORD_DIR).join(FORMER_PASSWORD)
     }
 
     /// The password of the internal user.
     pub(super) fn internal_password(&self) -> PathBuf {
-        self.at(INTERNAL_FOLDER).join("password")
+        self.at(INTERNAL_DIR).join("password")
     }
 
-    /// The user's users.
+    /// The user's ACL file.
     pub(super) fn users(&self) -> PathBuf {
-        self.at(USERS_FOLDER).join("users.acl")
+        self.at(USERS_DIR).join("users.acl")
     }
 
-    /// A file of the certificates: `tls.crt`, `tls.key` or `ca.crt`.
+    /// A TLS file: `tls.crt`, `tls.key` or `ca.crt`.
     pub(super) fn tls(&self, name: &str) -> PathBuf {
-        self.at(TLS_FOLDER).join(name)
+        self.at(TLS_DIR).join(name)
     }
 
-    /// A file of the pod's account: `token`, `ca.crt` or `namespace`.
+    /// A service account file: `token`, `ca.crt` or `namespace`.
     pub(super) fn account(&self, name: &str) -> PathBuf {
-        self.at(ACCOUNT_FOLDER).join(name)
+        self.at(ACCOUNT_DIR).join(name)
     }
 
-    /// The folder of the data.
+    /// The data directory.
     pub(super) fn data(&self) -> PathBuf {
-        self.at(DATA_FOLDER)
+        self.at(DATA_DIR)
     }
 
-    /// What the server reads at its start.
+    /// The server's configuration file.
     pub(super) fn server_conf(&self) -> PathBuf {
         self.data().join("redoubt.conf")
     }
 
-    /// Who may come in, as the server reads it.
+    /// The ACL file that the server loads.
     pub(super) fn acl_file(&self) -> PathBuf {
         self.data().join("redoubt.acl")
     }
 
-    /// What a sentinel without data reads, and writes.
+    /// The configuration file of a witness, which the witness also rewrites.
     pub(super) fn witness_conf(&self) -> PathBuf {
         self.data().join("sentinel.conf")
     }
 
-    /// What the sentinel beside a server remembers.
+    /// The state file of the embedded sentinel.
     pub(super) fn sentinel_state(&self) -> PathBuf {
         self.data().join(format!("sentinel-{}.conf", crate::facts::SENTINEL_PORT))
     }

@@ -1,8 +1,8 @@
-//! `redoubt-operator restore`: puts a backup into the volume of a new group's first server, before that starts. It may be ended
-//! and started again at any time, and never touches data that are there.
+//! `redoubt-operator restore`: restores a backup to the volume of a new group's first server before that server starts.
+//! It can be interrupted and restarted at any time, and never modifies existing data.
 
-use super::left::is_empty;
 use super::paths::Paths;
+use super::previous_run::is_empty;
 use super::supervise::server_program;
 use std::ffi::OsString;
 use std::fs;
@@ -13,21 +13,21 @@ use std::process::{Command, ExitCode};
 const HELP: &str = "\
 Usage: redoubt-operator restore GROUP FILE STORE [OPTIONS]
 
-Restores a backup of STORE into /data/FILE, as redoubt backup restore STORE OPTIONS does. GROUP is
-the id of the group that begins with it. Nothing is done a second time.
+Restore a backup from STORE to /data/FILE, like `redoubt backup restore STORE OPTIONS`. GROUP is the
+ID of the new group. Does nothing if the backup has already been restored for that group.
 ";
-/// Whose data were restored here.
+/// The marker file with the ID of the group whose data was restored to this volume.
 const MARK: &str = "redoubt.restored";
-/// Where that is done.
+/// The working directory of a restore.
 const WORK: &str = "redoubt.restoring";
 
-/// Runs the program.
-pub fn main(words: &[OsString]) -> ExitCode {
-    let [group, file, store @ ..] = words else {
-        let is_asked = words.first().is_some_and(|word| word == "--help");
-        // Nobody can be told that nobody reads.
+/// Runs the `restore` subcommand.
+pub fn main(args: &[OsString]) -> ExitCode {
+    let [group, file, store @ ..] = args else {
+        let is_help = args.first().is_some_and(|word| word == "--help");
+        // A failure to write to standard error cannot be reported.
         let _ = io::stderr().write_all(HELP.as_bytes());
-        return if is_asked { ExitCode::SUCCESS } else { ExitCode::from(2) };
+        return if is_help { ExitCode::SUCCESS } else { ExitCode::from(2) };
     };
     let data = Paths::new(Path::new("/")).data();
     let restore = |target: &Path| {
@@ -38,13 +38,13 @@ pub fn main(words: &[OsString]) -> ExitCode {
     match begin_with(&data, &group.to_string_lossy(), Path::new(file), restore) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            super::tell(&why);
+            super::log(&why);
             ExitCode::FAILURE
         }
     }
 }
 
-/// Has `restore` write a snapshot, unless it was there before.
+/// Calls `restore` to write a snapshot, unless the backup has already been restored.
 fn begin_with(
     data: &Path,
     group: &str,
@@ -53,11 +53,12 @@ fn begin_with(
 ) -> Result<(), String> {
     let (mark, work) = (data.join(MARK), data.join(WORK));
     if !is_empty(data) {
-        let is_ours = fs::read_to_string(&mark).is_ok_and(|known| known == group);
-        let reason = "there are data on the volume: a backup is restored into a new one only";
-        return if is_ours { Ok(()) } else { Err(reason.to_owned()) };
+        let is_own = fs::read_to_string(&mark).is_ok_and(|known| known == group);
+        let reason =
+            "the volume already contains data; a backup can only be restored to an empty volume";
+        return if is_own { Ok(()) } else { Err(reason.to_owned()) };
     }
-    // Of one that was ended.
+    // Remove the files of an interrupted attempt.
     let _ = fs::remove_dir_all(&work);
     let failed = |error: io::Error| format!("{}: {}", data.display(), base::reason(&error));
     fs::create_dir_all(&work).map_err(failed)?;
@@ -65,7 +66,7 @@ fn begin_with(
     if !restore(&restored) {
         return Err("the backup cannot be restored".to_owned());
     }
-    // It counts from when there are data.
+    // The marker takes effect only once the data file exists.
     fs::write(&mark, group).map_err(failed)?;
     fs::rename(&restored, data.join(file)).map_err(failed)?;
     fs::remove_dir_all(&work).map_err(failed)
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_is_restored_once_and_over_nothing() {
+    fn backup_is_restored_once_and_only_to_an_empty_volume() {
         let root = tempfile::tempdir().unwrap();
         let data = root.path();
         let file = Path::new("dump.rdb");
@@ -84,12 +85,12 @@ mod tests {
         let failing = |target: &Path| fs::write(target, "half").is_err();
         assert!(begin_with(data, "a", file, failing).unwrap_err().contains("cannot be restored"));
         begin_with(data, "a", file, put("first")).unwrap();
-        // The pod's machine has restarted.
+        // The pod's node has restarted.
         begin_with(data, "a", file, put("second")).unwrap();
         assert_eq!(fs::read_to_string(data.join(file)).unwrap(), "first");
         let refused = begin_with(data, "b", file, put("third")).unwrap_err();
-        assert!(refused.starts_with("there are data"), "{refused}");
-        // What was restored is gone, as the mark is not.
+        assert!(refused.contains("already contains data"), "{refused}");
+        // The restored data was deleted, but the marker remains.
         fs::remove_file(data.join(file)).unwrap();
         begin_with(data, "a", file, put("fourth")).unwrap();
         assert_eq!(fs::read_to_string(data.join(file)).unwrap(), "fourth");

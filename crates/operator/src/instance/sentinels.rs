@@ -1,29 +1,29 @@
-//! What the user wants of the group's sentinels.
+//! The user's Sentinel settings.
 
 use crate::facts::Facts;
 use base::Millis;
 use sentinel::Config;
 use std::collections::BTreeMap;
 
-/// What holds unless the user says something else.
-const USUAL: [(&str, &str); 2] = [("down-after-milliseconds", "5000"), ("fast-failover", "yes")];
-/// Lines of a group that are no settings of the user.
+/// The defaults, which the user can override.
+const DEFAULTS: [(&str, &str); 2] = [("down-after-milliseconds", "5000"), ("fast-failover", "yes")];
+/// The per-group options that the user cannot set.
 const NO_SETTINGS: [&str; 5] =
     ["monitor", "config-epoch", "leader-epoch", "auth-pass", "auth-user"];
 
 /// The settings of the group's sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sentinels {
-    /// Each once, without those that no sentinel takes.
+    /// The valid settings, without duplicates.
     pub(super) settings: Vec<(String, String)>,
-    /// What is wrong with the others.
+    /// An error message for each rejected setting.
     pub(super) refused: Vec<String>,
 }
 
 impl Sentinels {
     pub(super) fn read(facts: &Facts) -> Sentinels {
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        let mut read = Sentinels { settings: USUAL.map(owned).into(), refused: Vec::new() };
+        let mut read = Sentinels { settings: DEFAULTS.map(owned).into(), refused: Vec::new() };
         for (name, value) in &facts.sentinel_settings {
             let name = name.to_ascii_lowercase();
             if NO_SETTINGS.contains(&name.as_str()) {
@@ -41,18 +41,18 @@ impl Sentinels {
         read
     }
 
-    /// After how long a silent server counts as down.
+    /// Returns how long a server must be unresponsive to count as down.
     pub(super) fn down_after(&self) -> Millis {
         let config = config(&self.settings).ok();
         let group = config.and_then(|mut config| config.groups.remove(GROUP));
         group.map_or(Millis(5_000), |group| group.settings.down_after)
     }
 
-    /// All settings with their values, usual ones included, as SENTINEL SET takes them.
+    /// Returns all settings, including defaults, in the format of `SENTINEL SET`.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
         let state = config(&self.settings).map(|config| config.to_state()).unwrap_or_default();
         let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
-        let lines = state.usual.iter().chain(&state.lines);
+        let lines = state.defaults.iter().chain(&state.lines);
         let settings = lines.filter_map(|line| match line.as_slice() {
             [_, name, group, value @ ..] if group == GROUP.as_bytes() => {
                 let value: Vec<String> = value.iter().map(text).collect();
@@ -64,7 +64,7 @@ impl Sentinels {
     }
 }
 
-/// Any name does for finding out what settings mean.
+/// A placeholder group name for parsing the settings.
 const GROUP: &str = "g";
 
 fn config(settings: &[(String, String)]) -> Result<Config, String> {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_users_settings_go_before_the_usual_ones() {
+    fn user_settings_override_the_defaults() {
         let read = |settings: &[(&str, &str)]| {
             let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
             let sentinel_settings = settings.iter().map(owned).collect();
@@ -91,11 +91,11 @@ mod tests {
         };
         let usual = read(&[]);
         assert_eq!((usual.down_after(), usual.refused.len()), (Millis(5000), 0));
-        let told =
+        let message =
             read(&[("Down-After-Milliseconds", "700"), ("parallel-syncs", "x"), ("foo", "1")]);
-        assert_eq!((told.down_after(), told.refused.len()), (Millis(700), 2));
-        let (before, after) = (usual.values(), told.values());
-        // As stock's sentinel.conf has it.
+        assert_eq!((message.down_after(), message.refused.len()), (Millis(700), 2));
+        let (before, after) = (usual.values(), message.values());
+        // The defaults in the `sentinel.conf` of Redis.
         assert_eq!((&*before["failover-timeout"], &*before["parallel-syncs"]), ("180000", "1"));
         let changed: Vec<_> =
             after.iter().filter(|(name, value)| before[*name] != **value).collect();

@@ -1,13 +1,13 @@
-//! The user's settings: which of them the server takes, and what they come to.
+//! Validates the user's settings and computes their effective values.
 
 use crate::facts::MEMORY_LIMIT_COMMENT;
-use crate::instance::files::Mounted;
+use crate::instance::files::MountedFiles;
 use conf::table;
 use conf::{LoadError, LoadRequest, Settings};
 use std::collections::BTreeMap;
 
-/// What the agent says itself, whatever the user writes.
-const OURS: [&str; 21] = [
+/// The settings that the agent manages. The user's values for them are ignored.
+const MANAGED: [&str; 21] = [
     "aclfile",
     "bind",
     "cluster-announce-hostname",
@@ -31,51 +31,55 @@ const OURS: [&str; 21] = [
     "tls-replication",
 ];
 
-/// Settings with their values, as CONFIG SET takes them.
+/// Settings and their values, in the format of `CONFIG SET`.
 pub(super) type Values = BTreeMap<&'static str, String>;
 
-/// The lines of a user that a server takes.
+/// The valid subset of the user's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sound {
-    /// Those lines.
+pub(super) struct ValidSettings {
+    /// The valid lines.
     pub(super) text: String,
-    /// What they come to, usual values included.
+    /// The effective values, including defaults.
     pub(super) values: Values,
-    /// What is wrong with the others.
+    /// An error message for each rejected line.
     pub(super) refused: Vec<String>,
 }
 
-impl Sound {
-    /// Reads the settings of a user. A line that no server takes is left out, so that it stops no pod.
-    pub(super) fn read(mounted: &Mounted) -> Sound {
-        let mut sound = Sound { text: usual(mounted), ..Sound::default() };
+impl ValidSettings {
+    /// Parses the user's settings. An invalid line is omitted so that it cannot prevent a pod from starting.
+    pub(super) fn read(mounted: &MountedFiles) -> ValidSettings {
+        let mut valid = ValidSettings { text: defaults(mounted), ..ValidSettings::default() };
         for line in mounted.settings.lines().map(str::trim) {
             match load(line) {
-                Ok(_) if is_ours(line) => {}
-                Ok(_) => sound.text.extend([line, "\n"]),
+                Ok(_) if is_managed(line) => {}
+                Ok(_) => valid.text.extend([line, "\n"]),
                 Err(error) => {
                     let name = line.split_whitespace().next().unwrap_or_default();
                     let reason = match error {
                         LoadError::Line { reason, .. } => reason.to_string(),
                         LoadError::Open { .. } => error.to_string(),
                     };
-                    sound.refused.push(format!("{name}: {reason}"));
+                    valid.refused.push(format!("{name}: {reason}"));
                 }
             }
         }
-        // Each of the lines was taken.
-        let settings = load(&sound.text).unwrap_or_default();
-        // By name, since no pattern finds those that stock does not have.
-        let names = table::ROWS.iter().map(|row| row.name).filter(|name| !OURS.contains(name));
+        // Each line has already been validated.
+        let settings = load(&valid.text).unwrap_or_default();
+        // Query by name, because patterns do not match settings that Redis does not have.
+        let names = table::ROWS.iter().map(|row| row.name).filter(|name| !MANAGED.contains(name));
         let values = settings.get(&names.collect::<Vec<_>>()).into_iter();
         let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
-        sound.values = values.map(|(name, value)| (name, text(value))).collect();
-        sound
+        valid.values = values.map(|(name, value)| (name, text(value))).collect();
+        valid
     }
 
     /// Lowers a `maxmemory` that was chosen for a higher memory limit than this container's: settings arrive before the pod
     /// is replaced. The server keeps its `running` value, or starts with three quarters of its `limit`.
-    pub(super) fn within_limit(mut self, limit: Option<u64>, running: Option<&Values>) -> Sound {
+    pub(super) fn within_limit(
+        mut self,
+        limit: Option<u64>,
+        running: Option<&Values>,
+    ) -> ValidSettings {
         let maxmemory = |values: &Values| values.get("maxmemory")?.parse::<u64>().ok();
         let Some(limit) = limit else { return self };
         let mut lines = self.text.lines();
@@ -91,11 +95,11 @@ impl Sound {
     }
 }
 
-/// What holds unless the user says something else.
-fn usual(mounted: &Mounted) -> String {
-    // A replica tells how far it lags behind by when it last heard from its primary.
+/// Returns the defaults, which the user can override.
+fn defaults(mounted: &MountedFiles) -> String {
+    // A replica measures its lag as the time since the last contact with its primary.
     let mut text = String::from("repl-diskless-sync-delay 0\nrepl-ping-replica-period 1\n");
-    // Pods are reached from other machines; who may do so without a password is for the network to say.
+    // Clients connect from other hosts. Without a password, access control is left to the network.
     text.push_str("protected-mode no\n");
     if mounted.facts.tls.is_some() {
         text.push_str("tls-auth-clients optional\n");
@@ -110,30 +114,33 @@ fn load(text: &str) -> Result<Settings, LoadError> {
     Settings::load(&request).map(|loaded| loaded.settings)
 }
 
-fn is_ours(line: &str) -> bool {
+fn is_managed(line: &str) -> bool {
     let name = line.split_whitespace().next().unwrap_or_default();
     // Users go to the ACL file.
     name.eq_ignore_ascii_case("user")
-        || table::row(name.as_bytes()).is_some_and(|row| OURS.contains(&row.name))
+        || table::row(name.as_bytes()).is_some_and(|row| MANAGED.contains(&row.name))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(settings: &str) -> Sound {
-        Sound::read(&Mounted { settings: settings.to_owned(), ..Mounted::default() })
+    fn read(settings: &str) -> ValidSettings {
+        ValidSettings::read(&MountedFiles {
+            settings: settings.to_owned(),
+            ..MountedFiles::default()
+        })
     }
 
     #[test]
-    fn a_line_that_no_server_takes_stops_none() {
-        let sound =
+    fn invalid_line_does_not_prevent_startup() {
+        let valid =
             read("maxmemory 1gb\nmaxmemory-policy foo\nnonsense 1\nport 7\nslaveof a 1\nhz \"20\n");
-        assert!(sound.text.ends_with("\nmaxmemory 1gb\n"), "{}", sound.text);
+        assert!(valid.text.ends_with("\nmaxmemory 1gb\n"), "{}", valid.text);
         let names: Vec<_> =
-            sound.refused.iter().map(|told| told.split(':').next().unwrap()).collect();
+            valid.refused.iter().map(|message| message.split(':').next().unwrap()).collect();
         assert_eq!(names, ["maxmemory-policy", "nonsense", "hz"]);
-        assert!(sound.refused[0].contains("one of the following"), "{}", sound.refused[0]);
+        assert!(valid.refused[0].contains("one of the following"), "{}", valid.refused[0]);
     }
 
     #[test]
@@ -150,11 +157,11 @@ mod tests {
             (Some(400), 0, None, "0"),
         ] {
             let comment = intended.map(|bytes| format!("{MEMORY_LIMIT_COMMENT}{bytes}\n"));
-            let sound = read(&format!("{}maxmemory {configured}\n", comment.unwrap_or_default()));
+            let valid = read(&format!("{}maxmemory {configured}\n", comment.unwrap_or_default()));
             let running = running.map(|bytes| read(&format!("maxmemory {bytes}")).values);
-            let sound = sound.within_limit(Some(100), running.as_ref());
-            assert_eq!(sound.values["maxmemory"], expected, "{intended:?} {configured}");
-            assert_eq!(load(&sound.text).unwrap().maxmemory.get().to_string(), expected);
+            let valid = valid.within_limit(Some(100), running.as_ref());
+            assert_eq!(valid.values["maxmemory"], expected, "{intended:?} {configured}");
+            assert_eq!(load(&valid.text).unwrap().maxmemory.get().to_string(), expected);
         }
     }
 

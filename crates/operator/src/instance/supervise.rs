@@ -1,17 +1,17 @@
-//! The server's process: started, started again when it dies, and stopped.
+//! Supervises the server process: starts it, restarts it when it exits, and stops it.
 //!
-//! As PID 1 the agent also buries whatever the server and its scripts leave behind.
+//! As PID 1, the agent also reaps the orphaned processes of the server and its scripts.
 
 use super::Agent;
-use super::board::Started;
-use super::boot::{self, Decision, Newcomer};
-use super::files::{Mounted, write};
-use super::left::{self, Left};
+use super::boot::{self, Decision, JoiningPod};
+use super::config_file::{StartupRole, Writer};
+use super::connector::Connector;
+use super::files::{MountedFiles, write};
 use super::passwords::Passwords;
-use super::reach::Reach;
-use super::settings::Sound;
-use super::written::{Stand, Writer};
-use super::{others, tell, upstream, users};
+use super::previous_run::{self, PreviousRun};
+use super::settings::ValidSettings;
+use super::shared::ServerStart;
+use super::{log, peers, upstream, users};
 use crate::facts::Peer;
 use base::{HostPort, Millis};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
@@ -26,94 +26,94 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks at signals and processes.
+/// The interval for polling signals and child processes.
 const PERIOD: Duration = Duration::from_millis(20);
-/// Between two questions of a pod that does not know what it is to be.
-const ASK_AGAIN: Millis = Millis(500);
-/// The first wait before a server that has died is started again; doubled each time it dies young.
+/// The retry interval of a pod whose role is not known yet.
+const RETRY_INTERVAL: Millis = Millis(500);
+/// The initial delay before a server is restarted. It doubles each time the server exits soon after starting.
 const BACKOFF_FIRST: Millis = Millis(500);
-/// The longest.
+/// The maximum restart delay.
 const BACKOFF_MAX: Millis = Millis(30_000);
-/// A server that has lived so long starts with the first wait again.
+/// The uptime after which the restart delay is reset.
 const LIVED: Millis = Millis(60_000);
-/// How long the others have to elect another primary by themselves when this pod has lost its data.
+/// How long a pod that has lost its data waits for the other sentinels to fail over before it forces a failover.
 const RESIGN_AFTER: Millis = Millis(3_000);
 /// How long a replica waits for the previous primary after the whole group has stopped. Exceeds the usual DNS cache time of 30 s.
 const PRIMARY_WAIT_MAX: Millis = Millis(60_000);
 
-/// That the agent is to end.
+/// A flag that requests the agent to shut down.
 #[derive(Clone, Debug)]
 pub(super) struct Stop(Arc<AtomicBool>);
 
 impl Stop {
-    /// Takes note of SIGTERM and SIGINT from now on.
+    /// Registers handlers for SIGTERM and SIGINT.
     ///
     /// # Errors
-    /// One line.
+    /// Returns a message if a handler cannot be registered.
     pub(super) fn watch() -> Result<Stop, String> {
-        let asked = Arc::new(AtomicBool::new(false));
+        let requested = Arc::new(AtomicBool::new(false));
         for signal in [SIGTERM, SIGINT] {
-            signal_hook::flag::register(signal, Arc::clone(&asked))
-                .map_err(|error| format!("cannot watch signals: {error}"))?;
+            signal_hook::flag::register(signal, Arc::clone(&requested))
+                .map_err(|error| format!("cannot register signal handlers: {error}"))?;
         }
-        Ok(Stop(asked))
+        Ok(Stop(requested))
     }
 
-    /// Whether it was asked for since the last question.
+    /// Returns whether a shutdown was requested since the last call.
     fn take(&self) -> bool {
         self.0.swap(false, Ordering::AcqRel)
     }
 }
 
-/// The process, and when there is to be another one.
-struct Keeper<'a> {
+/// The server process and its restart state.
+struct Supervisor<'a> {
     agent: &'a Agent,
     server: Option<Pid>,
     started: Millis,
     number: u64,
     backoff: Millis,
     next: Millis,
-    /// When one looks again whether the user wants it to stand still, and whether the server was told.
-    look: Millis,
-    is_told: bool,
-    /// Since when the others have named this pod, which has no data.
+    /// When to check next whether the pod is fenced and, below, whether the server has been signalled.
+    next_fence_check: Millis,
+    is_signalled: bool,
+    /// Since when the other pods have reported this pod, which has no data, as the primary.
     named_since: Option<Millis>,
     /// When this replica started to wait for the previous primary.
     waiting_since: Option<Millis>,
-    /// The last thing that was said about waiting.
-    told: String,
+    /// The last logged reason for waiting.
+    last_reason: String,
 }
 
-/// Keeps a server until the agent is told to stop; gives the server's exit code.
+/// Keeps a server running until the agent receives a stop signal. Returns the server's exit code.
 pub(super) fn run(agent: &Agent, stop: &Stop) -> ExitCode {
-    let mut keeper = Keeper {
+    let mut supervisor = Supervisor {
         agent,
         server: None,
         started: Millis(0),
         number: 0,
         backoff: BACKOFF_FIRST,
         next: Millis(0),
-        look: Millis(0),
-        is_told: false,
+        next_fence_check: Millis(0),
+        is_signalled: false,
         named_since: None,
         waiting_since: None,
-        told: String::new(),
+        last_reason: String::new(),
     };
     let mut is_ending = false;
     loop {
         if stop.take() {
             is_ending = true;
-            if let Some(server) = keeper.server {
-                // A server whose last save has failed stays, until it is told again.
+            if let Some(server) = supervisor.server {
+                // A server whose final save fails keeps running until it is signalled again.
                 let _ = kill_process(server, Signal::TERM);
             }
         }
-        let ended = keeper.bury();
-        if is_ending && keeper.server.is_none() {
+        let ended = supervisor.reap();
+        if is_ending && supervisor.server.is_none() {
             return ended.map_or(ExitCode::SUCCESS, exit_code);
         }
         if !is_ending {
-            keeper.mind(ended);
+            supervisor.update(ended);
         }
         thread::sleep(PERIOD);
     }
@@ -126,9 +126,9 @@ fn exit_code(status: WaitStatus) -> ExitCode {
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
 }
 
-impl Keeper<'_> {
-    /// Buries children that have ended; gives how the server did, if it is among them.
-    fn bury(&mut self) -> Option<WaitStatus> {
+impl Supervisor<'_> {
+    /// Reaps exited children. Returns the server's exit status if it is among them.
+    fn reap(&mut self) -> Option<WaitStatus> {
         let mut ended = None;
         while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG) {
             if Some(child) == self.server {
@@ -138,8 +138,8 @@ impl Keeper<'_> {
         ended
     }
 
-    /// Starts a server if there is none and it is time.
-    fn mind(&mut self, ended: Option<WaitStatus>) {
+    /// Starts a server if none is running and the restart delay has elapsed.
+    fn update(&mut self, ended: Option<WaitStatus>) {
         let now = base::clock::monotonic();
         if let Some(status) = ended {
             if now.since(self.started) >= LIVED {
@@ -150,13 +150,10 @@ impl Keeper<'_> {
                 (_, Some(signal)) => format!("signal {signal}"),
                 _ => "no status".to_owned(),
             };
-            tell(&format!(
-                "the server has ended ({how}); starting it again in {} ms",
-                self.backoff
-            ));
+            log(&format!("the server exited ({how}); restarting it in {} ms", self.backoff));
             self.next = now + self.backoff;
             self.backoff = Millis(self.backoff.0 * 2).min(BACKOFF_MAX);
-            self.agent.board.rest();
+            self.agent.shared.rest();
         }
         if let Some(server) = self.server {
             self.stop_if_fenced(server, now);
@@ -166,87 +163,90 @@ impl Keeper<'_> {
             return;
         }
         match self.start() {
-            Ok(()) => self.told.clear(),
+            Ok(()) => self.last_reason.clear(),
             Err(reason) => {
-                self.next = base::clock::monotonic() + ASK_AGAIN;
-                let is_empty = left::is_empty(&self.agent.paths.data());
-                self.agent.board.wait(is_empty, &reason);
-                if self.told != reason {
-                    tell(&format!("waiting: {reason}"));
-                    self.told = reason;
+                self.next = base::clock::monotonic() + RETRY_INTERVAL;
+                let is_empty = previous_run::is_empty(&self.agent.paths.data());
+                self.agent.shared.wait(is_empty, &reason);
+                if self.last_reason != reason {
+                    log(&format!("waiting: {reason}"));
+                    self.last_reason = reason;
                 }
             }
         }
     }
 
-    /// A server that the user wants to stand still ends as it does by SIGTERM: it hands its role over, and saves.
+    /// Stops a fenced server with SIGTERM, which makes it perform a switchover and save its data.
     fn stop_if_fenced(&mut self, server: Pid, now: Millis) {
-        if self.is_told || now < self.look {
+        if self.is_signalled || now < self.next_fence_check {
             return;
         }
-        self.look = now + ASK_AGAIN;
-        if Mounted::read(&self.agent.paths).is_ok_and(|mounted| self.is_fenced(&mounted)) {
-            tell("the server is fenced: stopping it");
-            self.is_told = kill_process(server, Signal::TERM).is_ok();
+        self.next_fence_check = now + RETRY_INTERVAL;
+        if MountedFiles::read(&self.agent.paths).is_ok_and(|mounted| self.is_fenced(&mounted)) {
+            log("the server is fenced; stopping it");
+            self.is_signalled = kill_process(server, Signal::TERM).is_ok();
         }
     }
 
-    fn is_fenced(&self, mounted: &Mounted) -> bool {
+    fn is_fenced(&self, mounted: &MountedFiles) -> bool {
         mounted.facts.fenced.contains(&self.agent.options.pod)
     }
 
     /// Writes the server's files and starts it.
     fn start(&mut self) -> Result<(), String> {
-        let Agent { options, paths, board, .. } = self.agent;
-        users::copy_saved(paths, &Mounted::read(paths)?)?;
-        let mounted = Mounted::read(paths)?;
+        let Agent { options, paths, shared, .. } = self.agent;
+        users::copy_saved(paths, &MountedFiles::read(paths)?)?;
+        let mounted = MountedFiles::read(paths)?;
         if self.is_fenced(&mounted) {
             return Err("the server is fenced".to_owned());
         }
         let data = paths.data();
-        fs::create_dir_all(&data)
-            .map_err(|error| format!("cannot make {}: {}", data.display(), base::reason(&error)))?;
-        let (peer, is_witness) = mounted
-            .member(&options.pod)
-            .ok_or_else(|| format!("the group does not know of {} yet", options.pod))?;
+        fs::create_dir_all(&data).map_err(|error| {
+            format!("cannot create directory {}: {}", data.display(), base::reason(&error))
+        })?;
+        let (peer, is_witness) = mounted.member(&options.pod).ok_or_else(|| {
+            format!("the group configuration does not list pod {} yet", options.pod)
+        })?;
         let host = peer.host.clone();
-        let is_empty = left::is_empty(&data);
-        left::update_host_names(paths, &mounted.facts)?;
-        let left = Left::read(paths, &mounted.facts.name);
+        let is_empty = previous_run::is_empty(&data);
+        previous_run::update_host_names(paths, &mounted.facts)?;
+        let left = PreviousRun::read(paths, &mounted.facts.name);
         let passwords = initial_passwords(self.agent, &mounted, left.as_ref());
         let was_primary =
             !mounted.facts.is_sharded && left.as_ref().is_some_and(|left| left.follows.is_none());
-        let stand =
-            Stand { was_primary, ..self.stand(&mounted, left, &passwords, &host, is_witness)? };
-        let sound = Sound::read(&mounted).within_limit(options.memory_limit, None);
+        let startup_role = StartupRole {
+            was_primary,
+            ..self.startup_role(&mounted, left, &passwords, &host, is_witness)?
+        };
+        let valid = ValidSettings::read(&mounted).within_limit(options.memory_limit, None);
         let writer = Writer {
             mounted: &mounted,
             options,
             paths,
             passwords: &passwords,
             host: &host,
-            stand: &stand,
+            startup_role: &startup_role,
         };
         let (mode, conf) = if is_witness {
-            // Its own file, in which it remembers what it has learned.
+            // A witness stores its state in this file, so an existing file is not overwritten.
             let conf = paths.witness_conf();
             if !conf.exists() {
-                write(&conf, &writer.witness(&sound))?;
+                write(&conf, &writer.witness(&valid))?;
             }
             write(&paths.acl_file(), &users::for_witness(&mounted, &passwords))?;
             ("sentinel", conf)
         } else {
             write(&paths.acl_file(), &users::for_server(&mounted, &passwords))?;
-            write(&paths.server_conf(), &writer.server(&sound))?;
+            write(&paths.server_conf(), &writer.server(&valid))?;
             ("server", paths.server_conf())
         };
         self.server = Some(spawn(mode, &conf, &data)?);
-        (self.is_told, self.waiting_since) = (false, None);
+        (self.is_signalled, self.waiting_since) = (false, None);
         self.started = base::clock::monotonic();
         self.number += 1;
-        let (values, number) = (sound.values, self.number);
+        let (values, number) = (valid.values, self.number);
         let mounted = Arc::new(mounted);
-        board.start(Started {
+        shared.start(ServerStart {
             mounted,
             passwords,
             host,
@@ -259,38 +259,42 @@ impl Keeper<'_> {
         Ok(())
     }
 
-    /// What a pod starts as.
-    fn stand(
+    /// Determines the role that the pod starts in.
+    fn startup_role(
         &mut self,
-        mounted: &Mounted,
-        left: Option<Left>,
+        mounted: &MountedFiles,
+        left: Option<PreviousRun>,
         passwords: &Passwords,
         host: &str,
         is_witness: bool,
-    ) -> Result<Stand, String> {
+    ) -> Result<StartupRole, String> {
         let (facts, paths) = (&mounted.facts, &self.agent.paths);
         if let Some(upstream) = &facts.follows {
-            return upstream::stand(self.agent, mounted, upstream, left);
+            return upstream::startup_role(self.agent, mounted, upstream, left);
         }
         if facts.is_sharded || is_witness && paths.witness_conf().exists() {
-            return Ok(Stand::default());
+            return Ok(StartupRole::default());
         }
         match left {
-            // Whoever was the primary, and has saved nothing, must not empty its replicas.
-            Some(left) if !left::is_empty(&paths.data()) && !left.is_of_another() => {
+            // A former primary without saved data must not wipe its replicas.
+            Some(left) if !previous_run::is_empty(&paths.data()) && !left.has_upstream() => {
                 if let Some(primary) = &left.follows {
                     self.await_primary(mounted, passwords, primary)?;
                 }
-                Ok(Stand { watches: left.watches, follows: left.follows, ..Stand::default() })
+                Ok(StartupRole {
+                    watches: left.watches,
+                    follows: left.follows,
+                    ..StartupRole::default()
+                })
             }
-            _ => self.stand_of_newcomer(mounted, passwords, host, is_witness),
+            _ => self.initial_role(mounted, passwords, host, is_witness),
         }
     }
 
     /// Returns the reason while this replica should wait for `primary`; see [`boot::awaits_primary`].
     fn await_primary(
         &mut self,
-        mounted: &Mounted,
+        mounted: &MountedFiles,
         passwords: &Passwords,
         primary: &HostPort,
     ) -> Result<(), String> {
@@ -301,75 +305,86 @@ impl Keeper<'_> {
         let Some(peer) = servers.iter().find(is_primary).filter(|_| !is_late) else {
             return Ok(());
         };
-        let reach = Reach::new(mounted, passwords, &self.agent.paths);
+        let connector = Connector::new(mounted, passwords, &self.agent.paths);
         let others = servers.iter().filter(|peer| peer.name != *own);
-        if boot::awaits_primary(&peer.name, &others::ask(others, &mounted.facts.name, &reach)) {
+        if boot::awaits_primary(&peer.name, &peers::query(others, &mounted.facts.name, &connector))
+        {
             let name = &peer.name;
             return Err(format!("the previous primary {name} may have the newest data"));
         }
         Ok(())
     }
 
-    /// What a pod without data starts as.
-    fn stand_of_newcomer(
+    /// Determines the role that a pod without data starts in.
+    fn initial_role(
         &mut self,
-        mounted: &Mounted,
+        mounted: &MountedFiles,
         passwords: &Passwords,
         host: &str,
         is_witness: bool,
-    ) -> Result<Stand, String> {
+    ) -> Result<StartupRole, String> {
         let Agent { options, paths, .. } = self.agent;
-        let reach = Reach::new(mounted, passwords, paths);
-        let own = Newcomer {
+        let connector = Connector::new(mounted, passwords, paths);
+        let own = JoiningPod {
             name: &options.pod,
-            address: reach.server_at(host),
-            is_empty: left::is_empty(&paths.data()),
+            address: connector.server_at(host),
+            is_empty: previous_run::is_empty(&paths.data()),
             is_witness,
         };
         let members = mounted.facts.servers.iter().chain(&mounted.facts.witnesses);
         let members = members.filter(|peer| peer.name != own.name);
-        let said = others::ask(members, &mounted.facts.name, &reach);
-        let decision = boot::decide(&own, &mounted.facts, others::past(self.agent, mounted), &said);
+        let replies = peers::query(members, &mounted.facts.name, &connector);
+        let decision =
+            boot::decide(&own, &mounted.facts, peers::history(self.agent, mounted), &replies);
         let now = base::clock::monotonic();
-        if decision != Decision::Resign {
+        if decision != Decision::RequestFailover {
             self.named_since = None;
         }
         match decision {
-            Decision::Lead(epoch) => {
-                tell("starting as the first primary");
-                Ok(Stand { watches: Some(own.address), epoch: Some(epoch), ..Stand::default() })
+            Decision::StartAsPrimary(epoch) => {
+                log("starting as the first primary");
+                Ok(StartupRole {
+                    watches: Some(own.address),
+                    epoch: Some(epoch),
+                    ..StartupRole::default()
+                })
             }
-            Decision::Follow(primary) => {
-                tell(&format!("following {primary}"));
+            Decision::Replicate(primary) => {
+                log(&format!("joining the group; its primary is {primary}"));
                 let follows = (!is_witness).then(|| primary.clone());
-                Ok(Stand { watches: Some(primary), follows, ..Stand::default() })
+                Ok(StartupRole { watches: Some(primary), follows, ..StartupRole::default() })
             }
-            Decision::Resign => {
+            Decision::RequestFailover => {
                 if now.since(*self.named_since.get_or_insert(now)) >= RESIGN_AFTER {
                     self.named_since = Some(now);
-                    others::resign(mounted, &reach, &own);
+                    peers::request_failover(mounted, &connector, &own);
                 }
-                Err("the others take this pod for the primary, but it has lost its data".to_owned())
+                Err("the other pods report this pod as the primary, but it has lost its data"
+                    .to_owned())
             }
             Decision::Wait(reason) => Err(reason.to_owned()),
         }
     }
 }
 
-/// The passwords that a server starts with.
-fn initial_passwords(agent: &Agent, mounted: &Mounted, left: Option<&Left>) -> Passwords {
+/// Returns the passwords that a server starts with.
+fn initial_passwords(
+    agent: &Agent,
+    mounted: &MountedFiles,
+    left: Option<&PreviousRun>,
+) -> Passwords {
     let passwords = match left {
         // Its `masterauth` was the password of another group.
-        Some(left) if left.is_of_another() => {
-            Passwords::new(&left.asked, &left.asked, &mounted.password)
+        Some(left) if left.has_upstream() => {
+            Passwords::new(&left.required, &left.required, &mounted.password)
         }
-        Some(left) => Passwords::new(&left.asked, &left.shown, &mounted.password),
+        Some(left) => Passwords::new(&left.required, &left.presented, &mounted.password),
         None => {
-            let reach = Reach::new(mounted, &Passwords::default(), &agent.paths);
+            let connector = Connector::new(mounted, &Passwords::default(), &agent.paths);
             let others = match &mounted.former_password {
                 Some(former) => former,
                 // The group has had no password, and requires one as soon as all pods have it.
-                None if others::is_open(mounted, &reach, &agent.options.pod) => "",
+                None if peers::is_open(mounted, &connector, &agent.options.pod) => "",
                 None => &mounted.password,
             };
             Passwords::new(others, others, &mounted.password)
@@ -378,10 +393,10 @@ fn initial_passwords(agent: &Agent, mounted: &Mounted, left: Option<&Left>) -> P
     passwords.with_internal(mounted.internal_password.as_ref())
 }
 
-/// The program that lies beside this one, or else the first one in PATH.
+/// Returns the `redoubt` binary next to this executable, or else the one in `PATH`.
 pub(super) fn server_program() -> PathBuf {
-    let beside = env::current_exe().ok().map(|program| program.with_file_name("redoubt"));
-    beside.filter(|program| program.exists()).unwrap_or_else(|| PathBuf::from("redoubt"))
+    let sibling = env::current_exe().ok().map(|program| program.with_file_name("redoubt"));
+    sibling.filter(|program| program.exists()).unwrap_or_else(|| PathBuf::from("redoubt"))
 }
 
 fn spawn(mode: &str, conf: &Path, data: &Path) -> Result<Pid, String> {
@@ -389,10 +404,10 @@ fn spawn(mode: &str, conf: &Path, data: &Path) -> Result<Pid, String> {
     let child = Command::new(&program)
         .args([mode.as_ref(), conf.as_os_str()])
         .current_dir(data)
-        // A group of its own, so that Ctrl-C reaches the agent alone.
+        // Use a separate process group so that Ctrl-C reaches only the agent.
         .process_group(0)
         .spawn();
     let child = child.map_err(|error| format!("cannot start {}: {error}", program.display()))?;
-    // It is buried with all others, not by its handle.
+    // The server is reaped with all other children, not through its handle.
     Ok(Pid::from_child(&child))
 }

@@ -1,21 +1,22 @@
-//! A group that follows another one, such as that of another site. All its servers do; none takes writes, and their sentinels
-//! watch nobody.
+//! Replication from an upstream group, for example at another site. All servers replicate from it, none accepts writes,
+//! and their sentinels monitor no primary.
 //!
-//! Once the manifest does not want that any more, the pod that the operator has named takes the lease and leads with the data
-//! that it has. The others follow it, and from then on it is a group like any other.
+//! When the manifest no longer specifies an upstream, the pod that the operator has designated acquires the lease and
+//! becomes the primary with the data that it has. The other servers replicate from it, and the group then operates
+//! normally.
 //!
-//! The other group is not to know where these servers are: its sentinels would count them among its own. So they call
-//! themselves by a name that nobody can look up ([`alias`]).
+//! The upstream group must not learn the addresses of these servers, or its sentinels would count them as its own
+//! replicas. They therefore announce a name that cannot be resolved ([`alias`]).
 
 use super::Agent;
 use super::boot;
-use super::files::Mounted;
-use super::left::Left;
+use super::config_file::StartupRole;
+use super::connector::{Connector, refusal};
+use super::files::MountedFiles;
 use super::passwords::Credentials;
-use super::reach::{Reach, refusal};
+use super::previous_run::PreviousRun;
 use super::sentinels::Sentinels;
-use super::written::Stand;
-use super::{lease::Kubernetes, others};
+use super::{lease::Kubernetes, peers};
 use crate::facts::{Facts, Role, Upstream};
 use base::{HostPort, Millis};
 use std::fs;
@@ -23,83 +24,87 @@ use std::thread;
 use std::time::Duration;
 use wireclient::{Client, Group, Login};
 
-/// Between two looks.
+/// The polling interval.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long one who follows the right primary, and does not have everything yet, is left alone.
-const PATIENCE: Millis = Millis(5_000);
-/// What a sentinel answers that does not know a group.
+/// How long a replica that is not in sync yet may continue before the upstream primary is looked up again.
+const RECHECK_AFTER: Millis = Millis(5_000);
+/// The error that a sentinel returns for an unknown group.
 const NO_GROUP: &str = "No such master";
-/// How long a server may take to answer.
-const ANSWER: Duration = Duration::from_secs(1);
+/// The timeout for a server's reply.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whom a server follows there, and by which password.
+/// The upstream primary and its password.
 struct Target {
     primary: HostPort,
     password: String,
 }
 
-/// The name under which the other group knows a pod. No name ends like this (RFC 2606).
+/// Returns the name that a pod announces to the upstream group. Its top-level domain is reserved (RFC 2606).
 pub(super) fn alias(pod: &str) -> String {
     format!("{pod}.replica.invalid")
 }
 
-/// What a server starts as that follows another group. If that does not answer, it goes on as it has ended.
+/// Determines the startup role of a server that replicates from an upstream group. If that group is unreachable, the
+/// server resumes with its previous primary.
 ///
 /// # Errors
-/// It has not followed that group yet, which does not answer.
-pub(super) fn stand(
+/// Returns an error if the upstream group is unreachable and the server has never replicated from it.
+pub(super) fn startup_role(
     agent: &Agent,
-    mounted: &Mounted,
+    mounted: &MountedFiles,
     upstream: &Upstream,
-    left: Option<Left>,
-) -> Result<Stand, String> {
-    let stand = |follows, password| Stand {
+    left: Option<PreviousRun>,
+) -> Result<StartupRole, String> {
+    let startup_role = |follows, password| StartupRole {
         follows: Some(follows),
         password: Some(password),
-        ..Stand::default()
+        ..StartupRole::default()
     };
-    let left = left.filter(Left::is_of_another);
-    // An earlier group of that name, whose volume this is, may have had others; there may be no such file as well.
+    let left = left.filter(PreviousRun::has_upstream);
+    // The volume may come from an earlier group with this name, whose sentinel state is stale. The file may not exist.
     let _ = fs::remove_file(agent.paths.sentinel_state());
     match (target(agent, mounted, upstream), left) {
-        (Ok(Target { primary, password }), _) => Ok(stand(primary, password)),
-        (Err(_), Some(Left { follows: Some(follows), shown, .. })) => Ok(stand(follows, shown)),
+        (Ok(Target { primary, password }), _) => Ok(startup_role(primary, password)),
+        (Err(_), Some(PreviousRun { follows: Some(follows), presented, .. })) => {
+            Ok(startup_role(follows, presented))
+        }
         (Err(why), _) => Err(why),
     }
 }
 
-/// Minds whom the server follows for as long as the process lives.
+/// Keeps the server's replication source up to date for the life of the process.
 pub(super) fn run(agent: &Agent) {
-    let (mut followed, mut complaint) = (None, String::new());
+    let (mut followed, mut last_error) = (None, String::new());
     loop {
         thread::sleep(PERIOD);
-        let Some(started) = agent.board.running().filter(|started| !started.is_witness) else {
+        let Some(started) = agent.shared.running().filter(|started| !started.is_witness) else {
             continue;
         };
-        let seen = agent.board.seen();
-        let Ok(mounted) = Mounted::read(&agent.paths) else { continue };
-        if !seen.answers || mounted.facts.is_sharded {
+        let seen = agent.shared.seen();
+        let Ok(mounted) = MountedFiles::read(&agent.paths) else { continue };
+        if !seen.responds || mounted.facts.is_sharded {
             continue;
         }
         let result = match &mounted.facts.follows {
             Some(upstream) => follow(agent, &mounted, upstream, &mut followed),
-            // Its sentinel may only not have been asked yet.
+            // The sentinel may just not have been polled yet; `join` checks that.
             None if seen.named.is_none() => join(agent, &mounted, &started.host),
             None => Ok(()),
         };
         let text = result.err().unwrap_or_default();
-        if text != complaint && !text.is_empty() {
-            super::tell(&format!("cannot follow: {text}"));
+        if text != last_error && !text.is_empty() {
+            super::log(&format!("cannot configure replication: {text}"));
         }
-        complaint = text;
+        last_error = text;
     }
 }
 
-/// The primary of the other group, as that says.
-fn target(agent: &Agent, mounted: &Mounted, upstream: &Upstream) -> Result<Target, String> {
+/// Queries the upstream group for its primary.
+fn target(agent: &Agent, mounted: &MountedFiles, upstream: &Upstream) -> Result<Target, String> {
     let password = match &upstream.password {
         Some((secret, key)) => {
-            let kubernetes = agent.kubernetes.as_ref().ok_or("there is no API server")?;
+            let kubernetes =
+                agent.kubernetes.as_ref().ok_or("no Kubernetes API server is configured")?;
             kubernetes.secret(secret, key)?
         }
         None => String::new(),
@@ -107,7 +112,7 @@ fn target(agent: &Agent, mounted: &Mounted, upstream: &Upstream) -> Result<Targe
     if let Some(address) = upstream.addresses.first().filter(|_| upstream.is_direct) {
         return Ok(Target { primary: Login::default().take_address(address)?, password });
     }
-    let way = Reach::new(mounted, &agent.board.passwords(), &agent.paths).way(&password)?;
+    let way = Connector::new(mounted, &agent.shared.passwords(), &agent.paths).way(&password)?;
     let mut why = String::new();
     for address in &upstream.addresses {
         let found = Login::default().take_address(address);
@@ -119,16 +124,16 @@ fn target(agent: &Agent, mounted: &Mounted, upstream: &Upstream) -> Result<Targe
     Err(why)
 }
 
-/// Has the server follow the other group, wherever its primary is by now.
+/// Makes the server replicate from the current primary of the upstream group.
 fn follow(
     agent: &Agent,
-    mounted: &Mounted,
+    mounted: &MountedFiles,
     upstream: &Upstream,
     followed: &mut Option<(Upstream, Millis)>,
 ) -> Result<(), String> {
-    let (seen, now) = (agent.board.seen(), base::clock::monotonic());
+    let (seen, now) = (agent.shared.seen(), base::clock::monotonic());
     let known = followed.as_ref().filter(|(known, _)| known == upstream);
-    if known.is_some_and(|(_, since)| seen.is_in_sync || now.since(*since) < PATIENCE)
+    if known.is_some_and(|(_, since)| seen.is_in_sync || now.since(*since) < RECHECK_AFTER)
         && seen.role == Role::Replica
     {
         return Ok(());
@@ -136,63 +141,76 @@ fn follow(
     let Target { primary, password } = target(agent, mounted, upstream)?;
     let mut server = own_server(agent, mounted)?;
     let alias = alias(&agent.options.pod);
-    say(&mut server, &["CONFIG", "SET", "masterauth", &password, "replica-announce-ip", &alias])?;
-    say(&mut server, &["REPLICAOF", &primary.host, &primary.port.to_string()])?;
-    // A restart goes on there.
-    say(&mut server, &["CONFIG", "REWRITE"])?;
+    send_command(
+        &mut server,
+        &["CONFIG", "SET", "masterauth", &password, "replica-announce-ip", &alias],
+    )?;
+    send_command(&mut server, &["REPLICAOF", &primary.host, &primary.port.to_string()])?;
+    // Persist the change for the next restart.
+    send_command(&mut server, &["CONFIG", "REWRITE"])?;
     *followed = Some((upstream.clone(), now));
     Ok(())
 }
 
-/// Makes this server one of a group of its own, after it has followed another: then its sentinel watches nobody.
-fn join(agent: &Agent, mounted: &Mounted, host: &str) -> Result<(), String> {
+/// Joins this server to its own group after replication from an upstream has ended. Until then, its sentinel monitors
+/// no primary.
+fn join(agent: &Agent, mounted: &MountedFiles, host: &str) -> Result<(), String> {
     let (facts, pod) = (&mounted.facts, agent.options.pod.as_str());
     let mut sentinel = own_sentinel(agent, mounted)?;
-    let watched = say(&mut sentinel, &["SENTINEL", "MASTER", &facts.name]);
+    let watched = send_command(&mut sentinel, &["SENTINEL", "MASTER", &facts.name]);
     if !watched.is_err_and(|why| why.contains(NO_GROUP)) {
         return Ok(());
     }
-    let reach = Reach::new(mounted, &agent.board.passwords(), &agent.paths);
-    let address = reach.server_at(host);
+    let connector = Connector::new(mounted, &agent.shared.passwords(), &agent.paths);
+    let address = connector.server_at(host);
     let members = facts.servers.iter().chain(&facts.witnesses).filter(|peer| peer.name != pod);
-    let said = others::ask(members, &facts.name, &reach);
-    let primary = if let Some(primary) = boot::named(&said) {
+    let replies = peers::query(members, &facts.name, &connector);
+    let primary = if let Some(primary) = boot::named(&replies) {
         primary.clone()
     } else {
-        take_lead(agent.kubernetes.as_ref().ok_or("there is no API server")?, facts, pod)?;
+        take_lead(
+            agent.kubernetes.as_ref().ok_or("no Kubernetes API server is configured")?,
+            facts,
+            pod,
+        )?;
         address.clone()
     };
     let mut server = own_server(agent, mounted)?;
-    let Credentials { user, password } = agent.board.passwords().peer_login(facts);
-    say(&mut server, &["CONFIG", "SET", "masteruser", user, "masterauth", &password])?;
-    say(&mut server, &["CONFIG", "SET", "replica-announce-ip", host])?;
+    let Credentials { user, password } = agent.shared.passwords().peer_login(facts);
+    send_command(&mut server, &["CONFIG", "SET", "masteruser", user, "masterauth", &password])?;
+    send_command(&mut server, &["CONFIG", "SET", "replica-announce-ip", host])?;
     let port = primary.port.to_string();
     if primary == address {
-        super::tell("this group follows no other any more: leading it");
-        say(&mut server, &["REPLICAOF", "NO", "ONE"])?;
+        super::log("replication from the upstream group has ended; becoming the primary");
+        send_command(&mut server, &["REPLICAOF", "NO", "ONE"])?;
     } else {
-        super::tell(&format!("this group follows no other any more: following {primary}"));
-        say(&mut server, &["REPLICAOF", &primary.host, &port])?;
+        super::log(&format!(
+            "replication from the upstream group has ended; replicating from {primary}"
+        ));
+        send_command(&mut server, &["REPLICAOF", &primary.host, &port])?;
     }
-    say(&mut server, &["CONFIG", "REWRITE"])?;
-    // This last: by it one sees that it is done.
+    send_command(&mut server, &["CONFIG", "REWRITE"])?;
+    // Do this last, because it marks the transition as complete.
     let quorum = facts.quorum.max(1).to_string();
-    say(&mut sentinel, &["SENTINEL", "MONITOR", &facts.name, &primary.host, &port, &quorum])?;
+    send_command(
+        &mut sentinel,
+        &["SENTINEL", "MONITOR", &facts.name, &primary.host, &port, &quorum],
+    )?;
     if !password.is_empty() {
-        say(
+        send_command(
             &mut sentinel,
             &["SENTINEL", "SET", &facts.name, "auth-user", user, "auth-pass", &password],
         )?;
     }
     for (name, value) in Sentinels::read(facts).settings {
-        let mut words = vec!["SENTINEL", "SET", &facts.name, &name];
-        words.extend(value.split_whitespace());
-        say(&mut sentinel, &words)?;
+        let mut args = vec!["SENTINEL", "SET", &facts.name, &name];
+        args.extend(value.split_whitespace());
+        send_command(&mut sentinel, &args)?;
     }
     Ok(())
 }
 
-/// Makes sure that nobody else leads.
+/// Acquires the lease, which ensures that no other pod becomes the primary.
 fn take_lead(kubernetes: &Kubernetes, facts: &Facts, pod: &str) -> Result<(), String> {
     let held = kubernetes.lease(facts)?;
     if held.holder == pod {
@@ -200,24 +218,24 @@ fn take_lead(kubernetes: &Kubernetes, facts: &Facts, pod: &str) -> Result<(), St
     }
     let is_meant = held.holder.is_empty() && facts.first_primary.as_deref() == Some(pod);
     if !is_meant {
-        return Err("no other pod says who the primary is".to_owned());
+        return Err("no other pod reports a primary".to_owned());
     }
     let given = kubernetes.give(&held, facts, pod, 0)?;
-    given.map(drop).ok_or_else(|| "another pod was quicker".to_owned())
+    given.map(drop).ok_or_else(|| "another pod acquired the lease first".to_owned())
 }
 
-fn own_server(agent: &Agent, mounted: &Mounted) -> Result<Client, String> {
-    let reach = Reach::new(mounted, &agent.board.passwords(), &agent.paths);
-    let server = reach.server(&agent.options.server_host(), ANSWER);
-    server.ok_or_else(|| "the server does not answer".to_owned())
+fn own_server(agent: &Agent, mounted: &MountedFiles) -> Result<Client, String> {
+    let connector = Connector::new(mounted, &agent.shared.passwords(), &agent.paths);
+    let server = connector.server(&agent.options.server_host(), TIMEOUT);
+    server.ok_or_else(|| "the server does not respond".to_owned())
 }
 
-fn own_sentinel(agent: &Agent, mounted: &Mounted) -> Result<Client, String> {
-    let reach = Reach::new(mounted, &agent.board.passwords(), &agent.paths);
-    let sentinel = reach.sentinel(&agent.options.server_host(), ANSWER);
-    sentinel.ok_or_else(|| "the sentinel does not answer".to_owned())
+fn own_sentinel(agent: &Agent, mounted: &MountedFiles) -> Result<Client, String> {
+    let connector = Connector::new(mounted, &agent.shared.passwords(), &agent.paths);
+    let sentinel = connector.sentinel(&agent.options.server_host(), TIMEOUT);
+    sentinel.ok_or_else(|| "the sentinel does not respond".to_owned())
 }
 
-fn say(client: &mut Client, words: &[&str]) -> Result<(), String> {
-    refusal(&client.call(words).map_err(|error| error.to_string())?)
+fn send_command(client: &mut Client, args: &[&str]) -> Result<(), String> {
+    refusal(&client.call(args).map_err(|error| error.to_string())?)
 }

@@ -2,7 +2,7 @@
 //!
 //! The agent owns this file. If the user's ACL file is on a writable volume, the result of `ACL SAVE` is copied back to it.
 
-use super::files::{self, Mounted};
+use super::files::{self, MountedFiles};
 use super::passwords::Passwords;
 use super::paths::Paths;
 use crate::facts::INTERNAL_USER;
@@ -13,17 +13,17 @@ use std::fs;
 const HEADER: &str = "# Written by redoubt-operator.\n";
 const DEFAULT: &str = "default";
 
-/// The ACL file of a server.
-pub(super) fn for_server(mounted: &Mounted, passwords: &Passwords) -> String {
+/// Returns the ACL file of a server.
+pub(super) fn for_server(mounted: &MountedFiles, passwords: &Passwords) -> String {
     compose(definitions(mounted).map(str::to_owned).collect(), passwords)
 }
 
-/// The ACL file of a witness. The user's own users can authenticate, but only for discovery.
-pub(super) fn for_witness(mounted: &Mounted, passwords: &Passwords) -> String {
+/// Returns the ACL file of a witness. The user's own users can authenticate, but only for discovery.
+pub(super) fn for_witness(mounted: &MountedFiles, passwords: &Passwords) -> String {
     let credentials = |line: &str| {
         let name = name(line)?;
         let is_credential = |rule: &&str| match rule.to_ascii_lowercase().as_str() {
-            // It would authenticate every connection, and other sentinels would never be asked for their password.
+            // `nopass` on `default` would authenticate every connection, so other sentinels would never have to log in.
             "nopass" => name != DEFAULT,
             "on" | "off" | "resetpass" | "reset" => true,
             _ => rule.starts_with(['>', '<', '#', '!']),
@@ -44,7 +44,7 @@ fn compose(mut lines: Vec<String>, passwords: &Passwords) -> String {
         )
     };
     if lines.iter().all(|line| name(line) != Some(DEFAULT)) {
-        let accepted = if passwords.asked.is_empty() { Vec::new() } else { passwords.all() };
+        let accepted = if passwords.required.is_empty() { Vec::new() } else { passwords.all() };
         lines.push(unrestricted(DEFAULT, accepted));
     }
     if !passwords.internal.is_empty() {
@@ -54,8 +54,8 @@ fn compose(mut lines: Vec<String>, passwords: &Passwords) -> String {
     format!("{HEADER}{}\n", lines.join("\n"))
 }
 
-/// The lines of the user's ACL file, and the `user` lines of the settings.
-fn definitions(mounted: &Mounted) -> impl Iterator<Item = &str> {
+/// Returns the lines of the user's ACL file, and the `user` lines of the settings.
+fn definitions(mounted: &MountedFiles) -> impl Iterator<Item = &str> {
     let file = mounted.users.as_deref().unwrap_or_default().trim_start_matches('\u{feff}');
     let settings = mounted.settings.lines().filter(|line| name(line).is_some());
     let lines = file.lines().chain(settings).map(str::trim);
@@ -64,7 +64,7 @@ fn definitions(mounted: &Mounted) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The name of the user that a line defines.
+/// Returns the name of the user that a line defines.
 pub(super) fn name(line: &str) -> Option<&str> {
     let mut words = line.split_whitespace();
     words.next().filter(|word| word.eq_ignore_ascii_case("user")).and(words.next())
@@ -74,7 +74,7 @@ pub(super) fn name(line: &str) -> Option<&str> {
 ///
 /// # Errors
 /// Returns a message if a file cannot be written.
-pub(super) fn copy_saved(paths: &Paths, mounted: &Mounted) -> Result<bool, String> {
+pub(super) fn copy_saved(paths: &Paths, mounted: &MountedFiles) -> Result<bool, String> {
     let target = mounted.facts.acl_file.as_ref().filter(|_| !paths.is_witness(&mounted.facts));
     let Some(target) = target else { return Ok(false) };
     let saved = fs::read_to_string(paths.acl_file()).ok().filter(|text| !text.starts_with(HEADER));
@@ -101,11 +101,11 @@ mod tests {
     const OLD: &str = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4";
     const NEW: &str = "11507a0e2f5e69d5dfa40a62a1bd7b6ee57e6bcd85c67c9b8431b36fff21c437";
 
-    fn mounted(users: &str, settings: &str) -> Mounted {
-        Mounted {
+    fn mounted(users: &str, settings: &str) -> MountedFiles {
+        MountedFiles {
             users: Some(users.to_owned()),
             settings: settings.to_owned(),
-            ..Mounted::default()
+            ..MountedFiles::default()
         }
     }
 
@@ -119,7 +119,7 @@ mod tests {
         let text = for_server(&users, &Passwords::new("old", "old", "new"));
         let default = format!("user default on sanitize-payload #{NEW} #{OLD} ~* &* +@all");
         assert_eq!(lines(&text), ["user app on >x +get", &default]);
-        let open = for_server(&Mounted::default(), &Passwords::new("", "", "new"));
+        let open = for_server(&MountedFiles::default(), &Passwords::new("", "", "new"));
         assert_eq!(lines(&open), ["user default on sanitize-payload nopass ~* &* +@all"]);
     }
 

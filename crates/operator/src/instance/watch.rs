@@ -1,37 +1,37 @@
-//! Looks at the pod's own server and sentinel, ten times a second.
+//! Polls the pod's server and sentinel every 100 ms.
 
 use super::Agent;
-use super::board::Started;
-use super::reach::{Reach, call};
-use super::seen::Seen;
+use super::connector::{Connector, call};
+use super::observation::Observation;
+use super::shared::ServerStart;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use wireclient::{Client, info};
 
-/// Between two looks: labels are to follow a promotion at once.
+/// The polling interval. It is short so that labels follow a promotion promptly.
 const PERIOD: Duration = Duration::from_millis(100);
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for a reply.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The connections, and what they have told.
+/// The connections and the latest observation.
 #[derive(Debug, Default)]
 struct Watch {
     server: Option<Client>,
     sentinel: Option<Client>,
-    seen: Seen,
-    /// The start that they belong to.
+    seen: Observation,
+    /// The sequence number of the server start that they belong to.
     number: u64,
 }
 
-/// Watches for as long as the process lives.
+/// Polls for the life of the process.
 pub(super) fn run(agent: &Agent) {
     let mut watch = Watch::default();
     loop {
-        match agent.board.running() {
+        match agent.shared.running() {
             Some(started) => {
-                watch.look(agent, &started);
-                agent.board.see(watch.seen.clone());
+                watch.poll(agent, &started);
+                agent.shared.see(watch.seen.clone());
             }
             None => watch = Watch::default(),
         }
@@ -40,22 +40,23 @@ pub(super) fn run(agent: &Agent) {
 }
 
 impl Watch {
-    fn look(&mut self, agent: &Agent, started: &Arc<Started>) {
+    fn poll(&mut self, agent: &Agent, started: &Arc<ServerStart>) {
         if self.number != started.number {
             *self = Watch { number: started.number, ..Watch::default() };
         }
         let host = agent.options.server_host();
-        let reach = || Reach::new(&started.mounted, &agent.board.passwords(), &agent.paths);
+        let connector =
+            || Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
         if self.server.is_none() && !started.is_witness {
-            self.server = reach().server(&host, PATIENCE);
+            self.server = connector().server(&host, TIMEOUT);
         }
         if self.sentinel.is_none() && !started.mounted.facts.is_sharded {
-            self.sentinel = reach().sentinel(&host, PATIENCE);
+            self.sentinel = connector().sentinel(&host, TIMEOUT);
         }
         if started.is_witness {
-            self.seen.answers = self.sentinel.is_some();
+            self.seen.responds = self.sentinel.is_some();
         } else {
-            self.look_at_server(&started.host);
+            self.poll_server(&started.host);
         }
         let name = &started.mounted.facts.name;
         let address = call(&mut self.sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
@@ -70,18 +71,18 @@ impl Watch {
         }
     }
 
-    fn look_at_server(&mut self, host: &str) {
+    fn poll_server(&mut self, host: &str) {
         if self.seen.version.is_empty()
-            && let Some(answer) = call(&mut self.server, &["INFO", "server"])
-            && let Some(text) = answer.as_text()
+            && let Some(reply) = call(&mut self.server, &["INFO", "server"])
+            && let Some(text) = reply.as_text()
         {
             let version = info::field(&text, "redoubt_version").unwrap_or_default();
             version.clone_into(&mut self.seen.version);
         }
-        let answer = call(&mut self.server, &["INFO", "replication", "persistence"]);
-        self.seen.answers = answer.is_some();
-        let text = answer.as_ref().and_then(resp::Value::as_text).unwrap_or_default();
-        // Without an answer the role is unknown.
+        let reply = call(&mut self.server, &["INFO", "replication", "persistence"]);
+        self.seen.responds = reply.is_some();
+        let text = reply.as_ref().and_then(resp::Value::as_text).unwrap_or_default();
+        // Without a reply, the role is unknown.
         self.seen.read_info(&text, host);
     }
 }

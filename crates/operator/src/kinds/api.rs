@@ -153,7 +153,7 @@ pub struct Service {
 #[derive(Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplicaOf {
-    /// Servers or sentinels of the other group, as HOST:PORT. The first one that answers is asked for the primary.
+    /// Servers or sentinels of the other group, as HOST:PORT. The first one that responds is queried for the primary.
     #[schemars(length(min = 1, max = 100), inner(pattern("^[^/ ]+:[0-9]+$")))]
     pub addresses: Vec<String>,
     /// The name of the other group in its sentinels. Required if they monitor several groups.
@@ -264,7 +264,7 @@ pub struct Exporter {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
-    /// The conditions of the group. Ready is true when all pods serve and the Service routes to the primary.
+    /// The conditions of the group. Ready is true when all pods are ready and the Service routes to the primary.
     #[schemars(with = "Vec<Object>")]
     pub conditions: Vec<Value>,
     /// The number of ready servers and the desired number, such as 2/3.
@@ -273,7 +273,7 @@ pub struct Status {
     pub primary: String,
     /// The number of replicas that are in sync with their primary.
     pub in_sync: usize,
-    /// The longest time, in seconds, since a replica heard from its primary.
+    /// The longest time, in seconds, since a replica was last in contact with its primary.
     pub lag: u64,
     /// When the primary last changed.
     pub last_failover: Option<String>,

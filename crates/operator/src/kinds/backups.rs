@@ -1,8 +1,8 @@
-//! Backups in a `RedoubtCluster`: where they lie, how they are made, and which one a new group begins with.
+//! The `backup` and `restore` fields of a `RedoubtCluster`.
 
 use super::cluster::{given, secret_key};
 use super::fields::Fields;
-use super::{Refused, api};
+use super::{ManifestError, api};
 use crate::group::{Backups, Owner, Restore, Store};
 
 /// The URL schemes of object stores.
@@ -13,7 +13,7 @@ pub(super) fn backups(
     fields: &Fields,
     backup: api::Backup,
     owner: &Owner,
-) -> Result<Backups, Refused> {
+) -> Result<Backups, ManifestError> {
     let api::Backup { every, keep, store: location } = backup;
     for (path, span) in [("backup.every", &every), ("backup.keep", &keep)] {
         if span.as_ref().is_some_and(|span| !is_span(span)) {
@@ -28,11 +28,16 @@ pub(super) fn restore(
     fields: &Fields,
     restore: api::Restore,
     owner: &Owner,
-) -> Result<Restore, Refused> {
+) -> Result<Restore, ManifestError> {
     Ok(Restore { store: store(fields, "restore", restore.store, owner)?, to: given(restore.to) })
 }
 
-fn store(fields: &Fields, path: &str, store: api::Store, owner: &Owner) -> Result<Store, Refused> {
+fn store(
+    fields: &Fields,
+    path: &str,
+    store: api::Store,
+    owner: &Owner,
+) -> Result<Store, ManifestError> {
     let claim = given(store.claim);
     let place = match (given(store.store), &claim) {
         (Some(url), None) if SCHEMES.iter().any(|scheme| url.starts_with(scheme)) => url,

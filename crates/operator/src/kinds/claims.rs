@@ -1,4 +1,4 @@
-//! Volumes of a size, for kinds that do not write a claim out.
+//! PVC templates for kinds that specify only a volume size.
 
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
 
-/// A claim of `size`, of that storage class or the cluster's usual one.
+/// Returns a PVC of `size`, with the given storage class or the cluster's default.
 pub(super) fn of_size(size: String, class: Option<String>) -> PersistentVolumeClaim {
     let requests = Some(BTreeMap::from([("storage".to_owned(), Quantity(size))]));
     let spec = PersistentVolumeClaimSpec {

@@ -3,7 +3,7 @@
 use super::api::{self, Reclaim, Spec};
 use super::fields::Fields;
 use super::settings::{self, Settings};
-use super::{Refused, backups, claims, exporter};
+use super::{ManifestError, backups, claims, exporter};
 use crate::facts::Upstream;
 use crate::group::{
     Group, Naming, Owner, Policy, SERVER_CONTAINER, SecretKey, Shape, Tls, Users, sizes,
@@ -12,8 +12,8 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use serde_json::Value;
 use wireclient::Login;
 
-pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> {
-    let mut spec: Spec = fields.whole()?;
+pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestError> {
+    let mut spec: Spec = fields.take_all()?;
     let settings = read_settings(fields, "settings", spec.settings.as_ref())?;
     let sentinel_settings =
         read_settings(fields, "sentinelSettings", spec.sentinel_settings.as_ref())?;
@@ -61,12 +61,12 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     Ok(group)
 }
 
-/// An empty string, as templates produce it, means that the field is not set.
+/// Treats an empty string, which templates often produce, as an unset field.
 pub(super) fn given(text: Option<String>) -> Option<String> {
     text.filter(|text| !text.is_empty())
 }
 
-/// A key of an existing secret.
+/// Returns a reference to a key of an existing secret.
 pub(super) fn secret_key(source: api::SecretKey, default_key: &str) -> SecretKey {
     let key = given(source.key).unwrap_or_else(|| default_key.into());
     SecretKey { secret: source.secret, key, is_made: false }
@@ -76,17 +76,17 @@ fn read_settings(
     fields: &mut Fields,
     path: &str,
     value: Option<&Value>,
-) -> Result<Settings, Refused> {
+) -> Result<Settings, ManifestError> {
     value.map_or(Ok(Settings::new()), |value| settings::of_value(fields, path, value))
 }
 
-fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, Refused> {
+fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, ManifestError> {
     let forwards = settings.iter().any(|(name, value)| name == "cluster-forward" && value == "yes");
     match (spec.servers.unwrap_or(3), spec.shards.unwrap_or(1), spec.replica_of.is_some()) {
         (0, ..) => Err(fields.refused("servers", "must be at least 1")),
         (_, 0 | 2, _) => Err(fields
             .refused("shards", "must be 1 or at least 3, because two shards have no majority")),
-        // A group that follows another holds no elections.
+        // A group that replicates from another group holds no elections.
         (servers, 1, true) => Ok(Shape::Replicated { servers, witnesses: 0 }),
         (servers, 1, false) => Ok(Shape::replicated(servers, 0)),
         (.., true) => Err(fields.refused("replicaOf", "is not supported for a group with shards")),
@@ -94,7 +94,7 @@ fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, Ref
     }
 }
 
-/// The spec of `podTemplate`, overridden by the top-level fields.
+/// Returns the spec of `podTemplate`, overridden by the top-level fields.
 fn pod(spec: &mut Spec) -> PodSpec {
     let pod = spec.pod_template.take().and_then(|template| template.spec).unwrap_or_default();
     PodSpec {
@@ -112,7 +112,7 @@ fn pod(spec: &mut Spec) -> PodSpec {
     }
 }
 
-/// A volume enables the append-only file. A quarter of the memory limit is left for buffers.
+/// Adds default settings. A volume enables the append-only file, and 25% of the memory limit is reserved for buffers.
 fn add_defaults(group: &mut Group) {
     let maxmemory = group.memory_limit(0).map(|bytes| ("maxmemory", (bytes / 4 * 3).to_string()));
     let appendonly = group.claim.as_ref().map(|_| ("appendonly", "yes".to_owned()));
@@ -123,7 +123,7 @@ fn add_defaults(group: &mut Group) {
     }
 }
 
-fn claim(fields: &Fields, storage: api::Storage) -> Result<PersistentVolumeClaim, Refused> {
+fn claim(fields: &Fields, storage: api::Storage) -> Result<PersistentVolumeClaim, ManifestError> {
     if sizes::of_quantity(&storage.size).is_none() {
         let reason = format!("`{}` is not a size such as 10Gi", storage.size);
         return Err(fields.refused("storage.size", reason));
@@ -140,7 +140,7 @@ fn password(password: api::Password, owner: &Owner) -> Option<SecretKey> {
     })
 }
 
-fn upstream(fields: &Fields, other: api::ReplicaOf) -> Result<Upstream, Refused> {
+fn upstream(fields: &Fields, other: api::ReplicaOf) -> Result<Upstream, ManifestError> {
     let is_address =
         |word: &String| !word.contains('/') && Login::default().take_address(word).is_ok();
     if other.addresses.is_empty() || !other.addresses.iter().all(is_address) {
@@ -157,7 +157,7 @@ fn upstream(fields: &Fields, other: api::ReplicaOf) -> Result<Upstream, Refused>
 }
 
 fn policy(policy: api::NetworkPolicy, pod: &PodSpec) -> Option<Policy> {
-    // The operator does not know which connections the user's containers make.
+    // The connections that the user's containers need are unknown.
     let mut containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
     let has_egress =
         policy.egress.unwrap_or_else(|| containers.all(|one| one.name == SERVER_CONTAINER));

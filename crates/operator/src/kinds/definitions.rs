@@ -1,20 +1,20 @@
-//! What makes the kinds known to an API server: `redoubt-operator crds` prints it.
+//! The CRDs of all supported kinds, which `redoubt-operator crds` prints.
 //!
-//! Names, versions and columns are those that users of the kinds know. Their `spec` takes more than upstream's, as people
-//! write it; what Kubernetes defines itself, such as an affinity, is not described a second time, so that each definition
-//! fits into an annotation of `kubectl apply`.
+//! Names, versions and columns match the original operators. Each `spec` is more permissive than the original, to
+//! accept manifests as users write them. Types that Kubernetes defines, such as an affinity, are not described again,
+//! so that each CRD fits into the annotation that `kubectl apply` stores.
 
-mod foreign;
-mod own;
+mod compat;
+mod native;
 
 use super::{KINDS, Kind};
 use serde_json::{Value, json};
 
-/// A column of `kubectl get`: its name, its type, where its value is, and whether only `-o wide` shows it.
+/// A column of `kubectl get`: its name, its type, the JSON path of its value, and whether only `-o wide` shows it.
 type Column = (&'static str, &'static str, &'static str, bool);
 
-/// What a kind's own file says of it.
-struct Outline {
+/// The kind-specific parts of a CRD.
+struct CrdParts {
     short: &'static [&'static str],
     columns: &'static [Column],
     spec: Value,
@@ -22,27 +22,27 @@ struct Outline {
     status: Option<Value>,
     /// Rules for the whole object, each with its message.
     rules: Vec<(&'static str, &'static str)>,
-    /// `kubectl scale` changes the number at this path; the status says how many there are, and which pods they are.
+    /// The path of the field that `kubectl scale` changes. The status provides the current count and the pod selector.
     scale: Option<&'static str>,
 }
 
-/// All definitions, as objects to be applied.
+/// Returns all CRDs.
 pub fn all() -> Vec<Value> {
     KINDS.iter().map(of).collect()
 }
 
-/// All definitions as a stream of documents, which `kubectl apply -f -` takes.
+/// Returns all CRDs as a stream of documents for `kubectl apply -f -`.
 pub fn stream() -> String {
     // Every JSON document is a YAML document.
     let documents = all().into_iter().map(|definition| format!("---\n{definition:#}\n"));
     documents.collect::<Vec<String>>().concat()
 }
 
-/// The definition of a kind.
+/// Returns the CRD of a kind.
 pub fn of(kind: &Kind) -> Value {
     let outline = match kind.name {
-        "RedoubtCluster" => own::cluster(),
-        other => foreign::outline(other),
+        "RedoubtCluster" => native::cluster(),
+        other => compat::outline(other),
     };
     let columns: Vec<Value> = outline.columns.iter().map(column).collect();
     let mut subresources = json!({ "status": {} });
@@ -97,14 +97,14 @@ fn column(column: &Column) -> Value {
     column
 }
 
-fn schema(outline: &Outline) -> Value {
+fn schema(outline: &CrdParts) -> Value {
     let named =
         ("size(self.metadata.name) <= 48", "the name must not be longer than 48 characters");
     let rules = outline.rules.iter().chain([&named]);
     let rules: Vec<Value> =
         rules.map(|(rule, message)| json!({ "rule": rule, "message": message })).collect();
     let mut spec = outline.spec.clone();
-    // An object that says nothing wants what is usual.
+    // An object without a spec gets the defaults.
     let mut required = json!(["spec"]);
     if spec.get("required").is_none() {
         spec["default"] = json!({});

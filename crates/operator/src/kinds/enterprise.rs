@@ -1,11 +1,11 @@
-//! `RedisEnterpriseDatabase`, on a `RedisEnterpriseCluster`.
+//! `RedisEnterpriseDatabase` and its `RedisEnterpriseCluster`.
 //!
-//! There a database is a set of shards on machines that all databases share, behind a proxy that hides them. Here it is a
-//! group of its own whose nodes pass on what they do not serve, so that clients find one endpoint all the same. Of the
-//! cluster's manifest counts what says how its pods and volumes are.
+//! In Redis Enterprise, a database is a set of shards on shared nodes behind a proxy. In Redoubt, each database is a
+//! separate group whose nodes forward commands for other shards, so clients still use a single endpoint. Only the pod
+//! and volume settings of the cluster's manifest apply.
 
 use super::fields::Fields;
-use super::{Beside, ENTERPRISE, Refused, claims};
+use super::{ENTERPRISE, ManifestError, RelatedObjects, claims};
 use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls, sizes};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -15,17 +15,17 @@ use std::collections::BTreeMap;
 
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
-/// What these fields promise is kept by nobody here, and clients would take the database for what it is not.
+/// Unsupported fields that cause a rejection, because clients would rely on a feature that the database does not have.
 const NEEDED: [(&str, &str); 6] = [
     ("backup", "scheduled backups are not supported here; use a RedoubtCluster with `backup`"),
-    ("replicaSources", "following another database is not served"),
-    ("activeActive", "active-active databases are not served"),
-    ("rolesPermissions", "roles are not served; RedoubtCluster takes users"),
-    ("clientAuthenticationCertificates", "clients' certificates are not asked for"),
-    ("memcachedSaslSecretName", "memcached is not served"),
+    ("replicaSources", "replication from another database is not supported"),
+    ("activeActive", "active-active databases are not supported"),
+    ("rolesPermissions", "roles are not supported; use a RedoubtCluster with `users`"),
+    ("clientAuthenticationCertificates", "client certificate authentication is not supported"),
+    ("memcachedSaslSecretName", "memcached is not supported"),
 ];
 
-/// Fields of a cluster that protect only its management console and API, which do not exist here.
+/// Fields of a cluster that protect only its management console and API, which Redoubt does not have.
 const CONSOLE: [&str; 10] = [
     "certificates.apiCertificateSecretName",
     "certificates.cmCertificateSecretName",
@@ -39,19 +39,24 @@ const CONSOLE: [&str; 10] = [
     "vaultCASecret",
 ];
 
-pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result<Group, Refused> {
+pub(super) fn read(
+    fields: &mut Fields,
+    owner: Owner,
+    related: &RelatedObjects,
+) -> Result<Group, ManifestError> {
     for (path, reason) in NEEDED {
         if fields.has(path) {
             return Err(fields.refused(path, reason));
         }
     }
     if fields.text("type")?.is_some_and(|kind| kind != "redis") {
-        return Err(fields.refused("type", "only redis is served"));
+        return Err(fields.refused("type", "only the type redis is supported"));
     }
     if fields.flag("defaultUser")? == Some(false) {
-        return Err(fields.refused("defaultUser", "without it nobody could log in"));
+        return Err(fields
+            .refused("defaultUser", "cannot be disabled, because no client could authenticate"));
     }
-    let cluster = cluster(fields, beside)?;
+    let cluster = cluster(fields, related)?;
     let shape = shape(fields)?;
     let pods = match shape {
         Shape::Replicated { servers, .. } => servers,
@@ -81,8 +86,8 @@ pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result
     Ok(group)
 }
 
-/// The cluster that the database names, or the only one there is.
-fn cluster(fields: &mut Fields, beside: &Beside) -> Result<DynamicObject, Refused> {
+/// Returns the cluster that the database references, or the only cluster in the namespace.
+fn cluster(fields: &mut Fields, related: &RelatedObjects) -> Result<DynamicObject, ManifestError> {
     let path = "redisEnterpriseCluster.name";
     let named = fields.text(path)?;
     let of_kind = |object: &&DynamicObject| {
@@ -91,20 +96,21 @@ fn cluster(fields: &mut Fields, beside: &Beside) -> Result<DynamicObject, Refuse
             types.kind == "RedisEnterpriseCluster" && types.api_version.starts_with(ENTERPRISE)
         })
     };
-    let mut clusters = beside.objects.iter().filter(of_kind);
+    let mut clusters = related.objects.iter().filter(of_kind);
     let found = match &named {
         Some(_) => clusters.find(|cluster| cluster.metadata.name == named),
         None => clusters.next().filter(|_| clusters.next().is_none()),
     };
     found.cloned().ok_or_else(|| {
         let reason =
-            "has to name a RedisEnterpriseCluster of this namespace, or there has to be one";
+            "must name a RedisEnterpriseCluster in this namespace; it can be omitted if there is exactly one";
         fields.refused(path, reason)
     })
 }
 
-/// Two shards become three: two primaries have no majority when one is gone, and no client sees how many there are.
-fn shape(fields: &mut Fields) -> Result<Shape, Refused> {
+/// Returns the topology. Two shards become three, because two primaries have no majority after a failure, and the
+/// number is invisible to clients.
+fn shape(fields: &mut Fields) -> Result<Shape, ManifestError> {
     let shards = fields.count("shardCount")?.unwrap_or(1);
     let replicas = u16::from(fields.flag("replication")?.unwrap_or(false));
     let is_open = fields.flag("ossCluster")?.unwrap_or(false);
@@ -114,14 +120,16 @@ fn shape(fields: &mut Fields) -> Result<Shape, Refused> {
     })
 }
 
-/// The memory of all shards and their replicas together.
-fn memory(fields: &mut Fields) -> Result<u64, Refused> {
+/// Returns the total memory of all shards and their replicas.
+fn memory(fields: &mut Fields) -> Result<u64, ManifestError> {
     let Some(text) = fields.text("memorySize")? else { return Ok(100 * MIB) };
     let bytes = sizes::of_memory(&text).filter(|bytes| *bytes >= 100 * MIB);
-    bytes.ok_or_else(|| fields.refused("memorySize", format!("`{text}` is no size from 100MB on")))
+    bytes.ok_or_else(|| {
+        fields.refused("memorySize", format!("`{text}` is not a size of at least 100MB"))
+    })
 }
 
-fn settings(fields: &mut Fields, memory: u64) -> Result<Vec<(String, String)>, Refused> {
+fn settings(fields: &mut Fields, memory: u64) -> Result<Vec<(String, String)>, ManifestError> {
     let policy = fields.text("evictionPolicy")?.unwrap_or_else(|| "volatile-lru".into());
     let (save, append, sync) = match fields.text("persistence")?.as_deref() {
         None | Some("disabled") => ("", "no", "everysec"),
@@ -131,7 +139,9 @@ fn settings(fields: &mut Fields, memory: u64) -> Result<Vec<(String, String)>, R
         Some("snapshotEvery6Hour") => ("21600 1", "no", "everysec"),
         Some("snapshotEvery12Hour") => ("43200 1", "no", "everysec"),
         Some(other) => {
-            return Err(fields.refused("persistence", format!("`{other}` is no way to keep data")));
+            return Err(
+                fields.refused("persistence", format!("unknown persistence policy `{other}`"))
+            );
         }
     };
     let pairs = [
@@ -144,10 +154,10 @@ fn settings(fields: &mut Fields, memory: u64) -> Result<Vec<(String, String)>, R
     Ok(pairs.map(|(name, value)| (name.to_owned(), value)).to_vec())
 }
 
-/// A third more than the data, for buffers.
+/// Returns the resources for a data set of `memory` bytes, plus one third for buffers.
 fn resources(memory: u64) -> ResourceRequirements {
-    let room = Quantity(format!("{}Mi", (memory / 3 * 4).max(128 * MIB).div_ceil(MIB)));
-    let amounts = BTreeMap::from([("memory".to_owned(), room)]);
+    let quantity = Quantity(format!("{}Mi", (memory / 3 * 4).max(128 * MIB).div_ceil(MIB)));
+    let amounts = BTreeMap::from([("memory".to_owned(), quantity)]);
     ResourceRequirements {
         requests: Some(amounts.clone()),
         limits: Some(amounts),
@@ -155,14 +165,14 @@ fn resources(memory: u64) -> ResourceRequirements {
     }
 }
 
-fn password(fields: &mut Fields, owner: &Owner) -> Result<SecretKey, Refused> {
+fn password(fields: &mut Fields, owner: &Owner) -> Result<SecretKey, ManifestError> {
     let named = fields.text("databaseSecretName")?;
     let secret = named.unwrap_or_else(|| format!("redb-{}", owner.name));
     Ok(SecretKey { secret, key: "password".into(), is_made: true })
 }
 
-/// `replica_ssl` encrypts only links between databases, of which there are none.
-fn tls(fields: &mut Fields, owner: &Owner) -> Result<Option<Tls>, Refused> {
+/// Reads `tlsMode`. `replica_ssl` encrypts only links between databases, which are not supported.
+fn tls(fields: &mut Fields, owner: &Owner) -> Result<Option<Tls>, ManifestError> {
     match fields.text("tlsMode")?.as_deref() {
         None | Some("disabled" | "replica_ssl") => Ok(None),
         Some("enabled") => Ok(Some(Tls {
@@ -170,12 +180,19 @@ fn tls(fields: &mut Fields, owner: &Owner) -> Result<Option<Tls>, Refused> {
             keys: ["tls.crt", "tls.key", "ca.crt"].map(str::to_owned),
             is_made: true,
         })),
-        Some(other) => Err(fields.refused("tlsMode", format!("`{other}` is none"))),
+        Some(other) => Err(fields.refused(
+            "tlsMode",
+            format!("unknown mode `{other}`; expected disabled, enabled or replica_ssl"),
+        )),
     }
 }
 
-/// What the cluster's manifest says of its pods holds for those of its databases.
-fn of_cluster(cluster: &DynamicObject, group: &mut Group, memory: u64) -> Result<(), Refused> {
+/// Applies the pod settings of the cluster's manifest to a database.
+fn of_cluster(
+    cluster: &DynamicObject,
+    group: &mut Group,
+    memory: u64,
+) -> Result<(), ManifestError> {
     let name = cluster.metadata.name.clone().unwrap_or_default();
     let mut fields = Fields::of(cluster, &format!("RedisEnterpriseCluster {name}: spec"));
     group.claim = claim(&mut fields, memory)?;
@@ -192,7 +209,7 @@ fn of_cluster(cluster: &DynamicObject, group: &mut Group, memory: u64) -> Result
     if services.split(',').any(|service| service.trim() == "loadbalancer") {
         group.service_type = Some("LoadBalancer".into());
     }
-    // Databases run on the machines of Kubernetes, each with the memory that it asks for; there is no other console.
+    // Databases run directly on Kubernetes nodes with their own memory requests, and there is no separate console.
     fields.take("nodes");
     fields.take("redisEnterpriseNodeResources");
     fields.agrees("uiServiceType", "ClusterIP");
@@ -205,15 +222,18 @@ fn of_cluster(cluster: &DynamicObject, group: &mut Group, memory: u64) -> Result
     fields.finish(group)
 }
 
-/// Five times the memory, as Redis Enterprise advises for its nodes, and no more than a node had.
-fn claim(fields: &mut Fields, memory: u64) -> Result<Option<PersistentVolumeClaim>, Refused> {
+/// Returns a PVC of 5 times the memory, as Redis Enterprise recommends for its nodes, limited to a node's volume size.
+fn claim(fields: &mut Fields, memory: u64) -> Result<Option<PersistentVolumeClaim>, ManifestError> {
     let is_wanted = fields.flag("persistentSpec.enabled")?.unwrap_or(true);
     let class = fields.text("persistentSpec.storageClassName")?;
     let mut size = (memory * 5).div_ceil(GIB);
     if let Some(text) = fields.text("persistentSpec.volumeSize")? {
         let most = sizes::of_quantity(&text);
         let most = most.ok_or_else(|| {
-            fields.refused("persistentSpec.volumeSize", format!("`{text}` is no size"))
+            fields.refused(
+                "persistentSpec.volumeSize",
+                format!("`{text}` is not a size such as 10Gi"),
+            )
         })?;
         size = size.min((most / GIB).max(1));
     }

@@ -1,19 +1,20 @@
-//! The exporter beside each server: run as the manifest names it, told where its server is.
+//! Reads the exporter sidecar of each server from a manifest.
 
-use super::Refused;
+use super::ManifestError;
 use super::api::Exporter;
 use super::fields::Fields;
 use k8s_openapi::api::core::v1::{Container, ContainerPort, EnvVar};
 
-/// Where exporters listen unless they are told otherwise.
+/// The default port of an exporter.
 const PORT: u16 = 9121;
 
-/// Takes the exporter at `path`, if it is enabled. `port_name` is what scrapers know its port by.
+/// Consumes the exporter at `path`, and returns its container if it is enabled. `port_name` is the port name that
+/// scrapers use.
 pub(super) fn take(
     fields: &mut Fields,
     path: &str,
     port_name: &str,
-) -> Result<Option<Container>, Refused> {
+) -> Result<Option<Container>, ManifestError> {
     let at = |name: &str| format!("{path}.{name}");
     let security = fields.part(&at("securityContext"))?;
     let exporter = Exporter {
@@ -29,7 +30,7 @@ pub(super) fn take(
     Ok(container(exporter, port_name))
 }
 
-/// The container of an exporter, if it is enabled.
+/// Returns the container of an exporter, if it is enabled.
 pub(super) fn container(exporter: Exporter, port_name: &str) -> Option<Container> {
     let mut env = exporter.env.unwrap_or_default();
     let port = exporter.port.unwrap_or(PORT);

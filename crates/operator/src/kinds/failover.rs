@@ -2,7 +2,7 @@
 
 use super::fields::Fields;
 use super::settings::{self, Settings};
-use super::{Refused, exporter, scheduling};
+use super::{ManifestError, exporter, scheduling};
 use crate::facts::{SENTINEL_PORT, Upstream};
 use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls};
 use k8s_openapi::api::core::v1::{
@@ -11,17 +11,17 @@ use k8s_openapi::api::core::v1::{
 };
 use std::collections::BTreeMap;
 
-/// How many there are unless the manifest says otherwise.
+/// The default numbers of servers and sentinels.
 const SERVERS: u16 = 3;
 const SENTINELS: u16 = 3;
 const EXPORTER_IMAGE: &str = "quay.io/oliver006/redis_exporter:v1.43.0";
 const SENTINEL_EXPORTER_PORT: u16 = 9355;
 /// The settings that spotahome's operator gives every server.
 const DEFAULTS: [(&str, &str); 2] = [("tcp-keepalive", "60"), ("save", "900 1 300 10")];
-/// Its settings for sentinels without a `customConfig`.
+/// The settings that spotahome's operator gives sentinels without a `customConfig`.
 const SENTINEL_DEFAULTS: [(&str, &str); 2] =
     [("down-after-milliseconds", "5000"), ("failover-timeout", "10000")];
-/// Commands with which agents, sentinels and replicas keep a group together.
+/// The commands that agents, sentinels and replicas need to operate a group.
 const NEEDED: [&str; 17] = [
     "acl",
     "auth",
@@ -42,8 +42,10 @@ const NEEDED: [&str; 17] = [
     "subscribe",
 ];
 
-pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> {
-    let count = |given: Option<u16>, usual: u16| given.filter(|count| *count > 0).unwrap_or(usual);
+pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestError> {
+    let count = |given: Option<u16>, default_value: u16| {
+        given.filter(|count| *count > 0).unwrap_or(default_value)
+    };
     let servers = count(fields.count("redis.replicas")?, SERVERS);
     let sentinels = count(fields.count("sentinel.replicas")?, SENTINELS);
     let mut settings = settings::of_pairs(&DEFAULTS);
@@ -53,7 +55,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     settings::set_at_run_time(&mut settings, settings::take(fields, "redis.customConfig")?);
     let password = fields.text("auth.secretPath")?;
     let follows = bootstrap_node(fields, password.as_ref())?;
-    // Sentinels have no work while the group follows another server.
+    // Sentinels are idle while the group replicates from an external server.
     let shape = if follows.is_some() {
         Shape::Replicated { servers, witnesses: 0 }
     } else {
@@ -88,7 +90,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
         }),
         ..Group::default()
     };
-    // Claims are kept unless somebody says so in words that mean nothing else.
+    // PVCs are always retained, because an unset `keepAfterDeletion` is not an explicit request to delete them.
     fields.agrees("redis.storage.keepAfterDeletion", true);
     fields.agrees("redis.disablePodDisruptionBudget", false);
     fields.agrees("sentinel.disablePodDisruptionBudget", false);
@@ -102,7 +104,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     Ok(group)
 }
 
-fn sentinel_settings(fields: &mut Fields) -> Result<Settings, Refused> {
+fn sentinel_settings(fields: &mut Fields) -> Result<Settings, ManifestError> {
     let arguments = command_line(fields, "sentinel.command")?;
     let mut all = settings::for_sentinels(fields, "sentinel.command", arguments)?;
     let custom = settings::take_for_sentinels(fields, "sentinel.customConfig")?;
@@ -110,9 +112,10 @@ fn sentinel_settings(fields: &mut Fields) -> Result<Settings, Refused> {
     Ok(all)
 }
 
-/// The settings in a `command` that runs `redis-server` with the operator's configuration file. Any other command is refused if
-/// it configures the server, because its settings may protect data or access, and is otherwise left as an unsupported field.
-fn command_line(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
+/// Returns the settings in a `command` that runs `redis-server` with the operator's configuration file. Any other
+/// command is rejected if it configures the server, because its settings may protect data or access, and is otherwise
+/// left as an unsupported field.
+fn command_line(fields: &mut Fields, path: &str) -> Result<Settings, ManifestError> {
     const FILES: [&str; 2] = ["/redis/redis.conf", "/redis/sentinel.conf"];
     let words: Vec<String> = fields.peek(path).unwrap_or_default();
     let is_server =
@@ -144,7 +147,7 @@ fn command_line(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
 fn bootstrap_node(
     fields: &mut Fields,
     secret: Option<&String>,
-) -> Result<Option<Upstream>, Refused> {
+) -> Result<Option<Upstream>, ManifestError> {
     if !fields.has("bootstrapNode") {
         return Ok(None);
     }
@@ -161,7 +164,7 @@ fn bootstrap_node(
 }
 
 /// `tls`, as forks of spotahome's operator define it.
-fn tls(fields: &mut Fields, settings: &mut Settings) -> Result<Option<Tls>, Refused> {
+fn tls(fields: &mut Fields, settings: &mut Settings) -> Result<Option<Tls>, ManifestError> {
     if !fields.has("tls") || fields.flag("tls.enabled")? == Some(false) {
         fields.take("tls");
         return Ok(None);
@@ -177,8 +180,8 @@ fn tls(fields: &mut Fields, settings: &mut Settings) -> Result<Option<Tls>, Refu
     Ok(Some(Tls { secret, keys, is_made: false }))
 }
 
-/// The pods of servers (`redis`) or of sentinels without data (`sentinel`).
-fn pod(fields: &mut Fields, of: &str) -> Result<PodSpec, Refused> {
+/// Reads the pod settings of servers (`redis`) or witnesses (`sentinel`).
+fn pod(fields: &mut Fields, of: &str) -> Result<PodSpec, ManifestError> {
     let at = |name: &str| format!("{of}.{name}");
     let mut pod = PodSpec {
         security_context: fields.part(&at("securityContext"))?,
@@ -207,8 +210,11 @@ fn pod(fields: &mut Fields, of: &str) -> Result<PodSpec, Refused> {
     Ok(pod)
 }
 
-/// The exporter that shows what the sentinel of each pod knows.
-fn sentinel_exporter(fields: &mut Fields, is_tls: bool) -> Result<Option<Container>, Refused> {
+/// Reads the exporter for the sentinel of each pod.
+fn sentinel_exporter(
+    fields: &mut Fields,
+    is_tls: bool,
+) -> Result<Option<Container>, ManifestError> {
     let Some(mut exporter) = exporter::take(fields, "sentinel.exporter", "sentinel-metric")? else {
         return Ok(None);
     };
@@ -218,21 +224,21 @@ fn sentinel_exporter(fields: &mut Fields, is_tls: bool) -> Result<Option<Contain
         port.container_port = SENTINEL_EXPORTER_PORT.into();
     }
     let scheme = if is_tls { "rediss" } else { "redis" };
-    let told = [
+    let variables = [
         ("REDIS_EXPORTER_WEB_LISTEN_ADDRESS", format!(":{SENTINEL_EXPORTER_PORT}")),
         ("REDIS_ADDR", format!("{scheme}://127.0.0.1:{SENTINEL_PORT}")),
     ];
-    let told = told.map(|(name, value)| EnvVar {
+    let variables = variables.map(|(name, value)| EnvVar {
         name: name.into(),
         value: Some(value),
         value_from: None,
     });
-    exporter.env.get_or_insert_default().extend(told);
+    exporter.env.get_or_insert_default().extend(variables);
     Ok(Some(exporter))
 }
 
-/// A volume that goes with its pod, with a medium or a limit of its own.
-fn data_in_the_pod(fields: &mut Fields, group: &mut Group) -> Result<(), Refused> {
+/// Reads `emptyDir`, an ephemeral data volume with a custom medium or size limit.
+fn data_in_the_pod(fields: &mut Fields, group: &mut Group) -> Result<(), ManifestError> {
     let Some(empty_dir) = fields.part::<EmptyDirVolumeSource>("redis.storage.emptyDir")? else {
         return Ok(());
     };
@@ -244,8 +250,8 @@ fn data_in_the_pod(fields: &mut Fields, group: &mut Group) -> Result<(), Refused
     Ok(())
 }
 
-/// Renamed commands, as lines of `redis.conf`.
-fn renames(fields: &mut Fields) -> Result<Vec<(String, String)>, Refused> {
+/// Returns the renamed commands as lines of `redis.conf`.
+fn renames(fields: &mut Fields) -> Result<Vec<(String, String)>, ManifestError> {
     const PATH: &str = "redis.customCommandRenames";
     let renames: Vec<BTreeMap<String, String>> = fields.part(PATH)?.unwrap_or_default();
     let mut lines = Vec::with_capacity(renames.len());
@@ -253,11 +259,18 @@ fn renames(fields: &mut Fields) -> Result<Vec<(String, String)>, Refused> {
         let word = |end: &str| rename.get(end).map_or("", String::as_str);
         let (from, to) = (word("from"), word("to"));
         if NEEDED.contains(&from.to_ascii_lowercase().as_str()) {
-            let reason = format!("the group itself needs {from}; take it from users by ACL");
+            let reason = format!(
+                "cannot rename {from}, because the group needs it; restrict it with ACL rules instead"
+            );
             return Err(fields.refused(PATH, reason));
         }
-        if [from, to].iter().any(|word| word.contains(|letter: char| !letter.is_ascii_graphic())) {
-            return Err(fields.refused(PATH, format!("`{from}` or `{to}` is no command")));
+        if [from, to]
+            .iter()
+            .any(|word| word.contains(|character: char| !character.is_ascii_graphic()))
+        {
+            return Err(
+                fields.refused(PATH, format!("`{from}` or `{to}` is not a valid command name"))
+            );
         }
         lines.push(("rename-command".to_owned(), format!("{from} \"{to}\"")));
     }

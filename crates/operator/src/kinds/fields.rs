@@ -1,8 +1,10 @@
-//! The fields of a manifest. Whoever serves one takes it out; what is left in the end is what nobody serves.
+//! A reader for the fields of a manifest. Reading a field consumes it, so the fields that remain are the unsupported
+//! ones.
 //!
-//! Manifests are read as their authors meant them: `3` and `"3"` are one number, and `yes` is what YAML makes of it.
+//! Parsing is lenient: `3` and `"3"` are the same number, and `yes` is equivalent to the boolean that YAML converts it
+//! to.
 
-use super::{Refused, protection};
+use super::{ManifestError, protection};
 use crate::group::Group;
 use kube::core::DynamicObject;
 use serde::Serialize;
@@ -10,22 +12,22 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// What of an object's `spec` nobody has taken yet.
+/// The fields of an object's `spec` that have not been consumed yet.
 #[derive(Debug)]
 pub(super) struct Fields {
     root: String,
     spec: Value,
-    /// Objects of which single fields were asked for.
+    /// The paths of objects from which individual fields were read.
     opened: BTreeSet<String>,
     unserved: Vec<String>,
-    /// The images that Redoubt's replaces.
+    /// The images that Redoubt's image replaces.
     pub replaced_images: Vec<String>,
     /// The paths of fields that set a data directory, each with that directory.
     pub data_directories: Vec<(String, String)>,
 }
 
 impl Fields {
-    /// Those of `object`; paths begin with `root`, such as `spec`.
+    /// Creates a reader for `object`. Reported paths start with `root`, such as `spec`.
     pub fn of(object: &DynamicObject, root: &str) -> Fields {
         let spec = object.data.get("spec").cloned().unwrap_or_default();
         Fields {
@@ -38,21 +40,21 @@ impl Fields {
         }
     }
 
-    /// The error that a field causes.
-    pub fn refused(&self, path: &str, reason: impl Into<String>) -> Refused {
-        Refused { path: self.full(path), reason: reason.into() }
+    /// Returns an error for the field at `path`.
+    pub fn refused(&self, path: &str, reason: impl Into<String>) -> ManifestError {
+        ManifestError { path: self.full(path), reason: reason.into() }
     }
 
     fn full(&self, path: &str) -> String {
         format!("{}.{}", self.root, path.trim_start_matches('.')).trim_end_matches('.').to_owned()
     }
 
-    /// Tells the user that a field is not served.
+    /// Reports a field as unsupported.
     pub fn unserved(&mut self, path: &str) {
         self.unserved.push(self.full(path));
     }
 
-    /// Takes a field such as `redis.storage`.
+    /// Consumes a field such as `redis.storage`.
     pub fn take(&mut self, path: &str) -> Option<Value> {
         let (mut at, mut name, mut end) = (&mut self.spec, path, 0);
         while let Some((parent, rest)) = name.split_once('.') {
@@ -64,18 +66,19 @@ impl Fields {
         at.as_object_mut()?.remove(name).filter(|value| !value.is_null())
     }
 
-    /// Reads a field without taking it; `None` if it is missing or has another type.
+    /// Reads a field without consuming it. Returns `None` if it is missing or has another type.
     pub fn peek<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         T::deserialize(self.spec.pointer(&format!("/{}", path.replace('.', "/")))?).ok()
     }
 
-    /// Whether the field is there.
+    /// Returns whether the field is set.
     pub fn has(&self, path: &str) -> bool {
         let pointer = format!("/{}", path.replace('.', "/"));
         self.spec.pointer(&pointer).is_some_and(|value| !value.is_null())
     }
 
-    /// Takes a field if it says what is so anyway; another value stays, and is told as not served.
+    /// Consumes a field if its value matches the operator's behavior. Any other value remains and is reported as
+    /// unsupported.
     pub fn agrees(&mut self, path: &str, so: impl Into<Value>) {
         let pointer = format!("/{}", path.replace('.', "/"));
         let so = so.into();
@@ -84,22 +87,24 @@ impl Fields {
         }
     }
 
-    /// A word, or a number or switch as one.
-    pub fn text(&mut self, path: &str) -> Result<Option<String>, Refused> {
+    /// Consumes a string. Numbers and booleans are converted to strings.
+    pub fn text(&mut self, path: &str) -> Result<Option<String>, ManifestError> {
         let Some(value) = self.take(path) else { return Ok(None) };
-        let text = plain(&value).ok_or_else(|| self.refused(path, "has to be a text"))?;
+        let text = plain(&value).ok_or_else(|| self.refused(path, "must be a string"))?;
         Ok(Some(text).filter(|text| !text.is_empty()))
     }
 
-    /// How many there should be of something, or a port.
-    pub fn count(&mut self, path: &str) -> Result<Option<u16>, Refused> {
+    /// Consumes a count or a port number.
+    pub fn count(&mut self, path: &str) -> Result<Option<u16>, ManifestError> {
         let Some(text) = self.text(path)? else { return Ok(None) };
-        let count = text.parse().map_err(|_| self.refused(path, format!("`{text}` is no number")));
+        let count = text
+            .parse()
+            .map_err(|_| self.refused(path, format!("`{text}` is not an integer from 0 to 65535")));
         count.map(Some)
     }
 
-    /// A switch.
-    pub fn flag(&mut self, path: &str) -> Result<Option<bool>, Refused> {
+    /// Consumes a boolean.
+    pub fn flag(&mut self, path: &str) -> Result<Option<bool>, ManifestError> {
         match self.text(path)?.as_deref() {
             None => Ok(None),
             Some("yes" | "true" | "on") => Ok(Some(true)),
@@ -108,26 +113,26 @@ impl Fields {
         }
     }
 
-    /// A part of Kubernetes' own, such as an affinity. What Kubernetes does not know in it is told as not served.
+    /// Consumes a value of a Kubernetes type, such as an affinity. Unknown fields in it are reported as unsupported.
     pub fn part<T: DeserializeOwned + Serialize>(
         &mut self,
         path: &str,
-    ) -> Result<Option<T>, Refused> {
+    ) -> Result<Option<T>, ManifestError> {
         self.take(path).map(|value| self.parse(path, value)).transpose()
     }
 
-    /// Takes all fields at once.
-    pub fn whole<T: DeserializeOwned + Serialize>(&mut self) -> Result<T, Refused> {
+    /// Consumes all fields at once.
+    pub fn take_all<T: DeserializeOwned + Serialize>(&mut self) -> Result<T, ManifestError> {
         let spec = Some(self.spec.take()).filter(|spec| !spec.is_null());
         self.parse("", spec.unwrap_or_else(|| Map::new().into()))
     }
 
-    /// Converts the value of the field at `path`, and reports the fields that `T` lacks.
+    /// Converts the value of the field at `path`, and reports the fields that `T` does not have.
     pub fn parse<T: DeserializeOwned + Serialize>(
         &mut self,
         path: &str,
         mut value: Value,
-    ) -> Result<T, Refused> {
+    ) -> Result<T, ManifestError> {
         quantities(&mut value);
         let part: T = serde_json::from_value(value.clone())
             .map_err(|error| self.refused(path, error.to_string()))?;
@@ -136,7 +141,12 @@ impl Fields {
         Ok(part)
     }
 
-    fn unknown(&mut self, path: &str, written: &Value, understood: &Value) -> Result<(), Refused> {
+    fn unknown(
+        &mut self,
+        path: &str,
+        written: &Value,
+        understood: &Value,
+    ) -> Result<(), ManifestError> {
         match (written, understood) {
             (Value::Object(written), Value::Object(understood)) => {
                 for (name, value) in written.iter().filter(|(_, value)| !is_empty(value)) {
@@ -161,7 +171,7 @@ impl Fields {
     ///
     /// # Errors
     /// Refuses a remaining field that protects data or access.
-    pub fn finish(mut self, group: &mut Group) -> Result<(), Refused> {
+    pub fn finish(mut self, group: &mut Group) -> Result<(), ManifestError> {
         if let Value::Object(spec) = self.spec.take() {
             self.collect("", &spec)?;
         }
@@ -171,7 +181,7 @@ impl Fields {
         Ok(())
     }
 
-    fn collect(&mut self, parent: &str, fields: &Map<String, Value>) -> Result<(), Refused> {
+    fn collect(&mut self, parent: &str, fields: &Map<String, Value>) -> Result<(), ManifestError> {
         for (name, value) in fields.iter().filter(|(_, value)| !is_empty(value)) {
             let path = if parent.is_empty() { name.clone() } else { format!("{parent}.{name}") };
             match value {
@@ -184,7 +194,7 @@ impl Fields {
         Ok(())
     }
 
-    fn leave(&mut self, path: &str, value: &Value) -> Result<(), Refused> {
+    fn leave(&mut self, path: &str, value: &Value) -> Result<(), ManifestError> {
         if protection::is_protective_field(path, value) {
             return Err(self.refused(path, protection::UNSUPPORTED));
         }
@@ -193,7 +203,7 @@ impl Fields {
     }
 }
 
-/// A single value as a configuration file has it. YAML reads `yes` as true.
+/// Formats a scalar as in a configuration file. YAML parses `yes` as true.
 pub(super) fn plain(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.trim().to_owned()),
@@ -212,7 +222,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Kubernetes takes `cpu: 2` for `cpu: "2"`, its types here do not.
+/// Converts numeric quantities to strings. The API server accepts `cpu: 2` for `cpu: "2"`, but the Rust types do not.
 fn quantities(value: &mut Value) {
     match value {
         Value::Object(fields) => {

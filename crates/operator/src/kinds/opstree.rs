@@ -1,5 +1,5 @@
-//! `Redis`, `RedisReplication` and `RedisCluster` of `OpsTree`'s operator; `RedisSentinel` says how the sentinels of a
-//! `RedisReplication` are.
+//! `Redis`, `RedisReplication` and `RedisCluster` of `OpsTree`'s operator. `RedisSentinel` configures the sentinels of
+//! a `RedisReplication`.
 
 mod config;
 mod environment;
@@ -7,14 +7,14 @@ mod pods;
 mod sentinels;
 
 use super::fields::Fields;
-use super::{Beside, Refused, exporter, settings};
+use super::{ManifestError, RelatedObjects, exporter, settings};
 use crate::group::{Group, Labels, Naming, Owner, SecretKey, Shape, Tls, Users};
 pub(super) use config::config_maps;
 use k8s_openapi::api::core::v1::{KeyToPath, PersistentVolumeClaim};
 
 /// The settings that `OpsTree`'s image gives a server with a volume.
 const PERSISTENCE: [(&str, &str); 2] = [("save", "900 1 300 10 60 10000"), ("appendonly", "yes")];
-/// The settings that it gives the nodes of a cluster.
+/// The settings that `OpsTree`'s image gives the nodes of a cluster.
 const CLUSTER: [(&str, &str); 2] =
     [("cluster-node-timeout", "5000"), ("cluster-require-full-coverage", "no")];
 /// Annotations of a manifest that belong to tools, and are not copied to pods.
@@ -31,8 +31,8 @@ pub(super) fn read(
     fields: &mut Fields,
     owner: Owner,
     annotations: &Labels,
-    beside: &Beside,
-) -> Result<Group, Refused> {
+    related: &RelatedObjects,
+) -> Result<Group, ManifestError> {
     let mut group = Group {
         sentinel_service: format!("{}-sentinel", owner.name),
         naming: Naming::OpsTree,
@@ -64,29 +64,37 @@ pub(super) fn read(
         exporter.volume_mounts = fields.peek("storage.volumeMount.mountPath");
     }
     group.pod = pods::common(fields, "storage.volumeMount")?;
-    config::take(fields, "redisConfig", beside, &mut group.settings)?;
+    config::take(fields, "redisConfig", related, &mut group.settings)?;
     match group.owner.kind.as_str() {
-        "RedisCluster" => cluster(fields, &mut group, beside)?,
+        "RedisCluster" => cluster(fields, &mut group, related)?,
         "Redis" => {
             pods::placed(fields, "", &mut group.pod)?;
             group.shape = Shape::Replicated { servers: 1, witnesses: 0 };
         }
         _ => {
             pods::placed(fields, "", &mut group.pod)?;
-            sentinels::read(fields, &mut group, beside)?;
+            sentinels::read(fields, &mut group, related)?;
         }
     }
     config::maxmemory(fields, &mut group)?;
     Ok(group)
 }
 
-/// Leaders are primaries, followers their replicas; upstream counts the followers of all leaders together.
-fn cluster(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<(), Refused> {
+/// Reads a `RedisCluster`. Leaders are primaries and followers are replicas; the follower count is the total for all
+/// leaders.
+fn cluster(
+    fields: &mut Fields,
+    group: &mut Group,
+    related: &RelatedObjects,
+) -> Result<(), ManifestError> {
     let size = fields.count("clusterSize")?;
     let leaders = fields.count("redisLeader.replicas")?.or(size).unwrap_or(3);
     let followers = fields.count("redisFollower.replicas")?.or(size).unwrap_or(leaders);
     if leaders < 3 {
-        return Err(fields.refused("clusterSize", "has to be 3 at least: fewer have no majority"));
+        return Err(fields.refused(
+            "clusterSize",
+            "must be at least 3, because fewer leaders have no majority after a failure",
+        ));
     }
     let replicas = followers.div_ceil(leaders);
     if replicas * leaders != followers {
@@ -97,33 +105,36 @@ fn cluster(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<()
     group.shape = Shape::Sharded { shards: leaders, replicas, forwards: false };
     group.port = fields.count("port")?.unwrap_or(group.port);
     group.resources = fields.part("resources")?.unwrap_or_else(|| group.resources.clone());
-    config::take(fields, "redisLeader.redisConfig", beside, &mut group.settings)?;
-    config::take(fields, "redisFollower.redisConfig", beside, &mut group.replica_settings)?;
+    config::take(fields, "redisLeader.redisConfig", related, &mut group.settings)?;
+    config::take(fields, "redisFollower.redisConfig", related, &mut group.replica_settings)?;
     group.pod.host_network = fields.flag("hostNetwork")?.filter(|host| *host);
     let mut followers = group.pod.clone();
     pods::placed(fields, "redisLeader.", &mut group.pod)?;
     pods::placed(fields, "redisFollower.", &mut followers)?;
     group.other_pod = Some(followers);
-    // Any version that was ever valid here is served, and what a node knows of the cluster lies with its data.
+    // Every valid `clusterVersion` is supported, and a node stores its cluster configuration with its data.
     fields.text("clusterVersion")?;
     fields.take("storage.nodeConfVolume");
     fields.take("storage.nodeConfVolumeClaimTemplate");
     Ok(())
 }
 
-fn claim(fields: &mut Fields, owner: &Owner) -> Result<Option<PersistentVolumeClaim>, Refused> {
+fn claim(
+    fields: &mut Fields,
+    owner: &Owner,
+) -> Result<Option<PersistentVolumeClaim>, ManifestError> {
     let claim = fields.part("storage.volumeClaimTemplate")?;
     let is_wanted = fields.flag("persistenceEnabled")?;
     if claim.is_some() && is_wanted.is_none() && owner.kind == "RedisCluster" {
         fields.unserved(
-            "persistenceEnabled (unset; taken as true because there is a volumeClaimTemplate)",
+            "persistenceEnabled (unset; treated as true because there is a volumeClaimTemplate)",
         );
     }
     Ok(claim.filter(|_| is_wanted != Some(false)))
 }
 
 /// `OpsTree`'s operator copies the annotations of a manifest to its pods.
-fn pod_annotations(fields: &mut Fields, annotations: &Labels) -> Result<Labels, Refused> {
+fn pod_annotations(fields: &mut Fields, annotations: &Labels) -> Result<Labels, ManifestError> {
     let ignored: Vec<String> =
         fields.part("kubernetesConfig.ignoreAnnotations")?.unwrap_or_default();
     let mut annotations = annotations.clone();
@@ -133,15 +144,15 @@ fn pod_annotations(fields: &mut Fields, annotations: &Labels) -> Result<Labels, 
     Ok(annotations)
 }
 
-/// Upstream deletes claims with the object unless it is told to keep them. Here only who asks for it in the words of
-/// Kubernetes gets that.
-fn deletes_claims(fields: &mut Fields) -> Result<bool, Refused> {
+/// Returns whether PVCs are deleted with the object. `OpsTree`'s operator deletes them by default; Redoubt requires an
+/// explicit `whenDeleted: Delete`.
+fn deletes_claims(fields: &mut Fields) -> Result<bool, ManifestError> {
     fields.agrees("storage.keepAfterDelete", true);
     let policy = "kubernetesConfig.persistentVolumeClaimRetentionPolicy.whenDeleted";
     Ok(fields.text(policy)?.as_deref() == Some("Delete"))
 }
 
-fn password(fields: &mut Fields, path: &str) -> Result<Option<SecretKey>, Refused> {
+fn password(fields: &mut Fields, path: &str) -> Result<Option<SecretKey>, ManifestError> {
     let key = fields.text(&format!("{path}.key"))?;
     let secret = fields.text(&format!("{path}.name"))?;
     if key.is_some() && secret.is_none() {
@@ -151,7 +162,7 @@ fn password(fields: &mut Fields, path: &str) -> Result<Option<SecretKey>, Refuse
     Ok(secret.map(|secret| SecretKey { secret, key, is_made: false }))
 }
 
-fn users(fields: &mut Fields) -> Result<Option<Users>, Refused> {
+fn users(fields: &mut Fields) -> Result<Option<Users>, ManifestError> {
     const FILE: &str = "user.acl";
     if let Some(secret) = secret_volume(fields, "acl.secret")? {
         let items: Vec<KeyToPath> = fields.part("acl.secret.items")?.unwrap_or_default();
@@ -163,20 +174,21 @@ fn users(fields: &mut Fields) -> Result<Option<Users>, Refused> {
     Ok(claim.map(|claim| Users::Claim { claim, file: FILE.into() }))
 }
 
-/// The name in a secret volume source. The secret is always required, and the operator chooses the mode of its files.
-fn secret_volume(fields: &mut Fields, path: &str) -> Result<Option<String>, Refused> {
+/// Returns the name in a secret volume source. The secret is always required, and the operator chooses the mode of its
+/// files.
+fn secret_volume(fields: &mut Fields, path: &str) -> Result<Option<String>, ManifestError> {
     fields.take(&format!("{path}.optional"));
     fields.take(&format!("{path}.defaultMode"));
     fields.text(&format!("{path}.secretName"))
 }
 
-fn tls(fields: &mut Fields) -> Result<Option<Tls>, Refused> {
+fn tls(fields: &mut Fields) -> Result<Option<Tls>, ManifestError> {
     if !fields.has("TLS") {
         return Ok(None);
     }
-    let mut key = |name: &str, usual: &str| {
+    let mut key = |name: &str, default_value: &str| {
         let named = fields.text(&format!("TLS.{name}"));
-        named.map(|named| named.unwrap_or_else(|| usual.to_owned()))
+        named.map(|named| named.unwrap_or_else(|| default_value.to_owned()))
     };
     let keys = [key("cert", "tls.crt")?, key("key", "tls.key")?, key("ca", "ca.crt")?];
     let items: Vec<KeyToPath> = fields.part("TLS.secret.items")?.unwrap_or_default();

@@ -1,15 +1,15 @@
-//! Recognizes fields and settings that protect data or access. The operator enforces them or refuses the manifest.
+//! Recognizes fields and settings that protect data or access. The operator enforces them or rejects the manifest.
 //!
-//! Forks and newer versions of other operators add fields that this one does not know, so fields are recognized by their names.
+//! Forks and newer versions of other operators add unknown fields, so fields are recognized by their names.
 
-use super::Refused;
+use super::ManifestError;
 use super::fields::{Fields, plain};
-use crate::facts::{DATA_FOLDER, TLS_FOLDER};
+use crate::facts::{DATA_DIR, TLS_DIR};
 use crate::group::{Group, SERVER_CONTAINER};
 use serde_json::Value;
 use std::path::Path;
 
-/// The reason for refusing such a field.
+/// The reason for rejecting such a field.
 pub(super) const UNSUPPORTED: &str =
     "protects data or access, and is not supported; remove it to run without that protection";
 
@@ -37,7 +37,7 @@ const WORDS: [&str; 18] = [
 /// Fields that hold free-form keys, or that configure only the kubelet.
 const EXEMPT: [&str; 4] = ["annotations", "labels", "probe", "pull"];
 
-/// Whether an unsupported field asks for protection.
+/// Returns whether an unsupported field requests protection.
 pub(super) fn is_protective_field(path: &str, value: &Value) -> bool {
     let has = |text: &str, list: &[&str]| words(text).iter().any(|word| list.contains(&&**word));
     match value {
@@ -56,19 +56,23 @@ pub(super) fn is_protective_field(path: &str, value: &Value) -> bool {
 
 /// Splits at punctuation and in camel case, and converts to lower case.
 fn words(text: &str) -> Vec<String> {
-    let letters: Vec<char> = text.chars().collect();
+    let characters: Vec<char> = text.chars().collect();
     let mut spaced = String::new();
-    for (at, letter) in letters.iter().enumerate() {
-        let is_lower = |at: usize| letters.get(at).is_some_and(char::is_ascii_lowercase);
-        if letter.is_ascii_uppercase() && (is_lower(at.wrapping_sub(1)) || is_lower(at + 1)) {
+    for (at, character) in characters.iter().enumerate() {
+        let is_lower = |at: usize| characters.get(at).is_some_and(char::is_ascii_lowercase);
+        if character.is_ascii_uppercase() && (is_lower(at.wrapping_sub(1)) || is_lower(at + 1)) {
             spaced.push(' ');
         }
-        spaced.push(if letter.is_ascii_alphanumeric() { letter.to_ascii_lowercase() } else { ' ' });
+        spaced.push(if character.is_ascii_alphanumeric() {
+            character.to_ascii_lowercase()
+        } else {
+            ' '
+        });
     }
     spaced.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Whether a setting of `redis.conf`, by its name in lower case, restricts access.
+/// Returns whether a setting of `redis.conf` restricts access. `name` is in lower case.
 pub(super) fn is_protective_setting(name: &str) -> bool {
     ["user", "rename-command", "protected-mode", "sentinel-open-discovery"].contains(&name)
         || ["tls-", "acl-", "enable-"].iter().any(|start| name.starts_with(start))
@@ -76,7 +80,7 @@ pub(super) fn is_protective_setting(name: &str) -> bool {
 
 /// Refuses TLS settings in a group without certificates, which would serve plaintext, and settings that name other certificates
 /// than those of the manifest's TLS field, which the agent would override.
-pub(super) fn check_tls_settings(group: &Group) -> Result<(), Refused> {
+pub(super) fn check_tls_settings(group: &Group) -> Result<(), ManifestError> {
     const FILES: [&str; 3] = ["tls-cert-file", "tls-key-file", "tls-ca-cert-file"];
     for (name, value) in group.settings.iter().chain(&group.replica_settings) {
         let (name, value) = (name.to_ascii_lowercase(), value.trim_matches('"'));
@@ -85,7 +89,7 @@ pub(super) fn check_tls_settings(group: &Group) -> Result<(), Refused> {
         }
         // `OpsTree`'s operator mounts the secret at /tls.
         let is_mounted =
-            |key: &str| ["/tls", TLS_FOLDER].iter().any(|at| value == format!("{at}/{key}"));
+            |key: &str| ["/tls", TLS_DIR].iter().any(|at| value == format!("{at}/{key}"));
         let reason = match (&group.tls, FILES.iter().position(|file| *file == name)) {
             (None, _) => {
                 "has no effect without TLS; name a secret with certificates in the manifest's TLS field"
@@ -95,19 +99,19 @@ pub(super) fn check_tls_settings(group: &Group) -> Result<(), Refused> {
             }
             _ => continue,
         };
-        return Err(Refused { path: format!("setting {name}"), reason: reason.into() });
+        return Err(ManifestError { path: format!("setting {name}"), reason: reason.into() });
     }
     Ok(())
 }
 
 /// Refuses a manifest that stores its data on a volume of its own mounts, because the server would not write there.
-pub(super) fn check_data_directory(fields: &Fields, group: &Group) -> Result<(), Refused> {
+pub(super) fn check_data_directory(fields: &Fields, group: &Group) -> Result<(), ManifestError> {
     let reason = "the data directory is on an extra volume; request storage with the manifest's volume claim template instead";
     let servers =
         group.pod.containers.iter().filter(|container| container.name == SERVER_CONTAINER);
     for mount in servers.flat_map(|container| container.volume_mounts.iter().flatten()) {
-        if Path::new(&mount.mount_path) == Path::new(DATA_FOLDER) {
-            return Err(Refused {
+        if Path::new(&mount.mount_path) == Path::new(DATA_DIR) {
+            return Err(ManifestError {
                 path: format!("volume mount {}", mount.name),
                 reason: reason.into(),
             });

@@ -1,12 +1,16 @@
-//! What manifests say of pods, in the words of Kubernetes.
+//! The standard Kubernetes pod fields in manifests.
 
-use super::Refused;
+use super::ManifestError;
 use super::fields::Fields;
 use crate::group::SERVER_CONTAINER as SERVER;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 
-/// Where pods run, as all kinds call it: fields of `path`, such as `redis.`, into `pod`.
-pub(super) fn take(fields: &mut Fields, path: &str, pod: &mut PodSpec) -> Result<(), Refused> {
+/// Reads the scheduling fields, which all kinds name alike, from under the prefix `path`, such as `redis.`, into `pod`.
+pub(super) fn take(
+    fields: &mut Fields,
+    path: &str,
+    pod: &mut PodSpec,
+) -> Result<(), ManifestError> {
     let at = |name: &str| format!("{path}{name}");
     pod.affinity = fields.part(&at("affinity"))?.or(pod.affinity.take());
     pod.tolerations = fields.part(&at("tolerations"))?.or(pod.tolerations.take());
@@ -22,7 +26,7 @@ pub(super) fn take(fields: &mut Fields, path: &str, pod: &mut PodSpec) -> Result
     Ok(())
 }
 
-/// What `pod` wants of the server's own container.
+/// Returns the server container of `pod`, and adds it if it is missing.
 pub(super) fn server(pod: &mut PodSpec) -> &mut Container {
     let at = pod.containers.iter().position(|container| container.name == SERVER);
     let at = at.unwrap_or_else(|| {

@@ -1,7 +1,7 @@
-//! Settings of servers as manifests have them: a map, a list of lines, or the text of a `redis.conf`.
+//! Server settings in manifests: a map, a list of lines, or the text of a `redis.conf`.
 
 use super::fields::{Fields, plain};
-use super::{Refused, protection};
+use super::{ManifestError, protection};
 use crate::group::Users;
 use conf::{LoadError, LoadRequest};
 use serde_json::Value;
@@ -9,8 +9,9 @@ use serde_json::Value;
 /// Settings in the user's order, as `("maxmemory", "6gb")`.
 pub(super) type Settings = Vec<(String, String)>;
 
-/// What follows from the rest of the manifest, and would part a server from its group.
-const OURS: [&str; 20] = [
+/// The settings that the operator derives from the rest of the manifest. Overriding them would disconnect a server from
+/// its group.
+const MANAGED: [&str; 20] = [
     "bind",
     "port",
     "tls-port",
@@ -32,7 +33,7 @@ const OURS: [&str; 20] = [
     "slave-announce-port",
     "cluster-announce-ip",
 ];
-/// They would stand in a config map for everybody to read, and the agents would not know them.
+/// Credential settings. They would be exposed in a config map, and the agents would not use them.
 const SECRET: [&str; 6] = [
     "requirepass",
     "masterauth",
@@ -42,8 +43,8 @@ const SECRET: [&str; 6] = [
     "sentinel-requirepass",
 ];
 
-/// Takes the settings at `path`.
-pub(super) fn take(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
+/// Consumes the settings at `path`.
+pub(super) fn take(fields: &mut Fields, path: &str) -> Result<Settings, ManifestError> {
     match fields.take(path) {
         None => Ok(Settings::new()),
         Some(value) => of_value(fields, path, &value),
@@ -55,7 +56,7 @@ pub(super) fn of_value(
     fields: &mut Fields,
     path: &str,
     value: &Value,
-) -> Result<Settings, Refused> {
+) -> Result<Settings, ManifestError> {
     let settings = match value {
         Value::Object(map) => {
             let pairs = map.iter().flat_map(|(name, value)| match value {
@@ -73,12 +74,12 @@ pub(super) fn of_value(
         _ => None,
     };
     let settings = settings.ok_or_else(|| {
-        fields.refused(path, "has to be a map of settings, or a list of lines as in redis.conf")
+        fields.refused(path, "must be a map of settings, or a list of lines as in redis.conf")
     })?;
     allowed(fields, path, settings)
 }
 
-/// Those of a text in the syntax of `redis.conf`.
+/// Parses settings in the syntax of `redis.conf`.
 pub(super) fn of_text(text: &str) -> Settings {
     let lines = text.lines().map(str::trim);
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -89,12 +90,12 @@ pub(super) fn of_text(text: &str) -> Settings {
     lines.map(pair).collect()
 }
 
-/// Without those that are ours to set, which are told as not served.
+/// Validates settings. Those that the operator manages are removed and reported as unsupported.
 pub(super) fn allowed(
     fields: &mut Fields,
     path: &str,
     settings: Settings,
-) -> Result<Settings, Refused> {
+) -> Result<Settings, ManifestError> {
     let mut kept = Settings::with_capacity(settings.len());
     for (name, value) in settings {
         let known = name.to_ascii_lowercase();
@@ -105,9 +106,10 @@ pub(super) fn allowed(
         let is_name =
             known.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_name || known.is_empty() || value.contains(['\n', '\r']) {
-            return Err(
-                fields.refused(path, format!("`{name}` is no setting on a line of its own"))
-            );
+            return Err(fields.refused(
+                path,
+                format!("`{name}` is not a valid setting name, or its value contains a line break"),
+            ));
         }
         if let Some(reason) = unenforceable(&known, &value) {
             return Err(fields.refused(&format!("{path}.{name}"), reason));
@@ -118,17 +120,17 @@ pub(super) fn allowed(
                 .push((format!("{path}.{name}"), value.trim_matches('"').into()));
         }
         // `tls-port` stays so that a manifest without certificates is refused. The agent overrides it.
-        if OURS.contains(&known.as_str()) {
+        if MANAGED.contains(&known.as_str()) {
             fields.unserved(&format!("{path}.{name}"));
         }
-        if !OURS.contains(&known.as_str()) || known == "tls-port" {
+        if !MANAGED.contains(&known.as_str()) || known == "tls-port" {
             kept.push((name, value));
         }
     }
     Ok(kept)
 }
 
-/// Why a setting that restricts access would have no effect.
+/// Returns the reason why a setting that restricts access would have no effect.
 fn unenforceable(name: &str, value: &str) -> Option<String> {
     let is_wildcard =
         |address: &str| ["*", "0.0.0.0", "::", "::*"].contains(&address.trim_start_matches('-'));
@@ -150,8 +152,11 @@ fn unenforceable(name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// Takes the settings of sentinels at `path`.
-pub(super) fn take_for_sentinels(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
+/// Consumes the Sentinel settings at `path`.
+pub(super) fn take_for_sentinels(
+    fields: &mut Fields,
+    path: &str,
+) -> Result<Settings, ManifestError> {
     let settings = take(fields, path)?;
     for_sentinels(fields, path, settings)
 }
@@ -161,14 +166,14 @@ pub(super) fn for_sentinels(
     fields: &mut Fields,
     path: &str,
     settings: Settings,
-) -> Result<Settings, Refused> {
+) -> Result<Settings, ManifestError> {
     let mut kept = Settings::new();
     for (name, value) in settings {
         match name.to_ascii_lowercase().as_str() {
             // Sentinels authenticate as the internal user.
             "auth-pass" | "auth-user" => fields.unserved(&format!("{path}.{name}")),
             "protected-mode" if value == "no" => {}
-            // This one tells sentinels how the servers have renamed a command.
+            // For a sentinel, this option specifies how the servers have renamed a command.
             "rename-command" => kept.push((name, value)),
             known if known == "aclfile" || protection::is_protective_setting(known) => {
                 return Err(fields.refused(&format!("{path}.{name}"), protection::UNSUPPORTED));
@@ -184,7 +189,7 @@ pub(super) fn of_pairs(pairs: &[(&str, &str)]) -> Settings {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Whether `name` is among the settings.
+/// Returns whether `name` is among the settings.
 pub(super) fn has(settings: &Settings, name: &str) -> bool {
     settings.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))
 }
@@ -202,6 +207,6 @@ pub(super) fn take_acl_file(settings: &mut Settings) -> Option<Users> {
     let files = settings.extract_if(.., |(name, _)| name.eq_ignore_ascii_case("aclfile"));
     let (_, path) = files.last()?;
     let path = Some(path.trim_matches(['"', '\''])).filter(|path| !path.is_empty())?;
-    let path = std::path::Path::new(crate::facts::DATA_FOLDER).join(path);
+    let path = std::path::Path::new(crate::facts::DATA_DIR).join(path);
     Some(Users::File(path.display().to_string()))
 }

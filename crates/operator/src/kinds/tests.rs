@@ -1,4 +1,5 @@
-//! Manifests and what is read out of them. What is expected is what the guide's text says, and upstream's documentation.
+//! Tests of manifest parsing. The expected values come from the guide and from the documentation of the original
+//! operators.
 
 use crate::group::{Group, Shape, Users};
 use crate::kinds::{KINDS, definitions};
@@ -24,7 +25,7 @@ fn names(group: &Group) -> Vec<String> {
 }
 
 #[test]
-fn the_guides_failover_is_served_as_it_stands() {
+fn the_guides_failover_is_accepted_unchanged() {
     let group = read(FAILOVER).unwrap();
     assert_eq!(group.shape, Shape::Replicated { servers: 3, witnesses: 0 });
     assert_eq!(names(&group), ["rfr-redis-ha-0", "rfr-redis-ha-1", "rfr-redis-ha-2"]);
@@ -43,7 +44,7 @@ fn the_guides_failover_is_served_as_it_stands() {
 }
 
 #[test]
-fn the_guides_cluster_is_served_as_it_stands() {
+fn the_guides_cluster_is_accepted_unchanged() {
     let group = read(CLUSTER).unwrap();
     assert_eq!(group.shape, Shape::Sharded { shards: 3, replicas: 1, forwards: false });
     let pods = [
@@ -55,22 +56,22 @@ fn the_guides_cluster_is_served_as_it_stands() {
         "redis-cluster-follower-2",
     ];
     assert_eq!(names(&group), pods);
-    // Upstream calls the template of the claims as the set of pods.
+    // `OpsTree`'s operator names the PVC template after the stateful set.
     let claim = "redis-cluster-follower-redis-cluster-follower-0";
     assert_eq!(group.members()[3].claim.as_deref(), Some(claim));
     assert_eq!(setting(&group, "appendfsync"), Some("everysec"));
     assert_eq!(group.replica_settings[1], ("replica-read-only".into(), "yes".into()));
     assert_eq!(storage(&group), ("50Gi".into(), Some("longhorn".into())));
-    // The image holds no Redoubt.
+    // The image is not a Redoubt image.
     assert_eq!((group.image, group.replaced_images), (None, vec!["redis:7.2-alpine".into()]));
     assert_eq!(group.unserved, [""; 0]);
 }
 
 #[test]
 fn the_guides_database_is_one_endpoint_over_three_shards() {
-    let group = samples::read_beside(DATABASE, &[ENTERPRISE]).unwrap();
+    let group = samples::read_with_related(DATABASE, &[ENTERPRISE]).unwrap();
     assert_eq!(group.shape, Shape::Sharded { shards: 3, replicas: 1, forwards: true });
-    // Redis Enterprise counts the memory of replicas, too: 10 GiB are six shards.
+    // Redis Enterprise includes the memory of replicas, so 10 GiB is divided among six servers.
     assert_eq!(setting(&group, "maxmemory"), Some("1789569706"));
     assert_eq!(setting(&group, "appendonly"), Some("yes"));
     assert_eq!(setting(&group, "maxmemory-policy"), Some("volatile-lru"));
@@ -82,7 +83,7 @@ fn the_guides_database_is_one_endpoint_over_three_shards() {
 }
 
 #[test]
-fn a_short_manifest_of_our_own_is_safe() {
+fn minimal_native_manifest_has_safe_defaults() {
     let group = read(OWN).unwrap();
     assert_eq!(names(&group), ["shop-0", "shop-1", "shop-2"]);
     assert_eq!(group.members()[2].claim.as_deref(), Some("data-shop-2"));
@@ -106,7 +107,7 @@ fn two_servers_have_a_majority() {
 }
 
 #[test]
-fn settings_are_read_in_every_form_that_people_write() {
+fn settings_are_parsed_in_every_form() {
     let forms = [
         "{redis: {customConfig: {maxmemory: 100mb, appendonly: true, hz: 20, save: ''}}}",
         "{redis: {customConfig: ['maxmemory 100mb', 'appendonly yes', 'hz 20', 'save']}}",
@@ -120,7 +121,7 @@ fn settings_are_read_in_every_form_that_people_write() {
 }
 
 #[test]
-fn what_is_not_served_is_told_by_its_path() {
+fn unsupported_fields_are_reported_by_path() {
     let check = |kind: &str, version: &str, spec: &str, expected: &[&str]| {
         let group = of_kind(version, kind, spec).unwrap();
         assert_eq!(group.unserved, expected, "{spec}");
@@ -148,7 +149,7 @@ fn what_is_not_served_is_told_by_its_path() {
 }
 
 #[test]
-fn what_protects_is_served_or_the_object_is_refused() {
+fn protective_fields_are_enforced_or_rejected() {
     let refused = |version: &str, kind: &str, spec: &str, path: &str| {
         let error = of_kind(version, kind, spec).expect_err(spec);
         assert_eq!(error.path, path, "{error}");
@@ -199,19 +200,19 @@ fn what_protects_is_served_or_the_object_is_refused() {
     refused(REDIS_LABS, "RedisEnterpriseDatabase", "{defaultUser: false}", "spec.defaultUser");
     let sources = "{replicaSources: [{}]}";
     refused(REDIS_LABS, "RedisEnterpriseDatabase", sources, "spec.replicaSources");
-    // It is not known on which cluster.
+    // The database's cluster cannot be determined.
     refused(REDIS_LABS, "RedisEnterpriseDatabase", "{}", "spec.redisEnterpriseCluster.name");
 }
 
 #[test]
-fn another_site_and_backups_are_read_or_refused() {
+fn replica_of_and_backups_are_validated() {
     let spec = "{servers: 2, replicaOf: {addresses: ['berlin:26379'], masterName: a, password: {secret: b}},
         backup: {store: 's3://a/b', keep: 7d}}";
     let group = own(spec).unwrap();
     let follows = group.follows.unwrap();
     assert_eq!((&follows.addresses[0][..], follows.name.as_deref()), ("berlin:26379", Some("a")));
     assert_eq!(follows.password, Some(("b".into(), "password".into())));
-    // Nobody is elected there.
+    // A group that replicates from another group holds no elections.
     assert_eq!(group.shape, Shape::Replicated { servers: 2, witnesses: 0 });
     let backups = group.backups.unwrap();
     assert_eq!((&*backups.store.place, backups.keep.as_deref()), ("s3://a/b", Some("7d")));
@@ -243,13 +244,13 @@ fn renamed_commands_are_lines_of_the_configuration() {
 }
 
 #[test]
-fn a_sentinel_object_says_how_its_replication_is_watched() {
+fn redis_sentinel_configures_its_replication() {
     let replication = "{apiVersion: redis.redis.opstreelabs.in/v1beta2, kind: RedisReplication,
         metadata: {name: shop}, spec: {clusterSize: 2, kubernetesConfig: {image: redoubt}}}";
     let sentinel = "{apiVersion: redis.redis.opstreelabs.in/v1beta2, kind: RedisSentinel, metadata: {name: watch},
         spec: {clusterSize: 3, kubernetesConfig: {image: redoubt}, hostPort: 1, redisSentinelConfig:
         {redisReplicationName: shop, downAfterMilliseconds: '3000', quorum: '2'}}}";
-    let group = samples::read_beside(replication, &[sentinel]).unwrap();
+    let group = samples::read_with_related(replication, &[sentinel]).unwrap();
     assert_eq!(group.shape, Shape::Replicated { servers: 2, witnesses: 1 });
     assert_eq!(group.sentinel_service, "watch-sentinel");
     assert_eq!(group.sentinel_name, "myMaster");
@@ -263,21 +264,21 @@ fn a_sentinel_object_says_how_its_replication_is_watched() {
 }
 
 #[test]
-fn a_config_map_is_asked_for_and_read() {
+fn referenced_config_map_is_read() {
     let yaml = "{apiVersion: redis.redis.opstreelabs.in/v1beta2, kind: Redis, metadata: {name: shop},
         spec: {kubernetesConfig: {image: redoubt}, redisConfig: {additionalRedisConfig: external}}}";
     let object = samples::object(yaml);
     assert_eq!(super::config_maps(&object, &[]), ["external"]);
     assert_eq!(super::config_maps(&samples::object(CLUSTER), &[]), [""; 0]);
-    let mut beside = super::Beside::default();
-    let error = super::read(&object, &beside).expect_err("nobody has it");
+    let mut related = super::RelatedObjects::default();
+    let error = super::read(&object, &related).expect_err("the config map is missing");
     assert_eq!(
         error.to_string(),
-        "spec.redisConfig.additionalRedisConfig: there is no config map external"
+        "spec.redisConfig.additionalRedisConfig: config map external not found"
     );
     let data = [("redis-additional.conf".to_owned(), "hz 20".to_owned())].into();
-    beside.config_maps.insert("external".into(), data);
-    let group = super::read(&object, &beside).unwrap();
+    related.config_maps.insert("external".into(), data);
+    let group = super::read(&object, &related).unwrap();
     assert_eq!(group.settings, [("hz".into(), "20".into())]);
 }
 
@@ -325,7 +326,7 @@ fn each_kind_has_the_defaults_of_its_own_operator() {
         assert_eq!(loaded.settings.get(&[name])[0].1, expected.as_bytes(), "{name}");
     }
     let cluster = "{apiVersion: app.redislabs.com/v1, kind: RedisEnterpriseCluster, metadata: {name: rec, namespace: redis-enterprise}}";
-    assert!(samples::read_beside(DATABASE, &[cluster]).unwrap().claim.is_some());
+    assert!(samples::read_with_related(DATABASE, &[cluster]).unwrap().claim.is_some());
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! What `kubectl redoubt status` shows.
+//! The output of `kubectl redoubt status`.
 
-use super::found::Member;
+use super::handle::Member;
 use super::table::table;
 use crate::facts::{Report, Role};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// All that is known of a group.
+/// The collected state of a group.
 pub(super) struct Status<'a> {
     pub(super) name: &'a str,
     pub(super) namespace: &'a str,
@@ -16,13 +16,13 @@ pub(super) struct Status<'a> {
     pub(super) members: &'a [Member],
     pub(super) fenced: &'a [String],
     pub(super) lease: Option<&'a Lease>,
-    /// The conditions in the status of its object.
+    /// The conditions in the status of the custom resource.
     pub(super) conditions: &'a [Value],
     pub(super) now: Timestamp,
 }
 
 impl Status<'_> {
-    /// The text for a terminal.
+    /// Formats the status for a terminal.
     pub(super) fn text(&self) -> String {
         let mut out = format!("{}, a {} in namespace {}\n", self.name, self.kind, self.namespace);
         for (name, value) in self.summary() {
@@ -35,22 +35,22 @@ impl Status<'_> {
             let rows = self.members.iter().map(|member| self.row(member));
             let _ = write!(out, "\n{}", table(&[vec![head], rows.collect()].concat()));
         }
-        // Most conditions are troubles that a group does not have.
-        let is_told = |condition: &&Value| {
+        // Most conditions describe problems, so omit those that are false and have no message.
+        let is_visible = |condition: &&Value| {
             condition["status"] != "False" || condition["message"].as_str() != Some("")
         };
-        let told: Vec<&Value> = self.conditions.iter().filter(is_told).collect();
-        if !told.is_empty() {
+        let visible: Vec<&Value> = self.conditions.iter().filter(is_visible).collect();
+        if !visible.is_empty() {
             let head = ["CONDITION", "STATUS", "SINCE", "MESSAGE"].map(str::to_owned).to_vec();
-            let rows = told.into_iter().map(|condition| self.condition(condition));
+            let rows = visible.into_iter().map(|condition| self.condition(condition));
             let _ = write!(out, "\n{}", table(&[vec![head], rows.collect()].concat()));
         }
         for member in self.members {
             if let Err(reason) = &member.report {
-                let _ = writeln!(out, "\n{} does not tell its state: {reason}", member.name);
+                let _ = writeln!(out, "\ncannot get the status of {}: {reason}", member.name);
             }
             for (name, settings) in member.reports().flat_map(|report| {
-                [("needs a restart for", &report.needs_restart), ("refuses", &report.refused)]
+                [("needs a restart for", &report.needs_restart), ("rejected", &report.refused)]
             }) {
                 if !settings.is_empty() {
                     let _ = writeln!(out, "\n{} {name} {}", member.name, settings.join(", "));
@@ -100,7 +100,7 @@ impl Status<'_> {
         let version = report.map(|report| report.version.clone());
         let version = version.filter(|version| !version.is_empty()).unwrap_or_else(none);
         let replica = report.filter(|report| report.role == Role::Replica);
-        // Offsets can be compared with those of the primary that it follows.
+        // A replica's offset is comparable only with that of its own primary.
         let followed = replica.and_then(|replica| {
             let named = |name: &str| replica.primary.split('.').next() == Some(name);
             self.with_role(Role::Primary).find(|(name, _)| named(name))
@@ -137,7 +137,7 @@ impl Status<'_> {
         vec![text("type"), text("status"), since, text("message")]
     }
 
-    /// How long ago something was, in the largest unit that it fills twice, as `kubectl` has it.
+    /// Formats an age as `kubectl` does, in the largest unit that gives a value of at least 2.
     fn age(&self, since: Timestamp) -> String {
         let seconds = (self.now.as_second() - since.as_second()).max(0);
         match seconds {
@@ -150,7 +150,7 @@ impl Status<'_> {
 }
 
 impl Member {
-    /// What its agent says, if it can be asked.
+    /// Returns the agent's report, if it could be fetched.
     fn reports(&self) -> impl Iterator<Item = &Report> {
         self.report.iter()
     }
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_seen_at_a_glance() {
+    fn status_summarizes_the_group() {
         let now: Timestamp = "2026-12-24T06:00:00Z".parse().unwrap();
         let since: Timestamp = "2026-12-24T05:50:12Z".parse().unwrap();
         let mut late = member("redis-2", Role::Replica, 900);
@@ -205,7 +205,7 @@ mod tests {
             report.needs_restart = vec!["databases".to_owned()];
         }
         let mut gone = member("redis-3", Role::Unknown, 0);
-        gone.report = Err("no answer within 3 s".to_owned());
+        gone.report = Err("no response within 3 s".to_owned());
         gone.obstacle = Some("ImagePullBackOff".to_owned());
         let members = [
             member("redis-0", Role::Replica, 1_000),
@@ -251,7 +251,7 @@ Ready       False    60s     redis-3 does not run
 
 redis-2 needs a restart for databases
 
-redis-3 does not tell its state: no answer within 3 s
+cannot get the status of redis-3: no response within 3 s
 ";
         assert_eq!(status.text(), wanted);
     }

@@ -1,7 +1,7 @@
-//! What is asked of the operator, and waiting until it is done.
+//! Submits requests to the operator and waits for them to complete.
 
-use super::found::{Found, Member, fenced, told};
-use crate::asks::{FENCED, PROMOTE, RESTARTED_AT};
+use super::handle::{GroupHandle, Member, error_message, fenced};
+use crate::annotations::{FENCED, PROMOTE, RESTARTED_AT};
 use crate::facts::Role;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -9,27 +9,31 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How long the operator may take to do what is asked.
-const PATIENCE: Duration = Duration::from_mins(1);
-/// How often one tries to change what others change as well.
+/// How long to wait for the operator to complete a request.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// The maximum number of attempts at an update that conflicts with concurrent changes.
 const TRIES: usize = 10;
-/// Between two looks at the group.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Has `pod` become the primary.
+/// Requests the promotion of `pod` and waits until it is the primary.
 ///
 /// # Errors
-/// Why it cannot, or that nobody does it.
-pub(super) async fn promote(found: &Found, pod: &str) -> Result<String, String> {
+/// Returns a message if the pod cannot be promoted or the request times out.
+pub(super) async fn promote(found: &GroupHandle, pod: &str) -> Result<String, String> {
     let name = found.object.name_any();
     let member = member(found, pod).await?;
-    match member.report.map_err(|reason| format!("{pod} does not tell its state: {reason}"))? {
+    match member.report.map_err(|reason| format!("cannot get the status of {pod}: {reason}"))? {
         report if report.role == Role::Primary => {
             return Ok(format!("{pod} is the primary of {name}\n"));
         }
-        report if report.role != Role::Replica => return Err(format!("{pod} holds no data")),
+        report if report.role != Role::Replica => {
+            return Err(format!("cannot promote {pod}: it is not a replica"));
+        }
         report if !report.is_in_sync => {
-            return Err(format!("{pod} is not in sync with the primary: writes would be lost"));
+            return Err(format!(
+                "cannot promote {pod}: it is not in sync with the primary, so writes would be lost"
+            ));
         }
         _ => {}
     }
@@ -39,45 +43,46 @@ pub(super) async fn promote(found: &Found, pod: &str) -> Result<String, String> 
     if until(found, pod, leads).await? {
         return Ok(format!("{pod} is the primary of {name}\n"));
     }
-    // Else it would be done at some time when nobody expects it.
+    // Withdraw the request, or it could be executed unexpectedly later.
     annotate(found, PROMOTE, Value::Null).await?;
-    Err(nobody(found, &format!("{pod} was not promoted")))
+    Err(timeout_message(found, &format!("{pod} was not promoted")))
 }
 
-/// Has all pods replaced.
+/// Requests a rolling restart of all pods.
 ///
 /// # Errors
-/// Why that cannot be asked for.
-pub(super) async fn restart(found: &Found) -> Result<String, String> {
+/// Returns an error if the request to the API server fails.
+pub(super) async fn restart(found: &GroupHandle) -> Result<String, String> {
     let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     annotate(found, RESTARTED_AT, json!(now)).await?;
     let name = found.object.name_any();
-    Ok(format!("the pods of {name} are replaced one after the other, the primary last\n"))
+    Ok(format!("the pods of {name} will be replaced one at a time, the primary last\n"))
 }
 
-/// Has the server of `pod` stopped, or started again if `is_off`.
+/// Requests that the server of `pod` be stopped, or started again if `is_off` is set, and waits for the change.
 ///
 /// # Errors
-/// Why that cannot be, or that nobody does it.
-pub(super) async fn fence(found: &Found, pod: &str, is_off: bool) -> Result<String, String> {
+/// Returns a message if the request fails or times out.
+pub(super) async fn fence(found: &GroupHandle, pod: &str, is_off: bool) -> Result<String, String> {
     member(found, pod).await?;
     list(found, pod, !is_off).await?;
-    let state = if is_off { "runs again" } else { "is stopped; its pod and its data stay" };
+    let state =
+        if is_off { "is running again" } else { "is stopped; its pod and data are retained" };
     let has_followed = |member: &Member| {
         member.report.as_ref().is_ok_and(|report| (report.role == Role::Unknown) != is_off)
     };
     if until(found, pod, has_followed).await? {
         Ok(format!("the server of {pod} {state}\n"))
     } else {
-        Err(nobody(found, &format!("{pod} has not followed yet")))
+        Err(timeout_message(found, &format!("{pod} did not apply the change")))
     }
 }
 
-/// Puts `pod` on the list of those that are fenced, or takes it off, whoever else changes the object meanwhile.
-async fn list(found: &Found, pod: &str, is_fenced: bool) -> Result<(), String> {
+/// Adds `pod` to the list of fenced pods or removes it, and retries after a concurrent update.
+async fn list(found: &GroupHandle, pod: &str, is_fenced: bool) -> Result<(), String> {
     let (objects, name) = (found.objects(), found.object.name_any());
     for _ in 0..TRIES {
-        let object = objects.get(&name).await.map_err(told)?;
+        let object = objects.get(&name).await.map_err(error_message)?;
         let mut fenced = fenced(&object);
         fenced.retain(|known| known != pod);
         fenced.extend(is_fenced.then(|| pod.to_owned()));
@@ -87,32 +92,36 @@ async fn list(found: &Found, pod: &str, is_fenced: bool) -> Result<(), String> {
         }}));
         match objects.patch(&name, &PatchParams::default(), &change).await {
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
-            patched => return patched.map(drop).map_err(told),
+            patched => return patched.map(drop).map_err(error_message),
         }
     }
-    Err(format!("{name} changes all the time"))
+    Err(format!("cannot update {name}: too many conflicting updates; try again"))
 }
 
-/// Sets an annotation of the object, or takes it away.
-async fn annotate(found: &Found, name: &str, value: Value) -> Result<(), String> {
+/// Sets or removes an annotation on the custom resource.
+async fn annotate(found: &GroupHandle, name: &str, value: Value) -> Result<(), String> {
     let change = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
     let object = found.object.name_any();
     let patched = found.objects().patch(&object, &PatchParams::default(), &change).await;
-    patched.map(drop).map_err(told)
+    patched.map(drop).map_err(error_message)
 }
 
-async fn member(found: &Found, pod: &str) -> Result<Member, String> {
+async fn member(found: &GroupHandle, pod: &str) -> Result<Member, String> {
     let members = found.members().await?;
     let names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
     let member = members.into_iter().find(|member| member.name == pod);
     member.ok_or_else(|| {
-        format!("{} has no pod {pod}, only {}", found.object.name_any(), names.join(", "))
+        format!("{} has no pod {pod}; its pods are: {}", found.object.name_any(), names.join(", "))
     })
 }
 
-/// Whether `holds` comes true of a pod in time.
-async fn until(found: &Found, pod: &str, holds: impl Fn(&Member) -> bool) -> Result<bool, String> {
-    let look = async {
+/// Waits until `holds` is true for a pod. Returns false on timeout.
+async fn until(
+    found: &GroupHandle,
+    pod: &str,
+    holds: impl Fn(&Member) -> bool,
+) -> Result<bool, String> {
+    let poll = async {
         loop {
             if found.members().await?.iter().any(|member| member.name == pod && holds(member)) {
                 return Ok(true);
@@ -120,14 +129,14 @@ async fn until(found: &Found, pod: &str, holds: impl Fn(&Member) -> bool) -> Res
             tokio::time::sleep(PAUSE).await;
         }
     };
-    tokio::time::timeout(PATIENCE, look).await.unwrap_or(Ok(false))
+    tokio::time::timeout(TIMEOUT, poll).await.unwrap_or(Ok(false))
 }
 
-fn nobody(found: &Found, what: &str) -> String {
+fn timeout_message(found: &GroupHandle, what: &str) -> String {
     let (kind, name) = (&found.kind.kind, found.object.name_any());
     format!(
-        "{what} within {} s: does the operator run? `kubectl describe {kind} {name} -n {}` may tell",
-        PATIENCE.as_secs(),
+        "{what} within {} s; check that the operator is running, and see `kubectl describe {kind} {name} -n {}`",
+        TIMEOUT.as_secs(),
         found.namespace
     )
 }

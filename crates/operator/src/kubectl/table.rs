@@ -1,9 +1,9 @@
-//! Columns as `kubectl get` prints them.
+//! Formats tables in the style of `kubectl get`.
 
-/// Blanks between two columns.
+/// The number of spaces between two columns.
 const GAP: usize = 3;
 
-/// Aligns `rows`, the first of which names the columns.
+/// Aligns `rows`. The first row is the header.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {

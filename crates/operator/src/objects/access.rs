@@ -1,5 +1,5 @@
-//! What a group's agents may do at the API server: label its pods, hold its lease, and read the
-//! password of a group that it follows. Nothing else, and nothing of others.
+//! The RBAC objects for a group's agents. Agents may only label the group's pods, hold its lease, and read the password
+//! of its upstream group.
 
 use super::object;
 use crate::group::Group;
@@ -11,7 +11,7 @@ const RBAC: &str = "rbac.authorization.k8s.io";
 
 pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
     let name = group.base();
-    let pods: Vec<String> = group.everybody().into_iter().map(|member| member.name).collect();
+    let pods: Vec<String> = group.all_members().into_iter().map(|member| member.name).collect();
     let mut role = json!({ "rules": [
         { "apiGroups": [""], "resources": ["pods"], "resourceNames": pods, "verbs": ["get", "patch"] },
         {
@@ -20,12 +20,12 @@ pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
             "resourceNames": [group.lease()],
             "verbs": ["get", "update", "patch"],
         },
-        // What is to be created has no name yet that a rule could ask for.
+        // RBAC cannot restrict `create` by resource name.
         { "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create"] },
     ]});
     let password = group.follows.as_ref().and_then(|upstream| upstream.password.as_ref());
     if let (Some((secret, _)), Some(rules)) = (password, role["rules"].as_array_mut()) {
-        // It is not mounted, so that no pod has to be replaced when the group follows nobody any more.
+        // The secret is not mounted, so that promoting the group does not require new pods.
         rules.push(json!({
             "apiGroups": [""], "resources": ["secrets"], "resourceNames": [secret], "verbs": ["get"],
         }));

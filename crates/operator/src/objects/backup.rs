@@ -1,16 +1,14 @@
-//! Backups of a group, by `redoubt backup`: a pod that keeps them, and what restores one: before the first server of a new
-//! group starts, or by a pod once a new cluster is formed.
+//! The workloads that run `redoubt backup`: a backup pod, an init container that restores a backup before the first
+//! server of a new group starts, and a pod that restores a backup once a new cluster has formed.
 //!
-//! These pods are none of the group's own: neither services nor budgets count them.
+//! The backup and restore pods are not members of the group, so Services and disruption budgets do not select them.
 
 use super::pod::{
     TEMPLATE, confined, hash, image, internal_volume, probe, pull_secrets, secret_variable,
     small_resources, tls_volume, user,
 };
 use super::{metadata, object};
-use crate::facts::{
-    AGENT_PORT, DATA_FOLDER, INTERNAL_FOLDER, INTERNAL_USER, SENTINEL_PORT, TLS_FOLDER,
-};
+use crate::facts::{AGENT_PORT, DATA_DIR, INTERNAL_DIR, INTERNAL_USER, SENTINEL_PORT, TLS_DIR};
 use crate::group::{Group, Labels, SecretKey, Store};
 use k8s_openapi::api::core::v1::{
     Container, ContainerPort, EmptyDirVolumeSource, EnvFromSource, EnvVar, KeyToPath,
@@ -20,61 +18,61 @@ use k8s_openapi::api::core::v1::{
 use kube::core::DynamicObject;
 use serde_json::json;
 
-/// Where a claim with backups is mounted.
-const FOLDER: &str = "/backups";
-/// Where a backup is unpacked.
+/// The mount path of a PVC with backups.
+const BACKUP_DIR: &str = "/backups";
+/// The directory in which a backup is unpacked.
 const SCRATCH: &str = "/tmp";
 
-/// The labels of the pod that keeps the backups of a group.
-pub fn keeper_labels(group: &Group) -> Labels {
-    beside("backup", group)
+/// Returns the labels of the group's backup pod.
+pub fn backup_labels(group: &Group) -> Labels {
+    workload_labels("backup", group)
 }
 
-/// Those of the pod that restores one.
+/// Returns the labels of the group's restore pod.
 pub(super) fn restorer_labels(group: &Group) -> Labels {
-    beside("restore", group)
+    workload_labels("restore", group)
 }
 
-fn beside(what: &str, group: &Group) -> Labels {
+fn workload_labels(what: &str, group: &Group) -> Labels {
     let of = [("kind", &group.owner.kind), ("of", &group.owner.name)];
     of.into_iter()
         .map(|(name, value)| (format!("redoubt.io/{what}-{name}"), value.clone()))
         .collect()
 }
 
-/// What keeps backups, if the manifest wants them.
-pub(super) fn keeper(group: &Group) -> Option<DynamicObject> {
+/// Returns the backup Deployment, if the manifest enables backups.
+pub(super) fn backup_deployment(group: &Group) -> Option<DynamicObject> {
     let backups = group.backups.as_ref()?;
-    let mut words = vec!["redoubt".to_owned(), "backup".into(), "run".into()];
-    let (mut container, mut volumes) = reaching(group, &backups.store, &mut words);
-    words.push(servers(group));
-    words.extend(["--listen".to_owned(), AGENT_PORT.to_string()]);
+    let mut args = vec!["redoubt".to_owned(), "backup".into(), "run".into()];
+    let (mut container, mut volumes) = store_container(group, &backups.store, &mut args);
+    args.push(servers(group));
+    args.extend(["--listen".to_owned(), AGENT_PORT.to_string()]);
     for (option, value) in [("--every", &backups.every), ("--keep", &backups.keep)] {
-        words.extend(value.iter().flat_map(|value| [option.to_owned(), value.clone()]));
+        args.extend(value.iter().flat_map(|value| [option.to_owned(), value.clone()]));
     }
-    log_in(group, &mut container, &mut volumes, &mut words);
+    log_in(group, &mut container, &mut volumes, &mut args);
     container.name = "backup".into();
-    container.command = Some(words);
+    container.command = Some(args);
     container.ports = Some(vec![ContainerPort {
         name: Some("agent".into()),
         container_port: AGENT_PORT.into(),
         ..ContainerPort::default()
     }]);
-    // It buffers parts of a snapshot, so it gets the limits of a server.
+    // The container buffers parts of a snapshot, so it gets the limits of a server.
     let default = small_resources(group)
         .map(|small| ResourceRequirements { limits: group.resources.limits.clone(), ..small });
     container.resources = container.resources.or(default);
-    // One that has stored nothing for minutes is restarted, which also picks up new credentials.
+    // A container that has stored nothing for minutes is restarted, which also picks up new credentials.
     container.liveness_probe = Some(probe("/live", 30, 10));
     container.readiness_probe = Some(probe("/ready", 2, 3));
     let spec = spec(group, &backups.store, container, volumes);
-    let labels = keeper_labels(group);
+    let labels = backup_labels(group);
     let mut pod_labels = backups.store.pod_labels.clone();
     pod_labels.extend(labels.clone());
-    // What is there before the data are would be the newest backup.
+    // A backup made before the restore completes would become the newest backup.
     let is_wanted = !group.is_stopped && !group.awaits_backup;
     let body = json!({ "spec": {
-        // Two would write into one place.
+        // Two pods would write to the same location.
         "replicas": usize::from(is_wanted),
         "strategy": { "type": "Recreate" },
         "selector": { "matchLabels": labels },
@@ -83,20 +81,20 @@ pub(super) fn keeper(group: &Group) -> Option<DynamicObject> {
     Some(object(group, "apps/v1", "Deployment", &format!("{}-backup", group.prefix()), body))
 }
 
-/// The name of the pod that restores a backup into a new cluster.
+/// Returns the name of the pod that restores a backup into a new cluster.
 pub fn restorer_name(group: &Group) -> String {
     format!("{}-restore", group.prefix())
 }
 
-/// That pod, if the manifest wants it.
+/// Returns the restore pod, if the manifest specifies a restore into a cluster.
 pub fn restorer(group: &Group) -> Option<Pod> {
     let restore = group.restore.as_ref().filter(|_| group.is_sharded())?;
-    let mut words = ["redoubt", "backup", "restore"].map(str::to_owned).to_vec();
-    let (mut container, mut volumes) = reaching(group, &restore.store, &mut words);
-    // What is there is from an attempt that failed.
-    words.extend([servers(group), "--flush".to_owned()]);
-    words.extend(restore.to.iter().flat_map(|time| ["--to".to_owned(), time.clone()]));
-    log_in(group, &mut container, &mut volumes, &mut words);
+    let mut args = ["redoubt", "backup", "restore"].map(str::to_owned).to_vec();
+    let (mut container, mut volumes) = store_container(group, &restore.store, &mut args);
+    // Any existing data is from a failed attempt.
+    args.extend([servers(group), "--flush".to_owned()]);
+    args.extend(restore.to.iter().flat_map(|time| ["--to".to_owned(), time.clone()]));
+    log_in(group, &mut container, &mut volumes, &mut args);
     let scratch = Volume {
         name: "scratch".to_owned(),
         empty_dir: Some(EmptyDirVolumeSource::default()),
@@ -104,8 +102,8 @@ pub fn restorer(group: &Group) -> Option<Pod> {
     };
     mount(&mut container, &mut volumes, scratch, SCRATCH);
     container.name = "restore".into();
-    container.command = Some(words);
-    // It needs room for a shard of the backup, which may have been larger than those of this group.
+    container.command = Some(args);
+    // The container needs memory for one shard of the backup, which may be larger than this group's shards.
     let requests = group.resources.requests.clone();
     container
         .resources
@@ -113,7 +111,7 @@ pub fn restorer(group: &Group) -> Option<Pod> {
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
     let mut spec = spec(group, &restore.store, container, volumes);
     spec.restart_policy = Some("OnFailure".to_owned());
-    // Whoever comes next begins anew.
+    // The next pod restarts the restore from the beginning.
     spec.termination_grace_period_seconds = Some(1);
     let mut metadata = metadata(group, &restorer_name(group));
     metadata.labels =
@@ -124,7 +122,7 @@ pub fn restorer(group: &Group) -> Option<Pod> {
     Some(pod)
 }
 
-/// A pod beside those of the group.
+/// Returns the spec of a backup or restore pod.
 fn spec(group: &Group, store: &Store, container: Container, volumes: Vec<Volume>) -> PodSpec {
     PodSpec {
         containers: vec![container],
@@ -140,7 +138,7 @@ fn spec(group: &Group, store: &Store, container: Container, volumes: Vec<Volume>
     }
 }
 
-/// Who tells where the servers are: a sentinel, or any node of a cluster.
+/// Returns the address for discovering the servers: a sentinel, or any node of a cluster.
 fn servers(group: &Group) -> String {
     match group.members().first().filter(|_| group.is_sharded()) {
         Some(node) => format!("{}:{}", group.service_host(&group.subdomain(node)), group.port),
@@ -148,54 +146,56 @@ fn servers(group: &Group) -> String {
     }
 }
 
-/// Lets a container log in at the servers.
+/// Configures a container to authenticate to the servers.
 fn log_in(
     group: &Group,
     container: &mut Container,
     volumes: &mut Vec<Volume>,
-    words: &mut Vec<String>,
+    args: &mut Vec<String>,
 ) {
     if let Some(tls) = &group.tls {
-        words.push("--tls".to_owned());
+        args.push("--tls".to_owned());
         for (option, file) in [("--cacert", "ca.crt"), ("--cert", "tls.crt"), ("--key", "tls.key")]
         {
-            words.extend([option.to_owned(), format!("{TLS_FOLDER}/{file}")]);
+            args.extend([option.to_owned(), format!("{TLS_DIR}/{file}")]);
         }
-        // Nodes of a cluster are known by their addresses, which no certificate has. All of them show the same one.
+        // Cluster nodes are reached by IP address, which the certificate does not contain. All nodes share one
+        // certificate.
         let node = group.members().into_iter().next().filter(|_| group.is_sharded());
-        words.extend(node.iter().flat_map(|node| ["--sni".to_owned(), group.host(node)]));
-        mount(container, volumes, tls_volume(tls), TLS_FOLDER);
+        args.extend(node.iter().flat_map(|node| ["--sni".to_owned(), group.host(node)]));
+        mount(container, volumes, tls_volume(tls), TLS_DIR);
     }
     if group.has_pods_without_internal_user {
         let password =
             group.password.as_ref().map(|at| secret_variable("REDISCLI_AUTH", at, false));
         container.env.get_or_insert_default().extend(password);
     } else {
-        let file = format!("{INTERNAL_FOLDER}/password");
-        words.extend(["--user".to_owned(), INTERNAL_USER.into(), "--password-file".into(), file]);
-        mount(container, volumes, internal_volume(group), INTERNAL_FOLDER);
+        let file = format!("{INTERNAL_DIR}/password");
+        args.extend(["--user".to_owned(), INTERNAL_USER.into(), "--password-file".into(), file]);
+        mount(container, volumes, internal_volume(group), INTERNAL_DIR);
     }
 }
 
-/// Lets the first pod of a new group begin with a backup. What a pod was made from does not change by that.
+/// Adds an init container that restores a backup to the first pod of a new group. The pod's template hash does not
+/// change.
 pub fn restore_into(pod: &mut Pod, group: &Group) {
     let Some(restore) = &group.restore else { return };
     let Some(spec) = &mut pod.spec else { return };
     let Some(server) = spec.containers.first() else { return };
     let mounts = server.volume_mounts.iter().flatten();
-    let data = mounts.into_iter().find(|mount| mount.mount_path == DATA_FOLDER).cloned();
+    let data = mounts.into_iter().find(|mount| mount.mount_path == DATA_DIR).cloned();
     let named = group.settings.iter().find(|(name, _)| name == "dbfilename");
     let file = named.map_or("dump.rdb", |(_, file)| file.as_str());
-    let mut words =
+    let mut args =
         ["redoubt-operator", "restore", &group.owner.uid, file].map(str::to_owned).to_vec();
     let resources = server.resources.clone();
-    let (mut container, volumes) = reaching(group, &restore.store, &mut words);
-    words.extend(restore.to.iter().flat_map(|time| ["--to".to_owned(), time.clone()]));
+    let (mut container, volumes) = store_container(group, &restore.store, &mut args);
+    args.extend(restore.to.iter().flat_map(|time| ["--to".to_owned(), time.clone()]));
     container.name = "restore".into();
-    container.command = Some(words);
+    container.command = Some(args);
     container.resources = container.resources.or(resources);
     container.volume_mounts.get_or_insert_default().extend(data);
-    // What is wrong is seen where people look.
+    // Show the error in the pod's status.
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
     spec.init_containers.get_or_insert_default().insert(0, container);
     spec.volumes.get_or_insert_default().extend(volumes);
@@ -207,8 +207,12 @@ pub fn restore_into(pod: &mut Pod, group: &Group) {
         Some(restore.store.pod_labels.clone().into_iter().chain(labels).collect());
 }
 
-/// A container that reaches a store, with the volumes that it needs; `words` gets the store's place.
-fn reaching(group: &Group, store: &Store, words: &mut Vec<String>) -> (Container, Vec<Volume>) {
+/// Returns a container with access to a store, and the volumes that it needs. Appends the store's location to `args`.
+fn store_container(
+    group: &Group,
+    store: &Store,
+    args: &mut Vec<String>,
+) -> (Container, Vec<Volume>) {
     let access = store.access.as_ref().map(|secret| EnvFromSource {
         secret_ref: Some(SecretEnvSource { name: secret.clone(), optional: None }),
         ..EnvFromSource::default()
@@ -227,14 +231,14 @@ fn reaching(group: &Group, store: &Store, words: &mut Vec<String>) -> (Container
         let claim = PersistentVolumeClaimVolumeSource { claim_name, read_only: None };
         let name = "backups".to_owned();
         let volume = Volume { name, persistent_volume_claim: Some(claim), ..Volume::default() };
-        mount(&mut container, &mut volumes, volume, FOLDER);
-        words.push(format!("{FOLDER}/{}", store.place));
+        mount(&mut container, &mut volumes, volume, BACKUP_DIR);
+        args.push(format!("{BACKUP_DIR}/{}", store.place));
     } else {
-        words.push(store.place.clone());
+        args.push(store.place.clone());
     }
     if let Some(key) = &store.passphrase {
         let path = mount_key(&mut container, &mut volumes, key, "passphrase");
-        words.extend(["--key-file".to_owned(), path]);
+        args.extend(["--key-file".to_owned(), path]);
     }
     if let Some(key) = &store.authority {
         let path = mount_key(&mut container, &mut volumes, key, "authority");
@@ -244,7 +248,7 @@ fn reaching(group: &Group, store: &Store, words: &mut Vec<String>) -> (Container
     (container, volumes)
 }
 
-/// Mounts a key of a secret; gives the path of the file.
+/// Mounts a key of a secret and returns the path of the file.
 fn mount_key(
     container: &mut Container,
     volumes: &mut Vec<Volume>,
@@ -258,13 +262,13 @@ fn mount_key(
         ..SecretVolumeSource::default()
     };
     let volume = Volume { name: name.to_owned(), secret: Some(source), ..Volume::default() };
-    let folder = format!("/etc/redoubt/{name}");
-    mount(container, volumes, volume, &folder);
-    format!("{folder}/{name}")
+    let directory = format!("/etc/redoubt/{name}");
+    mount(container, volumes, volume, &directory);
+    format!("{directory}/{name}")
 }
 
-fn mount(container: &mut Container, volumes: &mut Vec<Volume>, volume: Volume, folder: &str) {
-    let (name, mount_path) = (volume.name.clone(), folder.to_owned());
+fn mount(container: &mut Container, volumes: &mut Vec<Volume>, volume: Volume, directory: &str) {
+    let (name, mount_path) = (volume.name.clone(), directory.to_owned());
     let mount = VolumeMount { name, mount_path, ..VolumeMount::default() };
     container.volume_mounts.get_or_insert_default().push(mount);
     volumes.push(volume);

@@ -1,18 +1,19 @@
-//! How many pods may be taken away at a time: one, whatever it is.
+//! The disruption budget, which allows one pod of a group to be evicted at a time.
 //!
-//! One budget holds for all pods of a group, sentinels and all shards included: whoever drains two machines at once does not
-//! take the majority that a failover needs. A primary may be the one: it hands its role over before it ends. The number is an
-//! integer, since Kubernetes counts shares only of what it can scale. The name is ours alone: a budget that another operator has
-//! left would be mixed with this one.
+//! A single budget covers all pods, including sentinels and all shards, so that draining two nodes at once cannot
+//! remove the majority that a failover needs. The evicted pod may be a primary, which performs a switchover before it
+//! exits. The value is an integer, because Kubernetes supports percentages only for workloads that it can scale. The
+//! name is specific to Redoubt, so that the budget is not merged with one left by another operator.
 
 use super::object;
 use crate::group::Group;
 use kube::core::DynamicObject;
 use serde_json::json;
 
-/// A group of one has a budget of 0, not none: it may have been larger, and its machine is to be drained all the same.
+/// Returns the budget. A group with one pod gets `minAvailable: 0` instead of no budget, because the group may have
+/// been larger and its node must still be drainable.
 pub(super) fn object_of(group: &Group) -> DynamicObject {
-    let pods = group.everybody().len();
+    let pods = group.all_members().len();
     let name = format!("{}-pods", group.prefix());
     let spec = json!({ "spec": {
         "minAvailable": pods.saturating_sub(1),

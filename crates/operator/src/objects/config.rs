@@ -1,14 +1,14 @@
-//! The config map of a group: the facts for its agents, and the user's settings.
+//! The config map of a group: the configuration for its agents, and the user's settings.
 
 use super::object;
 use crate::facts::{
-    FACTS_FILE, Facts, MEMORY_LIMIT_COMMENT, Peer, SETTINGS_FILE, TlsFacts, USERS_FOLDER,
+    FACTS_FILE, Facts, MEMORY_LIMIT_COMMENT, Peer, SETTINGS_FILE, TlsFacts, USERS_DIR,
 };
 use crate::group::{Group, Member, Shape, Users};
 use kube::core::DynamicObject;
 use serde_json::json;
 
-/// The config map of a pod. Replicas of a cluster that have settings of their own have a map of their own.
+/// Returns the name of a pod's config map. Cluster replicas with their own settings have a separate config map.
 pub(super) fn name(group: &Group, member: &Member) -> String {
     if is_other(group, member) { format!("{}-follower", group.base()) } else { group.base() }
 }
@@ -48,7 +48,7 @@ fn lines(settings: &[(String, String)]) -> String {
 
 fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
     let (witnesses, servers): (Vec<Member>, Vec<Member>) =
-        group.everybody().into_iter().partition(|member| member.is_witness);
+        group.all_members().into_iter().partition(|member| member.is_witness);
     let sentinels = u16::try_from(servers.len() + witnesses.len()).unwrap_or(u16::MAX);
     let peers = |members: Vec<Member>| {
         members
@@ -75,7 +75,7 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
         has_internal_user: !group.has_pods_without_internal_user,
         acl_file: match &group.users {
             Some(Users::File(path)) => Some(path.clone()),
-            Some(Users::Claim { file, .. }) => Some(format!("{USERS_FOLDER}/{file}")),
+            Some(Users::Claim { file, .. }) => Some(format!("{USERS_DIR}/{file}")),
             Some(Users::Secret(_)) | None => None,
         },
     }

@@ -1,4 +1,4 @@
-//! A pod: our agent with the server under it, and what the user wants beside them.
+//! Builds a pod: the agent, which runs the server, and the user's additions.
 
 mod containers;
 mod volumes;
@@ -12,17 +12,17 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use sha2::{Digest, Sha256};
-pub use volumes::{has_internal_user, tell_former_password};
+pub use volumes::{has_internal_user, mount_former_password};
 pub(super) use volumes::{internal_volume, tls_volume};
 
-/// The annotation with the hash of what a pod was made from: one with another hash is to be replaced.
+/// The annotation with the hash of a pod's template. A pod with a different hash must be replaced.
 pub const TEMPLATE: &str = "redoubt.io/template";
-/// A primary has that long to hand its role over and to save.
+/// The time that a primary has to perform a switchover and save its data.
 const GRACE_SECONDS: i64 = 60;
-/// Who the pod runs as, as with the operators that volumes may come from.
+/// The user ID of the pod. It matches that of the other operators whose volumes may be reused.
 const USER: i64 = 1000;
 
-/// The pod of a member.
+/// Returns the pod of a member.
 pub fn pod(group: &Group, member: &Member) -> Pod {
     let mut spec = group.pod_spec(member).clone();
     containers::fill(group, member, &mut spec);
@@ -37,13 +37,13 @@ pub fn pod(group: &Group, member: &Member) -> Pod {
     pod
 }
 
-/// Where it runs, under which names, and as whom.
+/// Sets the pod's scheduling, host names and identity.
 fn place(group: &Group, member: &Member, spec: &mut PodSpec) {
     spec.hostname = Some(member.name.clone());
     spec.subdomain = Some(group.subdomain(member));
     spec.service_account_name.get_or_insert_with(|| group.base());
     spec.termination_grace_period_seconds.get_or_insert(GRACE_SECONDS);
-    spec.affinity.get_or_insert_with(|| apart(group, member));
+    spec.affinity.get_or_insert_with(|| anti_affinity(group, member));
     if spec.host_network == Some(true) {
         spec.dns_policy.get_or_insert_with(|| "ClusterFirstWithHostNet".into());
     }
@@ -53,7 +53,7 @@ fn place(group: &Group, member: &Member, spec: &mut PodSpec) {
     spec.image_pull_secrets = pull_secrets(group, spec);
 }
 
-/// The pull secrets of `spec`, and those of the operator if the pods run its image.
+/// Returns the pull secrets of `spec`, and those of the operator if the pods run its image.
 pub(super) fn pull_secrets(group: &Group, spec: &PodSpec) -> Option<Vec<LocalObjectReference>> {
     let mut all = spec.image_pull_secrets.clone().unwrap_or_default();
     for name in group.environment.pull_secrets.iter().filter(|_| group.image.is_none()) {
@@ -64,7 +64,7 @@ pub(super) fn pull_secrets(group: &Group, spec: &PodSpec) -> Option<Vec<LocalObj
     Some(all).filter(|all| !all.is_empty())
 }
 
-/// As whom pods run.
+/// Returns the default security context of the pods.
 pub(super) fn user(group: &Group) -> PodSecurityContext {
     let id = (!group.environment.assigns_ids).then_some(USER);
     PodSecurityContext {
@@ -81,8 +81,8 @@ pub(super) fn user(group: &Group) -> PodSecurityContext {
     }
 }
 
-/// Pods that stand in for each other go to different machines, and to different zones, as far as there are any.
-fn apart(group: &Group, member: &Member) -> Affinity {
+/// Returns an anti-affinity that spreads the pods of a shard across nodes and zones where possible.
+fn anti_affinity(group: &Group, member: &Member) -> Affinity {
     let mut others = group.selector();
     if group.is_sharded() {
         others.insert("redoubt.io/shard".into(), member.shard.to_string());
@@ -108,7 +108,8 @@ fn apart(group: &Group, member: &Member) -> Affinity {
     }
 }
 
-/// The hash of a pod's template. It omits the owner, which may have been recreated, and the labels, which need no new pod.
+/// Returns the hash of a pod's template. It omits the owner, which may have been recreated, and the labels, which need
+/// no new pod.
 pub(super) fn hash(pod: &Pod) -> String {
     let mut pod = pod.clone();
     pod.metadata.owner_references = None;

@@ -1,7 +1,7 @@
 //! The network policies of a group. They allow the connections that the group needs, so that it works in a default-deny
 //! namespace, and no others.
 
-use super::backup::{keeper_labels, restorer_labels};
+use super::backup::{backup_labels, restorer_labels};
 use super::object;
 use crate::facts::{AGENT_PORT, SENTINEL_PORT};
 use crate::group::{Group, Labels, Policy};
@@ -33,7 +33,7 @@ pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
     // The address of an object store is not known, so these pods may connect anywhere.
     if group.backups.is_some() {
         let status = json!({ "ports": ports("TCP", [AGENT_PORT]) });
-        all.push(create("-backup", keeper_labels(group), vec![status], vec![json!({})]));
+        all.push(create("-backup", backup_labels(group), vec![status], vec![json!({})]));
     }
     if group.awaits_backup {
         all.push(create("-restore", restorer_labels(group), Vec::new(), vec![json!({})]));
@@ -45,11 +45,11 @@ fn ingress(group: &Group, policy: &Policy) -> Vec<Value> {
     let (name, value) = OPERATOR;
     let operator =
         json!({ "namespaceSelector": {}, "podSelector": { "matchLabels": { name: value } } });
-    let mut own = vec![pods(&group.selector()), pods(&keeper_labels(group)), operator];
+    let mut own = vec![pods(&group.selector()), pods(&backup_labels(group)), operator];
     own.extend(group.awaits_backup.then(|| pods(&restorer_labels(group))));
     let sentinel = (!group.is_sharded()).then_some(SENTINEL_PORT);
     let mut clients = json!({ "ports": ports("TCP", [group.port].into_iter().chain(sentinel)) });
-    // A rule without `from` allows everyone.
+    // A rule without `from` allows all clients.
     if !policy.clients.is_empty() {
         clients["from"] = json!(policy.clients);
     }

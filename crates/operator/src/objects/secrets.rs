@@ -1,6 +1,6 @@
-//! Secrets that a group has though nobody wrote them: a password, and certificates that an authority of its own signed.
+//! Generated secrets: passwords, and certificates signed by a dedicated CA for the group.
 //!
-//! They are made once. A secret of that name that is there already is somebody's, and stays as it is.
+//! Each secret is created once. An existing secret with the same name is never modified.
 
 use super::{metadata, services};
 use crate::group::{Group, Tls};
@@ -8,29 +8,30 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
-use transport::tls::authority::{self, Authority, Term};
+use transport::tls::authority::{self, Authority, Lifetime};
 
-/// Why a secret cannot be made.
+/// The reason why a secret cannot be generated.
 #[derive(Debug, Error)]
-pub enum NotMade {
-    /// No certificate.
+pub enum SecretError {
+    /// A certificate cannot be generated.
     #[error(transparent)]
-    Certificate(#[from] authority::NotMade),
-    /// No password.
-    #[error("the system gives no random numbers: {0}")]
+    Certificate(#[from] authority::GenerateError),
+    /// A password cannot be generated.
+    #[error("cannot generate a random password: {0}")]
     Random(#[from] getrandom::Error),
 }
 
-/// The secrets to be created where there are none of their names. Each call makes others.
+/// Generates the secrets to create if they do not exist. Each call returns new values.
 ///
 /// # Errors
-/// The system gives no random numbers, or a host of the group is no name for a certificate.
-pub fn secrets(group: &Group) -> Result<Vec<Secret>, NotMade> {
+/// Returns an error if the system's random number generator fails, or a host name of the group is not valid in a
+/// certificate.
+pub fn secrets(group: &Group) -> Result<Vec<Secret>, SecretError> {
     let mut all = Vec::new();
     if let Some(password) = group.password.as_ref().filter(|password| password.is_made) {
-        // Clients of Redis Enterprise find the address beside the password.
+        // Clients of Redis Enterprise read the address from the same secret as the password.
         let data = [
-            (password.key.as_str(), word()?),
+            (password.key.as_str(), random_password()?),
             ("port", group.port.to_string()),
             ("service_name", group.owner.name.clone()),
         ];
@@ -40,19 +41,19 @@ pub fn secrets(group: &Group) -> Result<Vec<Secret>, NotMade> {
         all.push(secret(group, &tls.secret, certificates(group, tls)?));
     }
     let internal = group.internal_secret();
-    all.push(secret(group, &internal.secret, [(internal.key.as_str(), word()?)].into()));
+    all.push(secret(group, &internal.secret, [(internal.key.as_str(), random_password()?)].into()));
     Ok(all)
 }
 
-/// 128 bits as letters that need no quotes anywhere.
-fn word() -> Result<String, getrandom::Error> {
+/// Generates a 128-bit password as hexadecimal digits, which never need quoting.
+fn random_password() -> Result<String, getrandom::Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }
 
-/// The certificate names every service, and every pod that there may ever be.
-fn certificates<'a>(group: &Group, tls: &'a Tls) -> Result<BTreeMap<&'a str, String>, NotMade> {
+/// Generates a CA and a certificate that covers every Service and every current or future pod.
+fn certificates<'a>(group: &Group, tls: &'a Tls) -> Result<BTreeMap<&'a str, String>, SecretError> {
     let namespace = &group.owner.namespace;
     let subdomains: BTreeSet<String> =
         group.members().iter().map(|member| format!("*.{}", group.subdomain(member))).collect();
@@ -67,7 +68,7 @@ fn certificates<'a>(group: &Group, tls: &'a Tls) -> Result<BTreeMap<&'a str, Str
     }
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
     let authority = Authority::new(&format!("authority of {}", group.owner.name))?;
-    let issued = authority.issue(&group.owner.name, &hosts, Term::Open)?;
+    let issued = authority.issue(&group.owner.name, &hosts, Lifetime::Unlimited)?;
     let [certificate, key, trusted] = &tls.keys;
     Ok(BTreeMap::from([
         (certificate.as_str(), issued.certificate),

@@ -1,9 +1,9 @@
-//! The services of a group, called as the users of its kind of manifest know them.
+//! The Services of a group, named as by the original operator of its kind.
 //!
-//! Who takes writes is found by the role label, so that a service follows a failover as fast as the label does. Every group
-//! has a `<name>-master`, whatever else there is.
+//! Services select the primary by its role label, so they follow a failover as soon as the label changes. Every group
+//! has a Service `<name>-master`.
 //!
-//! While a backup is restored into a new cluster, services lead nowhere, but for those that give pods their names.
+//! While a backup is being restored into a new cluster, only the headless Services select any pods.
 
 use super::object;
 use crate::facts::{AGENT_PORT, SENTINEL_PORT};
@@ -14,35 +14,35 @@ use serde_json::{Value, json};
 /// No pod has this label.
 const RESTORED: &str = "redoubt.io/restored";
 
-/// Which pods a service leads to.
+/// The pods that a Service selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum To {
-    /// The primary, or those of all shards.
+enum ServiceTarget {
+    /// The primary, or the primaries of all shards.
     Primary,
     Replicas,
-    /// All with data.
+    /// All pods with data.
     Servers,
-    /// All with data in a set of pods, such as `shop-leader`.
+    /// All pods with data in a set, such as `shop-leader`.
     Set(String),
-    /// The sentinels, beside data or without.
+    /// All sentinels, both embedded ones and witnesses.
     Sentinels,
 }
 
-/// A service to be made.
+/// A Service to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Service {
     name: String,
-    to: To,
-    /// It has no address of its own, but gives the pods their names.
+    to: ServiceTarget,
+    /// The Service has no cluster IP, and provides the DNS names of the pods.
     is_headless: bool,
-    /// For clients outside: with the type that the user asked for.
+    /// The Service is for external clients, and has the type that the manifest specifies.
     is_outside: bool,
-    /// Scrapers find the exporters by it.
+    /// Scrapers discover the exporters through this Service.
     has_metrics: bool,
 }
 
 impl Service {
-    fn new(name: impl Into<String>, to: To) -> Service {
+    fn new(name: impl Into<String>, to: ServiceTarget) -> Service {
         let name = name.into();
         Service { name, to, is_headless: false, is_outside: false, has_metrics: false }
     }
@@ -64,35 +64,35 @@ pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
     wanted(group).iter().map(|service| made(group, service)).collect()
 }
 
-/// The names of all services.
+/// Returns the names of all Services.
 pub fn names(group: &Group) -> Vec<String> {
     wanted(group).into_iter().map(|service| service.name).collect()
 }
 
 fn wanted(group: &Group) -> Vec<Service> {
     let of = &group.owner.name;
-    let master = Service::new(format!("{of}-master"), To::Primary);
-    let replicas = |name: String| Service::new(name, To::Replicas);
-    let headless = Service::new(format!("{of}-headless"), To::Servers).headless();
+    let master = Service::new(format!("{of}-master"), ServiceTarget::Primary);
+    let replicas = |name: String| Service::new(name, ServiceTarget::Replicas);
+    let headless = Service::new(format!("{of}-headless"), ServiceTarget::Servers).headless();
     let mut all = match group.naming {
         Naming::Own => vec![
-            Service::new(of, To::Primary).outside(),
+            Service::new(of, ServiceTarget::Primary).outside(),
             replicas(format!("{of}-replicas")),
             headless.metrics(),
         ],
         Naming::Failover => vec![
-            Service::new(format!("rfrm-{of}"), To::Primary).outside(),
+            Service::new(format!("rfrm-{of}"), ServiceTarget::Primary).outside(),
             replicas(format!("rfrs-{of}")).outside(),
-            Service::new(format!("rfr-{of}"), To::Servers).headless().metrics(),
+            Service::new(format!("rfr-{of}"), ServiceTarget::Servers).headless().metrics(),
         ],
         Naming::OpsTree if group.is_sharded() => {
             ["leader", "follower"].iter().flat_map(|role| set(&format!("{of}-{role}"))).collect()
         }
         Naming::OpsTree => {
             let mut all = vec![
-                Service::new(of, To::Servers).metrics(),
+                Service::new(of, ServiceTarget::Servers).metrics(),
                 headless,
-                Service::new(format!("{of}-additional"), To::Servers).outside(),
+                Service::new(format!("{of}-additional"), ServiceTarget::Servers).outside(),
             ];
             if group.owner.kind != "Redis" {
                 all.push(replicas(format!("{of}-replica")));
@@ -100,9 +100,11 @@ fn wanted(group: &Group) -> Vec<Service> {
             all
         }
         Naming::Enterprise => {
-            let mut all = vec![Service::new(of, To::Primary), headless.metrics()];
+            let mut all = vec![Service::new(of, ServiceTarget::Primary), headless.metrics()];
             if group.service_type.is_some() {
-                all.push(Service::new(format!("{of}-load-balancer"), To::Primary).outside());
+                all.push(
+                    Service::new(format!("{of}-load-balancer"), ServiceTarget::Primary).outside(),
+                );
             }
             all
         }
@@ -114,9 +116,9 @@ fn wanted(group: &Group) -> Vec<Service> {
     all
 }
 
-/// What `OpsTree`'s operator makes for the leaders of a cluster, and for the followers.
+/// Returns the Services that `OpsTree`'s operator creates for the leaders or the followers of a cluster.
 fn set(name: &str) -> [Service; 3] {
-    let to = || To::Set(name.to_owned());
+    let to = || ServiceTarget::Set(name.to_owned());
     [
         Service::new(name, to()).metrics(),
         Service::new(format!("{name}-headless"), to()).headless(),
@@ -124,9 +126,9 @@ fn set(name: &str) -> [Service; 3] {
     ]
 }
 
-/// The service that clients ask who the primary is; `-hl` has always been one without an address.
+/// Returns the Service for Sentinel clients. By convention, a name that ends in `-hl` is headless.
 fn sentinels(name: &str) -> Vec<Service> {
-    let service = Service::new(name, To::Sentinels);
+    let service = Service::new(name, ServiceTarget::Sentinels);
     if name.ends_with("-hl") {
         return vec![service.headless()];
     }
@@ -144,7 +146,7 @@ fn made(group: &Group, service: &Service) -> DynamicObject {
     });
     if service.is_headless {
         spec["clusterIP"] = "None".into();
-        // A server that is not ready yet has to be found by its group to become so.
+        // A server can become ready only if its group can already resolve its name.
         spec["publishNotReadyAddresses"] = true.into();
     }
     if let Some(outside) = group.service_type.as_ref().filter(|_| service.is_outside) {
@@ -163,22 +165,22 @@ fn made(group: &Group, service: &Service) -> DynamicObject {
     made
 }
 
-fn selector(group: &Group, to: &To) -> Labels {
+fn selector(group: &Group, to: &ServiceTarget) -> Labels {
     let mut selector = group.selector();
     let mut add = |name: &str, value: &str| selector.insert(name.to_owned(), value.to_owned());
     match to {
-        To::Primary => add(ROLE_LABEL, &group.primary_labels()[ROLE_LABEL]),
-        To::Replicas => add(ROLE_LABEL, &group.replica_labels()[ROLE_LABEL]),
-        To::Set(set) => add("app", set),
-        // Pods without data have no port for clients, which keeps them out of the servers.
-        To::Servers | To::Sentinels => None,
+        ServiceTarget::Primary => add(ROLE_LABEL, &group.primary_labels()[ROLE_LABEL]),
+        ServiceTarget::Replicas => add(ROLE_LABEL, &group.replica_labels()[ROLE_LABEL]),
+        ServiceTarget::Set(set) => add("app", set),
+        // Witnesses have no client port, which excludes them from the servers' endpoints.
+        ServiceTarget::Servers | ServiceTarget::Sentinels => None,
     };
     selector
 }
 
 fn ports(group: &Group, service: &Service) -> Vec<Value> {
     let port = |name: &str, port: u16, target: &str| json!({ "name": name, "port": port, "targetPort": target });
-    if service.to == To::Sentinels {
+    if service.to == ServiceTarget::Sentinels {
         return vec![port("sentinel", SENTINEL_PORT, "sentinel")];
     }
     let client = if group.naming == Naming::OpsTree { "redis-client" } else { "redis" };
@@ -190,7 +192,7 @@ fn ports(group: &Group, service: &Service) -> Vec<Value> {
     ports
 }
 
-/// The port of the exporters, if scrapers are to find them here.
+/// Returns the exporter port, if this Service exposes it.
 fn exporter(group: &Group, service: &Service) -> Option<Value> {
     let exporter = group.exporter.as_ref().filter(|_| service.has_metrics)?;
     let port = exporter.ports.iter().flatten().next()?;
@@ -199,6 +201,6 @@ fn exporter(group: &Group, service: &Service) -> Option<Value> {
         Naming::OpsTree => "redis-exporter",
         Naming::Own | Naming::Enterprise => "metrics",
     };
-    // By its name, since pods without an exporter are not to be scraped.
+    // Target the port by name so that pods without an exporter are not scraped.
     Some(json!({ "name": name, "port": port.container_port, "targetPort": port.name }))
 }

@@ -1,9 +1,9 @@
-//! The objects of the guide's manifests, by the names and labels that upstream's users have in their scripts.
+//! Checks that the objects for the guide's manifests have the names and labels of the original operators.
 
-use super::{TEMPLATE, claim, pod, restore_into, restorer, secrets, shared, tell_former_password};
+use super::{TEMPLATE, claim, mount_former_password, pod, restore_into, restorer, secrets, shared};
 use crate::facts::{FACTS_FILE, Facts, SETTINGS_FILE};
 use crate::group::Group;
-use crate::samples::{CLUSTER, DATABASE, ENTERPRISE, FAILOVER, own, read, read_beside};
+use crate::samples::{CLUSTER, DATABASE, ENTERPRISE, FAILOVER, own, read, read_with_related};
 use k8s_openapi::api::core::v1::Pod;
 use kube::core::DynamicObject;
 
@@ -18,7 +18,7 @@ fn names(objects: &[DynamicObject]) -> Vec<&str> {
 }
 
 #[test]
-fn services_have_the_names_that_their_users_know() {
+fn services_have_the_names_of_the_original_operators() {
     let check = |group: &Group, expected: &[&str]| {
         let services = of_kind(group, "Service");
         assert_eq!(names(&services), expected);
@@ -37,13 +37,13 @@ fn services_have_the_names_that_their_users_know() {
     ];
     check(&read(CLUSTER).unwrap(), &cluster);
     let database = ["redis-ha-db", "redis-ha-db-headless", "redis-ha-db-master"];
-    check(&read_beside(DATABASE, &[ENTERPRISE]).unwrap(), &database);
+    check(&read_with_related(DATABASE, &[ENTERPRISE]).unwrap(), &database);
 }
 
-/// What a service selects, its pods bear: those of a primary with the label that its agent sets.
+/// Every Service selector matches pods, given the role label that the primary's agent sets.
 #[test]
 fn every_service_finds_pods() {
-    let database = read_beside(DATABASE, &[ENTERPRISE]).unwrap();
+    let database = read_with_related(DATABASE, &[ENTERPRISE]).unwrap();
     let failover = read(FAILOVER).unwrap();
     let groups = vec![failover, read(CLUSTER).unwrap(), database, own("{servers: 2}").unwrap()];
     for group in groups {
@@ -63,7 +63,7 @@ fn every_service_finds_pods() {
     }
 }
 
-/// A sentinel without data has no exporter: a scraper would take it for one that is down.
+/// A witness has no exporter, so a scraper would report it as down.
 #[test]
 fn only_pods_with_an_exporter_are_scraped() {
     let group = own("{servers: 2, exporter: {enabled: true}}").unwrap();
@@ -82,7 +82,7 @@ fn only_pods_with_an_exporter_are_scraped() {
 }
 
 #[test]
-fn a_pod_bears_upstreams_labels_and_asks_its_agent() {
+fn pod_has_the_original_labels_and_probes_its_agent() {
     let group = read(FAILOVER).unwrap();
     let member = &group.members()[1];
     let pod = pod(&group, member);
@@ -127,7 +127,7 @@ fn pods_are_replaced_for_a_new_image_but_not_for_settings() {
 }
 
 #[test]
-fn the_config_map_tells_agents_what_they_have_to_know() {
+fn config_map_contains_the_agent_configuration() {
     let group = read(FAILOVER).unwrap();
     let maps = of_kind(&group, "ConfigMap");
     assert_eq!(names(&maps), ["rfr-redis-ha"]);
@@ -146,7 +146,7 @@ fn the_config_map_tells_agents_what_they_have_to_know() {
 }
 
 #[test]
-fn claims_outlive_the_object_unless_it_says_otherwise() {
+fn pvcs_are_retained_by_default() {
     let owners = |spec: &str| {
         let group = own(spec).unwrap();
         claim(&group, &group.members()[0]).unwrap().metadata.owner_references.is_some()
@@ -156,7 +156,7 @@ fn claims_outlive_the_object_unless_it_says_otherwise() {
 }
 
 #[test]
-fn one_pod_at_a_time_is_taken_away() {
+fn budget_allows_one_eviction_at_a_time() {
     let budget = |spec: &str| {
         let budgets = of_kind(&own(spec).unwrap(), "PodDisruptionBudget");
         budgets[0].data["spec"]["minAvailable"].clone()
@@ -168,7 +168,7 @@ fn one_pod_at_a_time_is_taken_away() {
 
 #[test]
 fn a_group_gets_a_password_and_certificates_of_its_own() {
-    let group = read_beside(DATABASE, &[ENTERPRISE]).unwrap();
+    let group = read_with_related(DATABASE, &[ENTERPRISE]).unwrap();
     let all = secrets(&group).unwrap();
     let [password, tls, _internal] = &all[..] else { panic!("{all:?}") };
     assert_eq!(password.metadata.name.as_deref(), Some("redb-redis-ha-db"));
@@ -178,17 +178,17 @@ fn a_group_gets_a_password_and_certificates_of_its_own() {
     assert_ne!(secrets(&group).unwrap()[0].data.as_ref().unwrap()["password"], data["password"]);
     let keys: Vec<&str> = tls.data.as_ref().unwrap().keys().map(String::as_str).collect();
     assert_eq!(keys, ["ca.crt", "tls.crt", "tls.key"]);
-    // Whoever names a secret has made it himself.
+    // A secret that the manifest names is not generated.
     assert!(secrets(&own("{password: {secret: mine}}").unwrap()).unwrap().len() == 1);
 }
 
-/// A pod that is made while the manifest changes is the same as one that is made afterwards.
+/// A pod created during a manifest change has the same template hash as one created afterwards.
 #[test]
-fn what_a_pod_is_told_for_its_beginning_is_no_reason_to_replace_it() {
+fn startup_additions_do_not_change_the_template_hash() {
     let group = own("{password: {secret: new}, restore: {claim: backups, to: '7'}}").unwrap();
     let usual = pod(&group, &group.members()[0]);
     let mut first = usual.clone();
-    tell_former_password(&mut first, own("{}").unwrap().password.as_ref().unwrap());
+    mount_former_password(&mut first, own("{}").unwrap().password.as_ref().unwrap());
     restore_into(&mut first, &group);
     assert_eq!(first.metadata, usual.metadata);
     let spec = first.spec.unwrap();
@@ -197,15 +197,15 @@ fn what_a_pod_is_told_for_its_beginning_is_no_reason_to_replace_it() {
     let secrets = sources.into_iter().map(|source| source.secret.unwrap());
     let secrets: Vec<_> = secrets.map(|secret| (secret.name, secret.optional)).collect();
     assert_eq!(secrets, [("new".into(), None), ("shop-password".into(), Some(true))]);
-    // Without a password it has to know that of the others all the same.
+    // A pod without a password still needs the password of the older pods.
     let open = own("{password: {enabled: false}}").unwrap();
     let mut last = pod(&open, &open.members()[0]);
     let count = |pod: &Pod| {
         let mounts = pod.spec.as_ref().unwrap().containers[0].volume_mounts.iter().flatten();
-        mounts.filter(|mount| mount.mount_path == crate::facts::PASSWORD_FOLDER).count()
+        mounts.filter(|mount| mount.mount_path == crate::facts::PASSWORD_DIR).count()
     };
     assert_eq!(count(&last), 0);
-    tell_former_password(&mut last, group.password.as_ref().unwrap());
+    mount_former_password(&mut last, group.password.as_ref().unwrap());
     assert_eq!(count(&last), 1);
     let restores = &spec.init_containers.as_ref().unwrap()[0];
     let words =
@@ -217,7 +217,7 @@ fn what_a_pod_is_told_for_its_beginning_is_no_reason_to_replace_it() {
 }
 
 #[test]
-fn backups_are_kept_by_a_pod_that_services_and_budgets_do_not_count() {
+fn backup_pod_is_not_selected_by_services_or_budgets() {
     let spec = "{backup: {store: 's3://a/b', access: keys, serviceAccountName: cloud, every: 12h, passphrase: {secret: word}, authority: {secret: ca}}, tls: {enabled: true}}";
     let group = own(spec).unwrap();
     let deployment = &of_kind(&group, "Deployment")[0].data["spec"];
@@ -262,7 +262,7 @@ fn clients_find_a_cluster_once_its_backup_is_restored() {
     assert_eq!(container.command.as_ref().unwrap().join(" "), expected);
     // A shard of the backup may be larger than one of the group.
     assert!(container.resources.as_ref().unwrap().limits.is_none());
-    // Neither services nor budgets count it, and it may reach the servers.
+    // Services and budgets do not select the restore pod, and the network policy lets it reach the servers.
     let labels = pod.metadata.labels.unwrap();
     assert!(group.selector().keys().all(|name| !labels.contains_key(name)));
     let policy =
@@ -276,7 +276,7 @@ fn clients_find_a_cluster_once_its_backup_is_restored() {
 }
 
 #[test]
-fn a_network_policy_lets_clients_reach_whatever_services_lead_to() {
+fn network_policy_allows_all_service_ports() {
     for spec in ["", "shards: 3, ", "servers: 2, "] {
         let spec =
             format!("{{{spec}exporter: {{enabled: true}}, networkPolicy: {{enabled: true}}}}");

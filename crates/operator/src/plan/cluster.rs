@@ -1,68 +1,68 @@
-//! The nodes of a Redis Cluster are brought together, and their slots to where they belong.
+//! Forms a Redis Cluster and distributes its slots.
 //!
-//! All of it follows from what the nodes say of each other, by their ids: addresses change, ids do not. Slots are given out
-//! at the very beginning only; afterwards they move from node to node.
+//! All decisions are based on the nodes' views of each other and use node IDs, which are stable when addresses change.
+//! Slots are assigned only when the cluster is created; after that, they are migrated between nodes.
 
-use super::{Memory, Pod, Restoring, Scene, Stage, Step, View, restore};
+use super::{PlanContext, PlannerState, Pod, RestorePhase, Stage, Step, View, restore};
 use crate::group::Member;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use wireclient::member::Member as Known;
 use wireclient::slots::{SLOTS, Slots};
 
-/// About so many keys change their node at once: their clients wait for that long.
+/// The approximate number of keys in one slot migration. It limits how long their clients are blocked.
 const KEYS_AT_ONCE: u64 = 5_000;
 
-/// What nodes are told. Pods are given by name, nodes by id.
+/// An operation on cluster nodes. Pods are identified by name, and nodes by ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// Take slots that nobody has.
-    Take {
+pub enum ClusterOperation {
+    /// Assign unowned slots.
+    AssignSlots {
         /// The pod.
         at: String,
-        /// The epoch of its claim to them, if it has none yet.
+        /// The configuration epoch to set if the node has none yet.
         epoch: u64,
-        /// The first and last of each row.
+        /// The first and last slot of each range.
         slots: Vec<(u16, u16)>,
     },
-    /// Get to know each other.
+    /// Introduce nodes to each other.
     Meet {
-        /// The pod that is told.
+        /// The pod that receives the command.
         at: String,
-        /// The pods that it does not reach.
+        /// The pods that it is not connected to.
         whom: Vec<String>,
     },
-    /// Follow a primary.
-    Follow {
+    /// Replicate from a primary.
+    Replicate {
         /// The pod.
         at: String,
         /// The primary.
         primary: String,
     },
-    /// Let slots go to another node.
-    Move {
-        /// The pod that has them.
+    /// Migrate slots to another node.
+    MigrateSlots {
+        /// The source pod.
         from: String,
-        /// The node that is to have them.
+        /// The target node.
         to: String,
-        /// The first and last of each row.
+        /// The first and last slot of each range.
         slots: Vec<(u16, u16)>,
     },
-    /// Forget a node that is gone for good.
+    /// Forget a node that is permanently gone.
     Forget {
-        /// The pods that know it.
+        /// The pods that still list the node.
         at: Vec<String>,
         /// The node.
         id: String,
     },
 }
 
-/// A pod that answers.
+/// A pod whose server responds.
 #[derive(Clone, Copy)]
 struct Node<'a> {
     name: &'a str,
     view: &'a View,
-    /// Its member, unless the group shrinks.
+    /// The member, or `None` if the pod is being removed by a scale-down.
     member: Option<&'a Member>,
 }
 
@@ -73,86 +73,91 @@ impl Node<'_> {
 }
 
 struct Cluster<'a> {
-    scene: &'a Scene<'a>,
-    /// How many primaries there should be.
+    cx: &'a PlanContext<'a>,
+    /// The desired number of primaries.
     shards: usize,
-    /// In the order of the members; those that nobody wants come last.
+    /// The nodes in member order, followed by those that are being removed.
     nodes: Vec<Node<'a>>,
-    /// The one that knows most.
+    /// The node with the most complete view of the cluster.
     hub: Node<'a>,
 }
 
-pub(super) fn arrange(scene: &Scene<'_>) -> Option<Step> {
-    let shards = usize::from(scene.wanted.shards?);
-    let wanted = scene.manned().filter(|(member, _)| scene.is_wanted(&member.name));
+pub(super) fn arrange(cx: &PlanContext<'_>) -> Option<Step> {
+    let shards = usize::from(cx.wanted.shards?);
+    let wanted = cx.member_pods().filter(|(member, _)| cx.is_wanted(&member.name));
     let wanted = wanted.filter_map(|(member, pod)| node(&member.name, pod, Some(member)));
-    let others = scene.seen.pods.iter().filter(|(name, _)| !scene.is_wanted(name));
+    let others = cx.seen.pods.iter().filter(|(name, _)| !cx.is_wanted(name));
     let others = others.filter_map(|(name, pod)| node(name, pod, None));
     let nodes: Vec<Node<'_>> = wanted.chain(others).collect();
     let known =
         |node: &Node<'_>| node.view.all().map(|member| member.slots.len().max(1)).sum::<usize>();
     let hub = *nodes.iter().rev().max_by_key(|node| known(node))?;
-    let cluster = Cluster { scene, shards, nodes, hub };
+    let cluster = Cluster { cx, shards, nodes, hub };
     let rules = [
         Cluster::begin,
         Cluster::meet,
         Cluster::agree,
         Cluster::remember,
         Cluster::forget,
-        Cluster::give_out,
-        Cluster::hand_over,
+        Cluster::reassign_slots,
+        Cluster::switch_over,
         Cluster::follow,
-        Cluster::share_out,
+        Cluster::rebalance,
     ];
     rules.iter().find_map(|rule| rule(&cluster))
 }
 
 fn node<'a>(name: &'a str, pod: &'a Pod, member: Option<&'a Member>) -> Option<Node<'a>> {
-    let view = pod.view.as_ref().filter(|_| pod.stage != Stage::Ending)?;
+    let view = pod.view.as_ref().filter(|_| pod.stage != Stage::Terminating)?;
     Some(Node { name, view, member })
 }
 
 impl<'a> Cluster<'a> {
-    /// In a new cluster each first primary gets what is free of its share, before the nodes know each other. All have to be
-    /// there: one that is not may belong to a cluster that has data. One whose data went with its pods begins anew.
+    /// In a new cluster, assigns each initial primary the unowned slots of its share before the nodes meet. All nodes
+    /// must respond, because a missing one may belong to a cluster that has data. A cluster whose data was lost with
+    /// its pods is created again.
     fn begin(&self) -> Option<Step> {
-        let memory = &self.scene.seen.memory;
+        let memory = &self.cx.seen.memory;
         if memory.has_begun {
             let has_slots = self.nodes.iter().any(|node| !owners(node.view).is_empty());
-            let is_lost = !has_slots && !self.scene.keeps_data() && self.silent().is_none();
-            return is_lost.then(|| Step::Remember(Memory { has_begun: false, ..memory.clone() }));
+            let is_lost = !has_slots && !self.cx.keeps_data() && self.silent().is_none();
+            return is_lost
+                .then(|| Step::SaveState(PlannerState { has_begun: false, ..memory.clone() }));
         }
-        // Those whom an earlier cluster had, or who were wanted when this one began, keep their slots.
+        // Nodes keep the slots from an earlier cluster, or from the topology with which this one started.
         let known = self.nodes.iter().flat_map(|node| node.view.all());
         let taken: Slots = known.flat_map(|known| known.slots.iter()).collect();
         let free = |(first, last): (u16, u16)| -> Slots {
             (first..=last).filter(|slot| !taken.contains(*slot)).collect()
         };
-        let firsts = self.scene.wanted.members.iter().take(self.shards);
+        let firsts = self.cx.wanted.members.iter().take(self.shards);
         let shares = firsts.zip(shares(self.shards)).map(|(member, share)| (member, free(share)));
         let (place, (member, slots)) =
             shares.enumerate().find(|(_, (_, slots))| !slots.is_empty())?;
         if let Some(silent) = self.silent() {
-            return Some(Step::Wait(format!("the cluster begins when {silent} answers")));
+            return Some(Step::Wait(format!(
+                "waiting for {silent} to respond before creating the cluster"
+            )));
         }
         let epoch = u64::try_from(place).unwrap_or_default() + 1;
-        // In one that was there it may have a primary.
+        // In an existing cluster, the member may be a replica.
         let is_primary = |node: &&Node<'_>| node.member.is_some() && !node.view.me.is_replica();
         let mut primaries = self.nodes.iter().filter(is_primary);
         let at = primaries.clone().find(|node| node.name == member.name).or(primaries.next())?;
-        let order = Order::Take { at: at.name.to_owned(), epoch, slots: slots.ranges() };
+        let order =
+            ClusterOperation::AssignSlots { at: at.name.to_owned(), epoch, slots: slots.ranges() };
         Some(Step::Cluster(order))
     }
 
-    /// A member that does not answer.
+    /// Returns a member that does not respond.
     fn silent(&self) -> Option<&'a str> {
-        let answers = |name: &str| self.nodes.iter().any(|node| node.name == name);
-        let mut members = self.scene.members();
-        members.find(|member| !answers(&member.name)).map(|member| member.name.as_str())
+        let responds = |name: &str| self.nodes.iter().any(|node| node.name == name);
+        let mut members = self.cx.members();
+        members.find(|member| !responds(&member.name)).map(|member| member.name.as_str())
     }
 
-    /// Who was never introduced, or has come back at another address while nobody was there to hear it; or was forgotten while it
-    /// was away, and still knows the others.
+    /// Introduces nodes that never met, that changed address while no other node was running, or that were forgotten
+    /// while they were down and still list the others.
     fn meet(&self) -> Option<Step> {
         let hub = &self.hub.view.me.id;
         let is_known = |node: &&Node<'_>| {
@@ -161,13 +166,13 @@ impl<'a> Cluster<'a> {
             id == hub || is_linked && node.view.of(hub).is_some()
         };
         let belongs = |node: &&Node<'_>| node.member.is_some() || node.slots() > 0;
-        let strangers = self.nodes.iter().filter(belongs).filter(|node| !is_known(node));
-        let whom: Vec<String> = strangers.map(|node| node.name.to_owned()).collect();
+        let unknown_nodes = self.nodes.iter().filter(belongs).filter(|node| !is_known(node));
+        let whom: Vec<String> = unknown_nodes.map(|node| node.name.to_owned()).collect();
         let at = self.hub.name.to_owned();
-        (!whom.is_empty()).then_some(Step::Cluster(Order::Meet { at, whom }))
+        (!whom.is_empty()).then_some(Step::Cluster(ClusterOperation::Meet { at, whom }))
     }
 
-    /// What follows rests on what all say.
+    /// Waits until all nodes agree on the slots, which the later rules depend on.
     fn agree(&self) -> Option<Step> {
         let hubs = owners(self.hub.view);
         let mut members = self.nodes.iter().filter(|node| node.member.is_some());
@@ -176,33 +181,35 @@ impl<'a> Cluster<'a> {
         Some(Step::Wait(wait))
     }
 
-    /// From now on no node takes slots by itself.
+    /// Records that the cluster has been created. After that, the initial slot assignment never runs again.
     fn remember(&self) -> Option<Step> {
-        let memory = &self.scene.seen.memory;
+        let memory = &self.cx.seen.memory;
         let owners = self.hub.view.all().filter(|node| !node.slots.is_empty());
         let (count, slots) =
             owners.fold((0, 0), |(count, slots), node| (count + 1, slots + node.slots.len()));
         if memory.has_begun || slots != usize::from(SLOTS) {
             return None;
         }
-        let mut memory = Memory { has_begun: true, shards: count, ..memory.clone() };
-        if self.scene.wanted.restore.is_some() && memory.restoring == Restoring::NotYet {
-            // Nobody is left who may have data.
+        let mut memory = PlannerState { has_begun: true, shards: count, ..memory.clone() };
+        if self.cx.wanted.restore.is_some() && memory.restoring == RestorePhase::NotYet {
+            // Every node must respond, to confirm that none has data.
             if let Some(silent) = self.silent() {
-                return Some(Step::Wait(format!("the backup is restored when {silent} answers")));
+                return Some(Step::Wait(format!(
+                    "waiting for {silent} to respond before restoring the backup"
+                )));
             }
-            if let Some(obstacle) = restore::obstacle(self.scene) {
+            if let Some(obstacle) = restore::obstacle(self.cx) {
                 return Some(Step::Wait(obstacle));
             }
-            memory.restoring = Restoring::Begun;
+            memory.restoring = RestorePhase::Begun;
         }
-        Some(Step::Remember(memory))
+        Some(Step::SaveState(memory))
     }
 
-    /// A node whose volume was lost comes back as a new one, and a pod that was taken away does not come back: the nodes that
-    /// they were stay on everybody's list until all are told.
+    /// Forgets nodes that no longer exist. A node whose volume was lost returns with a new ID, and a removed pod never
+    /// returns. The old IDs remain in every node's table until all nodes receive `CLUSTER FORGET`.
     fn forget(&self) -> Option<Step> {
-        let answering = self.scene.seen.pods.len() == self.nodes.len();
+        let answering = self.cx.seen.pods.len() == self.nodes.len();
         if !answering || self.silent().is_some() {
             return None;
         }
@@ -212,42 +219,46 @@ impl<'a> Cluster<'a> {
         };
         let follows =
             |id: &String| self.nodes.iter().any(|node| node.view.me.primary.as_ref() == Some(id));
-        let is_lost = |known: &Known| known.slots.is_empty() || !self.scene.keeps_data();
+        let is_lost = |known: &Known| known.slots.is_empty() || !self.cx.keeps_data();
         let views = self.nodes.iter().flat_map(|node| node.view.all());
-        let mut ghosts =
+        let mut gone_nodes =
             views.filter(|known| is_gone(known) && is_lost(known) && !follows(&known.id));
-        let id = ghosts.next()?.id.clone();
+        let id = gone_nodes.next()?.id.clone();
         let knowing = self.nodes.iter().filter(|node| node.view.of(&id).is_some());
         let at = knowing.map(|node| node.name.to_owned()).collect();
-        Some(Step::Cluster(Order::Forget { at, id }))
+        Some(Step::Cluster(ClusterOperation::Forget { at, id }))
     }
 
-    /// Slots whose node was forgotten, with the data that it had in its pod only.
-    fn give_out(&self) -> Option<Step> {
-        if self.scene.keeps_data() || !self.scene.seen.memory.has_begun || self.silent().is_some() {
+    /// Reassigns the slots of a forgotten node whose data was stored only in its pod.
+    fn reassign_slots(&self) -> Option<Step> {
+        if self.cx.keeps_data() || !self.cx.seen.memory.has_begun || self.silent().is_some() {
             return None;
         }
         let free: Slots = (0..SLOTS).filter(|slot| owner(self.hub.view, *slot).is_none()).collect();
         let primaries =
             self.nodes.iter().filter(|node| node.member.is_some() && !node.view.me.is_replica());
         let node = primaries.min_by_key(|node| node.slots()).filter(|_| !free.is_empty())?;
-        let order = Order::Take { at: node.name.to_owned(), epoch: 0, slots: free.ranges() };
+        let order = ClusterOperation::AssignSlots {
+            at: node.name.to_owned(),
+            epoch: 0,
+            slots: free.ranges(),
+        };
         Some(Step::Cluster(order))
     }
 
-    /// A primary that nobody wants, while its shard is wanted, gives it to a replica that stays.
-    fn hand_over(&self) -> Option<Step> {
+    /// Switches over from a primary that is being removed to a remaining replica, if the shard is still needed.
+    fn switch_over(&self) -> Option<Step> {
         let owners = self.nodes.iter().filter(|node| node.slots() > 0);
         let (staying, leaving): (Vec<&Node<'_>>, Vec<&Node<'_>>) =
             owners.partition(|node| node.member.is_some());
         if staying.len() >= self.shards {
             return None;
         }
-        let node = leaving.iter().find(|node| self.scene.heir(node.name).is_some())?;
-        Some(self.scene.hand_over(node.name, "the group shrinks"))
+        let node = leaving.iter().find(|node| self.cx.failover_target(node.name).is_some())?;
+        Some(self.cx.switch_over(node.name, "the group is scaling down"))
     }
 
-    /// The primaries that there are to be: those with slots, and as many without as lack.
+    /// Returns the desired primaries: those that own slots, plus as many empty ones as are needed.
     fn primaries(&self) -> Vec<Node<'a>> {
         let wanted = || self.nodes.iter().filter(|node| node.member.is_some());
         let owners = wanted().filter(|node| node.slots() > 0);
@@ -255,7 +266,8 @@ impl<'a> Cluster<'a> {
         owners.chain(empty).take(self.shards).copied().collect()
     }
 
-    /// The other nodes replicate them, each the one of its own shard if that lacks one.
+    /// Makes the other nodes replicas. Each goes to the primary with the fewest replicas, preferably that of its own
+    /// shard.
     fn follow(&self) -> Option<Step> {
         let primaries = self.primaries();
         let is_primary =
@@ -272,32 +284,35 @@ impl<'a> Cluster<'a> {
                 && !node.view.me.is_replica()
                 && !is_primary(node)
         });
-        let wanted = usize::from(self.scene.wanted.replicas);
-        let lacking = primaries.iter().find(|primary| followers(primary) < wanted);
+        let wanted = usize::from(self.cx.wanted.replicas);
+        let needy = primaries.iter().find(|primary| followers(primary) < wanted);
         let (node, primary) = if let Some(node) = idle.next() {
             let order = |primary: &&Node<'_>| (followers(primary), shard(primary) != shard(node));
             (node, primaries.iter().min_by_key(order)?)
         } else {
-            // One of a primary that has too many.
+            // Move a replica from a primary that has too many.
             let rich = primaries.iter().find(|primary| followers(primary) > wanted)?;
             let follows =
                 |node: &&Node<'_>| node.view.me.primary.as_ref() == Some(&rich.view.me.id);
-            (self.nodes.iter().filter(|node| node.member.is_some()).find(follows)?, lacking?)
+            (self.nodes.iter().filter(|node| node.member.is_some()).find(follows)?, needy?)
         };
-        let order = Order::Follow { at: node.name.to_owned(), primary: primary.view.me.id.clone() };
+        let order = ClusterOperation::Replicate {
+            at: node.name.to_owned(),
+            primary: primary.view.me.id.clone(),
+        };
         Some(Step::Cluster(order))
     }
 
-    /// Slots leave nodes that are to have none, and are spread evenly when the number of primaries has changed. Whoever spreads
-    /// them otherwise by hand is left alone.
-    fn share_out(&self) -> Option<Step> {
-        let memory = &self.scene.seen.memory;
+    /// Migrates slots off nodes that are being removed, and rebalances when the number of primaries has changed. A
+    /// manual slot distribution is otherwise preserved.
+    fn rebalance(&self) -> Option<Step> {
+        let memory = &self.cx.seen.memory;
         let primaries = self.primaries();
         if primaries.len() < self.shards || !memory.has_begun {
             return None;
         }
         if let Some(node) = self.nodes.iter().find(|node| node.view.is_moving) {
-            return Some(Step::Wait(format!("slots are on their way at {}", node.name)));
+            return Some(Step::Wait(format!("a slot migration is in progress on {}", node.name)));
         }
         let is_primary =
             |node: &Node<'_>| primaries.iter().any(|primary| primary.name == node.name);
@@ -308,39 +323,39 @@ impl<'a> Cluster<'a> {
         let to = primaries.iter().min_by_key(|node| (node.slots(), node.name))?;
         if leaving.is_none() && from.slots() <= to.slots() + 1 {
             let shards = u16::try_from(self.shards).unwrap_or(SLOTS);
-            return Some(Step::Remember(Memory { shards, ..memory.clone() }));
+            return Some(Step::SaveState(PlannerState { shards, ..memory.clone() }));
         }
         let slots = usize::from(SLOTS);
         let keeps = if leaving.is_some() { 0 } else { slots / self.shards };
-        let lacks = slots.div_ceil(self.shards).saturating_sub(to.slots()).max(1);
-        let count = (from.slots() - keeps).min(lacks).min(portion(from));
+        let needed = slots.div_ceil(self.shards).saturating_sub(to.slots()).max(1);
+        let count = (from.slots() - keeps).min(needed).min(portion(from));
         let slots: Slots = from.view.me.slots.iter().take(count).collect();
         let (from, to) = (from.name.to_owned(), to.view.me.id.clone());
-        Some(Step::Cluster(Order::Move { from, to, slots: slots.ranges() }))
+        Some(Step::Cluster(ClusterOperation::MigrateSlots { from, to, slots: slots.ranges() }))
     }
 }
 
-/// How many slots of a node have about [`KEYS_AT_ONCE`] keys.
+/// Returns how many of a node's slots contain about [`KEYS_AT_ONCE`] keys.
 fn portion(node: &Node<'_>) -> usize {
     let slots = u64::try_from(node.slots()).unwrap_or(u64::MAX);
     let count = KEYS_AT_ONCE.saturating_mul(slots) / node.view.keys.max(1);
     usize::try_from(count).unwrap_or(usize::MAX).max(1)
 }
 
-/// Who serves which slots, as a node sees it.
+/// Returns the slots of each node, according to `view`.
 fn owners(view: &View) -> BTreeMap<&str, &Slots> {
     let owners = view.all().filter(|known| !known.slots.is_empty());
     owners.map(|known| (known.id.as_str(), &known.slots)).collect()
 }
 
-/// Who serves a slot, as a node sees it.
+/// Returns the owner of a slot, according to `view`.
 fn owner(view: &View, slot: u16) -> Option<&Known> {
     view.all().find(|known| known.slots.contains(slot))
 }
 
-/// The first and last slot of each of so many equal shares.
+/// Returns the first and last slot of each of `count` equal ranges.
 fn shares(count: usize) -> impl Iterator<Item = (u16, u16)> {
-    // Rounded to the nearest, as everybody does who makes clusters.
+    // Round to the nearest slot, as other cluster tools do.
     let start = move |index: usize| {
         let slot = (2 * usize::from(SLOTS) * index + count) / (2 * count.max(1));
         u16::try_from(slot).unwrap_or(SLOTS)

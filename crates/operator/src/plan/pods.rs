@@ -1,128 +1,133 @@
-//! Claims and pods come into being, and go where nobody is asked any more.
+//! Rules that create PVCs and pods, and that delete pods when no coordination is needed.
 
-use super::{Memory, Pod, Scene, Stage, Step};
+use super::{PlanContext, PlannerState, Pod, Stage, Step};
 use crate::group::Member;
 
-pub(super) fn pause(scene: &Scene<'_>) -> Option<Step> {
-    scene.seen.is_paused.then(|| Step::Wait("the operator is told to leave it alone".to_owned()))
+pub(super) fn pause(cx: &PlanContext<'_>) -> Option<Step> {
+    cx.seen.is_paused.then(|| Step::Wait("reconciliation is paused".to_owned()))
 }
 
-/// A group that has had a primary never gets a first one again. A cluster has begun when all slots are served, which
-/// [`super::cluster`] sees.
-pub(super) fn remember_the_beginning(scene: &Scene<'_>) -> Option<Step> {
-    let memory = &scene.seen.memory;
-    let begins = !memory.has_begun && scene.wanted.shards.is_none() && scene.primary().is_some();
-    begins.then(|| Step::Remember(Memory { has_begun: true, ..memory.clone() }))
+/// Records that the group has had a primary, after which no initial primary is designated again. A cluster counts as
+/// created once all slots are assigned, which [`super::cluster`] detects.
+pub(super) fn record_first_primary(cx: &PlanContext<'_>) -> Option<Step> {
+    let memory = &cx.seen.memory;
+    let begins = !memory.has_begun && cx.wanted.shards.is_none() && cx.primary().is_some();
+    begins.then(|| Step::SaveState(PlannerState { has_begun: true, ..memory.clone() }))
 }
 
-/// Primaries end last: so nobody is elected meanwhile, and they have everything when the group starts again.
-pub(super) fn stop(scene: &Scene<'_>) -> Option<Step> {
-    if !scene.wanted.is_stopped {
+/// Stops the group. Primaries are deleted last, so that no election takes place and they have all data when the group
+/// restarts.
+pub(super) fn stop(cx: &PlanContext<'_>) -> Option<Step> {
+    if !cx.wanted.is_stopped {
         return None;
     }
-    let pods = &scene.seen.pods;
-    let mut running = pods.iter().filter(|(_, pod)| pod.stage != Stage::Ending);
-    let first = running.clone().find(|(name, _)| !scene.is_primary(name));
-    let ending = pods.iter().find(|(_, pod)| pod.stage == Stage::Ending);
+    let pods = &cx.seen.pods;
+    let mut running = pods.iter().filter(|(_, pod)| pod.stage != Stage::Terminating);
+    let first = running.clone().find(|(name, _)| !cx.is_primary(name));
+    let ending = pods.iter().find(|(_, pod)| pod.stage == Stage::Terminating);
     Some(match (first, ending, running.next()) {
         (Some((name, pod)), _, _) | (None, None, Some((name, pod))) => {
             remove(name, pod, "the group is stopped", false)
         }
-        (None, Some((name, _)), _) => Step::Wait(format!("{name} ends")),
-        (None, None, None) => Step::Rest,
+        (None, Some((name, _)), _) => Step::Wait(format!("{name} is terminating")),
+        (None, None, None) => Step::Idle,
     })
 }
 
-/// A pod that was thrown out of its node, or whose node has restarted, stands in the way of the next one.
-pub(super) fn remove_ended(scene: &Scene<'_>) -> Option<Step> {
-    let mut pods = scene.seen.pods.iter();
-    let (name, pod) = pods.find(|(_, pod)| pod.stage == Stage::Ended)?;
-    Some(remove(name, pod, "it has ended", false))
+/// Deletes a pod that has terminated, for example after an eviction or a node restart, because it blocks its
+/// replacement.
+pub(super) fn remove_ended(cx: &PlanContext<'_>) -> Option<Step> {
+    let mut pods = cx.seen.pods.iter();
+    let (name, pod) = pods.find(|(_, pod)| pod.stage == Stage::Terminated)?;
+    Some(remove(name, pod, "the pod has terminated", false))
 }
 
-/// The pod of a silent node is given up if somebody else has its role: it may run on, cut off from all of us. If its
-/// agent answers, the API server is wrong about the node.
-pub(super) fn give_up_lost(scene: &Scene<'_>) -> Option<Step> {
+/// Force-deletes the pod of an unresponsive node once another pod has taken over its role, since it may still be
+/// running in a partition. If its agent responds, the API server's node status is wrong and the pod is kept.
+pub(super) fn remove_lost(cx: &PlanContext<'_>) -> Option<Step> {
     let is_lost = |pod: &Pod| {
-        pod.report.is_none() && pod.node_silent.is_some_and(|time| time >= scene.patience.node)
+        pod.report.is_none() && pod.node_silent.is_some_and(|time| time >= cx.timeouts.node)
     };
-    let mut lost = scene.seen.pods.iter().filter(|(_, pod)| is_lost(pod));
-    let (name, pod) = lost.find(|(name, pod)| pod.is_witness || scene.is_replaced(name))?;
+    let mut lost = cx.seen.pods.iter().filter(|(_, pod)| is_lost(pod));
+    let (name, pod) = lost.find(|(name, pod)| pod.is_witness || cx.is_replaced(name))?;
     Some(remove(name, pod, "its node is lost", true))
 }
 
-/// Who is wanted belongs to the group from here on. In a new one so does the server that led an earlier one of that name.
-pub(super) fn enlist(scene: &Scene<'_>) -> Option<Step> {
-    let memory = &scene.seen.memory;
+/// Records the desired pods as members. A new group also includes the last primary of an earlier group with the same
+/// name.
+pub(super) fn record_members(cx: &PlanContext<'_>) -> Option<Step> {
+    let memory = &cx.seen.memory;
     let last = || {
-        let led = scene.seen.claims.iter().filter(|(_, claim)| claim.turn.is_some());
+        let led = cx.seen.claims.iter().filter(|(_, claim)| claim.turn.is_some());
         let (name, claim) = led.max_by_key(|(_, claim)| claim.turn)?;
         let place = claim.server.rsplit('-').next()?.parse().ok()?;
         let (server, claim) = (claim.server.clone(), Some(name.clone()));
         Some(Member { name: server, claim, place, ..Member::default() })
     };
-    let last = if memory.has_begun || scene.wanted.shards.is_some() { None } else { last() };
+    let last = if memory.has_begun || cx.wanted.shards.is_some() { None } else { last() };
     let mut crew = memory.crew.clone();
-    for member in scene.wanted.members.iter().chain(&last) {
+    for member in cx.wanted.members.iter().chain(&last) {
         if !crew.iter().any(|known| known.name == member.name) {
             crew.push(member.clone());
         }
     }
-    (crew != memory.crew).then(|| Step::Remember(Memory { crew, ..memory.clone() }))
+    (crew != memory.crew).then(|| Step::SaveState(PlannerState { crew, ..memory.clone() }))
 }
 
-pub(super) fn make_claims(scene: &Scene<'_>) -> Option<Step> {
-    let missing = scene.members().find(|member| {
-        member.claim.as_ref().is_some_and(|claim| !scene.seen.claims.contains_key(claim))
+pub(super) fn make_claims(cx: &PlanContext<'_>) -> Option<Step> {
+    let missing = cx.members().find(|member| {
+        member.claim.as_ref().is_some_and(|claim| !cx.seen.claims.contains_key(claim))
     });
-    missing.map(|member| Step::MakeClaim(member.clone()))
+    missing.map(|member| Step::CreateClaim(member.clone()))
 }
 
-/// A pod that is made while the first one of a new version has not proved it is made as before: one bad pod is enough.
-pub(super) fn make_pods(scene: &Scene<'_>) -> Option<Step> {
-    let member = scene.members().find(|member| scene.pod(&member.name).is_none())?;
-    let new = &scene.wanted.templates.of;
+/// Creates a missing pod. It uses the previous template while the first pod of a new version is not healthy yet, so
+/// that a bad template affects only one pod.
+pub(super) fn make_pods(cx: &PlanContext<'_>) -> Option<Step> {
+    let member = cx.members().find(|member| cx.pod(&member.name).is_none())?;
+    let new = &cx.wanted.templates.of;
     let is_new = |name: &String, pod: &Pod| new.get(name) == Some(&pod.template);
-    let former = scene.wanted.former.as_ref().map(|former| &former.of);
+    let former = cx.wanted.former.as_ref().map(|former| &former.of);
     let is_unproved = || {
-        let mut pods = scene.manned();
+        let mut pods = cx.member_pods();
         pods.any(|(member, pod)| {
             let is_changed = former.is_some_and(|of| of.get(&member.name) != new.get(&member.name));
-            is_changed && is_new(&member.name, pod) && !Scene::is_whole(pod)
+            is_changed && is_new(&member.name, pod) && !PlanContext::is_healthy(pod)
         })
     };
-    let is_former = former.is_some() && (scene.is_refused() || is_unproved());
-    Some(Step::MakePod { member: member.clone(), is_former })
+    let is_former = former.is_some() && (cx.is_refused() || is_unproved());
+    Some(Step::CreatePod { member: member.clone(), is_former })
 }
 
-/// Claims outlive the group: one that finds them knows by this who led last.
-pub(super) fn mark_claims(scene: &Scene<'_>) -> Option<Step> {
-    mark_claim(scene, scene.primary()?)
+/// Records the primary on its PVC. PVCs outlive the group, and a recreated group uses the mark to find the last
+/// primary.
+pub(super) fn mark_claims(cx: &PlanContext<'_>) -> Option<Step> {
+    mark_claim(cx, cx.primary()?)
 }
 
-/// Notes that `primary` leads, if that is not known yet.
-pub(super) fn mark_claim(scene: &Scene<'_>, primary: &str) -> Option<Step> {
-    if scene.wanted.shards.is_some() {
+/// Marks the PVC of `primary`, unless it already has the latest mark.
+pub(super) fn mark_claim(cx: &PlanContext<'_>, primary: &str) -> Option<Step> {
+    if cx.wanted.shards.is_some() {
         return None;
     }
-    let member = scene.members().find(|member| member.name == primary)?;
+    let member = cx.members().find(|member| member.name == primary)?;
     let claim = member.claim.as_ref()?;
-    let mine = scene.seen.claims.get(claim)?.turn;
-    let others = scene.seen.claims.iter().filter(|(name, _)| *name != claim);
+    let mine = cx.seen.claims.get(claim)?.turn;
+    let others = cx.seen.claims.iter().filter(|(name, _)| *name != claim);
     let latest = others.filter_map(|(_, claim)| claim.turn).max();
     let is_marked = mine.is_some() && mine > latest;
     let turn = latest.map_or(1, |turn| turn.saturating_add(1));
     (!is_marked).then(|| Step::MarkClaim { claim: claim.clone(), turn })
 }
 
-/// Claims grow; none can shrink, which a condition tells.
-pub(super) fn grow_claims(scene: &Scene<'_>) -> Option<Step> {
-    let bytes = scene.wanted.claim_bytes?;
-    scene.members().find_map(|member| {
+/// Expands PVCs. They cannot shrink, which a condition reports.
+pub(super) fn grow_claims(cx: &PlanContext<'_>) -> Option<Step> {
+    let bytes = cx.wanted.claim_bytes?;
+    cx.members().find_map(|member| {
         let name = member.claim.as_ref()?;
-        let claim = scene.seen.claims.get(name)?;
+        let claim = cx.seen.claims.get(name)?;
         (claim.bytes < bytes && claim.growth_error.is_none())
-            .then(|| Step::GrowClaim { claim: name.clone(), bytes })
+            .then(|| Step::ExpandClaim { claim: name.clone(), bytes })
     })
 }
 

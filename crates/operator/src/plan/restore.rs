@@ -1,73 +1,80 @@
-//! A new Redis Cluster begins with a backup.
+//! Restores a backup into a new Redis Cluster.
 //!
-//! None of its servers can find that in its folder: which keys are whose is known only once the nodes are together. So the
-//! cluster is formed empty, a pod restores the backup into it, and clients find the group when that is done.
+//! The servers cannot load the backup from their data directories, because key ownership is known only after the
+//! cluster has formed. The cluster is therefore created empty, a pod restores the backup into it, and Services route to
+//! the group once that is complete.
 //!
-//! It is written down before the pod is made, and when it has done its work. In between whatever is there came from the
-//! backup, and may be removed: that is why nothing begins where there were data before. Two such pods never run at a time,
-//! since one that nobody hears of is not given up.
+//! The state is persisted before the pod is created and again when the pod has finished. In between, all data comes
+//! from the backup and may be flushed, which is why a restore never starts if data already exists. Two restore pods
+//! never run at the same time, because an unresponsive one is not force-deleted.
 
-use super::{Memory, Restorer, Restoring, Scene, Seen, Stage, Step, Wanted};
+use super::{
+    DesiredState, ObservedState, PlanContext, PlannerState, RestorePhase, RestorePod, Stage, Step,
+};
 
-/// Whether clients have to wait for the data of the backup.
-pub fn awaits_backup(wanted: &Wanted, seen: &Seen) -> bool {
+/// Returns whether clients must wait for the backup to be restored.
+pub fn awaits_backup(wanted: &DesiredState, seen: &ObservedState) -> bool {
     let is_due = match seen.memory.restoring {
-        Restoring::NotYet => !seen.memory.has_begun,
-        Restoring::Begun => true,
-        Restoring::Done => false,
+        RestorePhase::NotYet => !seen.memory.has_begun,
+        RestorePhase::Begun => true,
+        RestorePhase::Done => false,
     };
     let is_written = seen.restorer.as_ref().is_some_and(|restorer| !restorer.is_done);
     is_due && wanted.restore.is_some() || is_written
 }
 
-/// What keeps the backup from being restored.
-pub(super) fn obstacle(scene: &Scene<'_>) -> Option<String> {
-    let Scene { wanted, seen, .. } = scene;
+/// Returns the reason why the backup cannot be restored.
+pub(super) fn obstacle(cx: &PlanContext<'_>) -> Option<String> {
+    let PlanContext { wanted, seen, .. } = cx;
     if !awaits_backup(wanted, seen) {
         return None;
     }
     let has_keys =
         || seen.pods.values().filter_map(|pod| pod.view.as_ref()).any(|view| view.keys > 0);
-    if seen.memory.restoring == Restoring::NotYet && has_keys() {
-        let reason = "there are data on the volumes: a backup is restored into new ones only";
+    if seen.memory.restoring == RestorePhase::NotYet && has_keys() {
+        let reason =
+            "the volumes already contain data; a backup can only be restored to empty volumes";
         return Some(reason.to_owned());
     }
-    seen.restorer.as_ref()?.complaint.clone()
+    seen.restorer.as_ref()?.failure_message.clone()
 }
 
-/// The pod goes when it has done its work, or the manifest wants something else.
-pub(super) fn end(scene: &Scene<'_>) -> Option<Step> {
-    let (memory, wanted) = (&scene.seen.memory, &scene.wanted.restore);
-    let restorer = scene.seen.restorer.as_ref();
-    let has_begun = memory.restoring == Restoring::Begun;
+/// Deletes the restore pod when it has finished or no longer matches the manifest.
+pub(super) fn end(cx: &PlanContext<'_>) -> Option<Step> {
+    let (memory, wanted) = (&cx.seen.memory, &cx.wanted.restore);
+    let restorer = cx.seen.restorer.as_ref();
+    let has_begun = memory.restoring == RestorePhase::Begun;
     let is_over = match restorer {
         Some(restorer) => restorer.is_done,
         None => wanted.is_none(),
     };
     if has_begun && is_over {
-        return Some(Step::Remember(Memory { restoring: Restoring::Done, ..memory.clone() }));
+        return Some(Step::SaveState(PlannerState {
+            restoring: RestorePhase::Done,
+            ..memory.clone()
+        }));
     }
-    let Restorer { name, uid, template, stage, .. } = restorer?;
+    let RestorePod { name, uid, template, stage, .. } = restorer?;
     let why = match () {
-        () if *stage == Stage::Ending => return None,
-        () if !has_begun => "the backup is restored",
-        () if scene.wanted.is_stopped => "the group is stopped",
-        () if *stage == Stage::Ended => "it has ended",
-        () if wanted.as_ref() != Some(template) => "the manifest wants another backup",
+        () if *stage == Stage::Terminating => return None,
+        () if !has_begun => "the restore is complete",
+        () if cx.wanted.is_stopped => "the group is stopped",
+        () if *stage == Stage::Terminated => "the pod has terminated",
+        () if wanted.as_ref() != Some(template) => "the restore settings have changed",
         () => return None,
     };
     let (pod, uid) = (name.clone(), uid.clone());
     Some(Step::Remove { pod, uid, why: why.to_owned(), is_forced: false })
 }
 
-/// The pod is made when all servers are there.
-pub(super) fn begin(scene: &Scene<'_>) -> Option<Step> {
-    let is_due = scene.seen.memory.restoring == Restoring::Begun && scene.seen.restorer.is_none();
-    (is_due && scene.lacking(None).is_none()).then_some(Step::Restore)
+/// Creates the restore pod once all servers are ready.
+pub(super) fn begin(cx: &PlanContext<'_>) -> Option<Step> {
+    let is_due = cx.seen.memory.restoring == RestorePhase::Begun && cx.seen.restorer.is_none();
+    (is_due && cx.unhealthy_reason(None).is_none()).then_some(Step::Restore)
 }
 
-/// Everything else goes on meanwhile: it may be what the backup needs.
-pub(super) fn wait(scene: &Scene<'_>) -> Option<Step> {
-    let is_under_way = scene.seen.memory.restoring == Restoring::Begun;
+/// Waits for the restore. This rule is last because the restore may depend on the other rules.
+pub(super) fn wait(cx: &PlanContext<'_>) -> Option<Step> {
+    let is_under_way = cx.seen.memory.restoring == RestorePhase::Begun;
     is_under_way.then(|| Step::Wait("the backup is being restored".to_owned()))
 }

@@ -1,11 +1,11 @@
-//! The planner in a small world, where pods come and go, and the one who takes the steps may die behind each.
+//! Tests the planner in a simulated cluster in which pods start and fail, and the operator can crash after any step.
 
 mod backups;
-mod follows;
-mod former;
-mod lessons;
+mod chaos;
+mod regressions;
 mod slots;
-mod storms;
+mod takeover;
+mod upstream;
 mod world;
 
 use crate::group::{Group, Owner, Shape};

@@ -1,6 +1,6 @@
-//! A group of three agents with their servers on this machine, each with a loopback address of its own.
+//! A local group of three agents and their servers, each with its own loopback address.
 //!
-//! It ends with the value: agents are told to, and their servers are killed.
+//! Dropping the group kills the agents and their servers.
 
 use base::HostPort;
 use operator::facts::{AGENT_PORT, Facts, Peer, Report, Role};
@@ -17,41 +17,41 @@ use wireclient::{Address, Client};
 
 const SERVERS: u8 = 3;
 const PORT: u16 = 6379;
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long anything may take to come about.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for any awaited condition.
 const WAIT_MAX_MS: u64 = 30_000;
 
-/// Groups that this process has started.
+/// The number of groups that this process has started.
 static GROUPS: AtomicU8 = AtomicU8::new(0);
 
-/// The group.
+/// A running test group.
 pub struct Group {
-    folder: TempDir,
-    /// The first two numbers of the addresses behind 127.
+    directory: TempDir,
+    /// The second and third octets of the loopback addresses.
     net: (u8, u8),
     agents: Vec<Child>,
 }
 
-/// Waits until `holds` gives something.
+/// Waits until `holds` returns a value.
 pub fn wait<T>(what: &str, mut holds: impl FnMut() -> Option<T>) -> T {
     let began = base::clock::monotonic();
     loop {
         if let Some(found) = holds() {
             return found;
         }
-        assert!(base::clock::monotonic().since(began).0 < WAIT_MAX_MS, "in vain: {what}");
+        assert!(base::clock::monotonic().since(began).0 < WAIT_MAX_MS, "timed out: {what}");
         thread::yield_now();
     }
 }
 
 impl Group {
-    /// Starts a new group with these settings, and waits until it is whole.
+    /// Starts a new group with these settings, and waits until it is healthy.
     pub fn start(settings: &str) -> Group {
         build_server();
-        // Other runs of these tests may be under way.
+        // Other runs of these tests may be in progress.
         let id = std::process::id().to_le_bytes();
         let net = (id[0], id[1] ^ GROUPS.fetch_add(1, Ordering::Relaxed).reverse_bits());
-        let mut group = Group { folder: tempfile::tempdir().unwrap(), net, agents: Vec::new() };
+        let mut group = Group { directory: tempfile::tempdir().unwrap(), net, agents: Vec::new() };
         let servers = (0..SERVERS).map(|at| Peer { name: name(at), host: group.host(at) });
         let facts = Facts {
             name: "mymaster".to_owned(),
@@ -69,12 +69,12 @@ impl Group {
             group.mount(at, "password/password", "old");
         }
         group.agents = (0..SERVERS).map(|at| group.spawn(at)).collect();
-        group.wait_whole();
+        group.wait_healthy();
         group
     }
 
     fn spawn(&self, at: u8) -> Child {
-        let log = self.folder.path().join(format!("{at}.log"));
+        let log = self.directory.path().join(format!("{at}.log"));
         let log = fs::File::options().create(true).append(true).open(log).unwrap();
         Command::new(env!("CARGO_BIN_EXE_redoubt-operator"))
             .args(["instance", "--old-password", "1", "--root"])
@@ -90,10 +90,10 @@ impl Group {
     }
 
     fn root(&self, at: u8) -> PathBuf {
-        self.folder.path().join(at.to_string())
+        self.directory.path().join(at.to_string())
     }
 
-    /// The folder of a pod's data.
+    /// Returns the data directory of a pod.
     pub fn data(&self, at: u8) -> PathBuf {
         self.root(at).join("data")
     }
@@ -111,67 +111,67 @@ impl Group {
         fs::rename(new, path).unwrap();
     }
 
-    /// What the agent answers at `path`: the status and the body.
+    /// Returns the status and body of the agent's response for `path`.
     pub fn page(&self, at: u8, path: &str) -> Option<(u16, String)> {
         let address = Address::Tcp(HostPort::new(self.host(at), AGENT_PORT));
-        let mut client = Client::connect(&address, PATIENCE).ok()?;
+        let mut client = Client::connect(&address, TIMEOUT).ok()?;
         client.send_raw(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).ok()?;
-        let answer = String::from_utf8(client.read_until_closed(1 << 20).ok()?).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let reply = String::from_utf8(client.read_until_closed(1 << 20).ok()?).unwrap();
+        let (head, body) = reply.split_once("\r\n\r\n")?;
         Some((head.split(' ').nth(1)?.parse().unwrap(), body.to_owned()))
     }
 
-    /// What a pod says of itself.
+    /// Returns the report of a pod.
     pub fn report(&self, at: u8) -> Report {
         let page = self.page(at, "/status");
         page.map(|(_, body)| serde_json::from_str(&body).unwrap()).unwrap_or_default()
     }
 
-    /// The pod that leads, if all follow it.
+    /// Returns the primary, if all other servers replicate from it.
     pub fn leader(&self) -> Option<u8> {
         let reports: Vec<Report> = (0..SERVERS).map(|at| self.report(at)).collect();
         let leader = (0..SERVERS).zip(&reports).find(|(_, report)| report.role == Role::Primary);
         let host = self.host(leader?.0);
-        let is_whole = reports.iter().all(|report| report.is_in_sync && report.primary == host);
-        leader.map(|(at, _)| at).filter(|_| is_whole)
+        let is_healthy = reports.iter().all(|report| report.is_in_sync && report.primary == host);
+        leader.map(|(at, _)| at).filter(|_| is_healthy)
     }
 
-    /// Waits until a primary leads and all others follow it; gives which.
-    pub fn wait_whole(&self) -> u8 {
-        wait("a primary that all follow", || self.leader())
+    /// Waits until all replicas are in sync with one primary, and returns that primary.
+    pub fn wait_healthy(&self) -> u8 {
+        wait("a primary with all replicas in sync", || self.leader())
     }
 
-    /// A connection to a server, if it takes this password; an empty one is not given.
+    /// Connects to a server with this password. An empty password skips authentication.
     pub fn connect(&self, at: u8, password: &str) -> Result<Client, String> {
         let address = Address::Tcp(HostPort::new(self.host(at), PORT));
-        let mut client = Client::connect(&address, PATIENCE).map_err(|error| error.to_string())?;
+        let mut client = Client::connect(&address, TIMEOUT).map_err(|error| error.to_string())?;
         if !password.is_empty() {
             client.auth(None, password).map_err(|error| error.to_string())?;
         }
         Ok(client)
     }
 
-    /// Asks a server.
-    pub fn ask(&self, at: u8, words: &[&str]) -> Value {
+    /// Sends a command to a server.
+    pub fn send_command(&self, at: u8, args: &[&str]) -> Value {
         let passwords = ["old", "new", ""];
         let mut client = passwords.iter().find_map(|word| self.connect(at, word).ok()).unwrap();
-        client.call(words).unwrap()
+        client.call(args).unwrap()
     }
 
-    /// The number of a server's process.
+    /// Returns the process ID of a server.
     pub fn process(&self, at: u8) -> Pid {
-        let info = self.ask(at, &["INFO", "server"]);
+        let info = self.send_command(at, &["INFO", "server"]);
         let id = wireclient::info::number(&info.as_text().unwrap(), "process_id").unwrap();
         Pid::from_raw(i32::try_from(id).unwrap()).unwrap()
     }
 
-    /// Tells all agents to end, and waits for them.
+    /// Sends SIGTERM to all agents and waits for them to exit.
     pub fn stop(&mut self) {
         for agent in &self.agents {
             kill_process(Pid::from_child(agent), Signal::TERM).unwrap();
         }
         for mut agent in self.agents.drain(..) {
-            let status = wait("the end of an agent", || agent.try_wait().unwrap());
+            let status = wait("an agent to exit", || agent.try_wait().unwrap());
             assert!(status.success(), "{status}");
         }
     }
@@ -179,14 +179,14 @@ impl Group {
     /// Starts all agents again.
     pub fn start_again(&mut self) {
         self.agents = (0..SERVERS).map(|at| self.spawn(at)).collect();
-        self.wait_whole();
+        self.wait_healthy();
     }
 }
 
 impl Drop for Group {
     fn drop(&mut self) {
         for agent in &mut self.agents {
-            // An agent that is killed leaves its server behind.
+            // Killing an agent does not stop its server.
             let id = agent.id();
             let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
             let _ = agent.kill();
@@ -202,7 +202,7 @@ fn name(at: u8) -> String {
     format!("db-{at}")
 }
 
-/// The server lies beside the agent when the whole workspace is tested; it is built where it does not.
+/// Builds the server unless it is already next to the agent, as it is when the whole workspace is tested.
 fn build_server() {
     let agent = PathBuf::from(env!("CARGO_BIN_EXE_redoubt-operator"));
     if !agent.with_file_name("redoubt").exists() {

@@ -1,4 +1,4 @@
-//! The log against a plain vector: readers see exactly the appended bytes, windows are right.
+//! Compares the log with a plain vector: readers see exactly the appended bytes, and backlog ranges are correct.
 
 use super::*;
 use crate::batch::Framing;
@@ -23,7 +23,7 @@ fn read_all(reader: &mut Reader) -> Vec<u8> {
 }
 
 #[test]
-fn what_a_slow_reader_needed_is_given_back_when_it_goes() {
+fn dropping_a_slow_reader_frees_its_segments() {
     let log = Log::new(Offset(0));
     log.retain(1);
     let reader = log.reader(Offset(0)).unwrap();
@@ -36,7 +36,7 @@ fn what_a_slow_reader_needed_is_given_back_when_it_goes() {
 }
 
 #[test]
-fn what_a_slow_reader_has_read_is_given_back_though_nothing_is_written() {
+fn reading_frees_segments_without_further_writes() {
     for is_pinned in [false, true] {
         let log = Log::new(Offset(0));
         log.retain(1);
@@ -44,7 +44,7 @@ fn what_a_slow_reader_has_read_is_given_back_though_nothing_is_written() {
         let mut reader = reader.unwrap();
         set(&log, 0, &vec![b'x'; 10 * SEGMENT_BYTES]);
         read_all(&mut reader);
-        // The tail, and the segment that is kept for the next one.
+        // The tail, plus the spare segment.
         assert!(log.memory() <= 2 * SEGMENT_BYTES, "{} bytes, {is_pinned}", log.memory());
     }
 }
@@ -81,7 +81,7 @@ fn selects_when_the_database_changes() {
 }
 
 #[test]
-fn a_select_stands_before_multi() {
+fn select_precedes_multi() {
     let log = Log::new(Offset(0));
     let mut reader = log.reader(Offset(0)).unwrap();
     let mut batch = Batch::new();
@@ -101,21 +101,21 @@ fn a_select_stands_before_multi() {
     assert_eq!(read_all(&mut reader), b"*2\r\n$3\r\nDEL\r\n$1\r\nb\r\n");
 }
 
-/// What the file and what replicas get of `SET key` for each of `keys`, in database 1 if it is `b`.
-fn told(keys: &[(&str, bool, bool)]) -> [String; 2] {
+/// Returns the commands that the AOF and the replicas receive for a `SET` of each of `keys`. Key `b` is in database 1.
+fn propagated(keys: &[(&str, bool, bool)]) -> [String; 2] {
     let log = Log::new(Offset(0));
     let (mut file, mut replica) =
         (log.pinned_reader(Offset(0)).unwrap(), log.reader(Offset(0)).unwrap());
-    let (mut batch, mut detours) = (Batch::new(), Detours::default());
+    let (mut batch, mut overrides) = (Batch::new(), AofOverrides::default());
     for &(key, file, replicas) in keys {
         let mark = batch.mark(0);
         batch.command(u32::from(key == "b"), &[b"SET", key.as_bytes(), b"v"]);
-        batch.tell_only(mark, (file, replicas), &mut detours);
+        batch.propagate_only_to(mark, (file, replicas), &mut overrides);
     }
     batch.finish(Framing::Transaction);
-    log.append_parted(&batch, detours);
+    log.append_with_overrides(&batch, overrides);
     let mut bytes = [Vec::new(), Vec::new()];
-    // However it is cut.
+    // The result must not depend on the read size.
     while file.lag() > 0 {
         file.read_for_file(7, &mut bytes[0]).unwrap();
     }
@@ -128,7 +128,7 @@ fn told(keys: &[(&str, bool, bool)]) -> [String; 2] {
 }
 
 #[test]
-fn file_and_replicas_may_learn_of_different_commands() {
+fn aof_and_replicas_can_receive_different_commands() {
     let (all, none, file, replicas) = ((true, true), (false, false), (true, false), (false, true));
     for (keys, of_file, of_replicas) in [
         (
@@ -152,29 +152,29 @@ fn file_and_replicas_may_learn_of_different_commands() {
     ] {
         let keys: Vec<_> =
             keys.iter().map(|&(key, (file, replicas))| (key, file, replicas)).collect();
-        assert_eq!(told(&keys), [of_file, of_replicas], "{keys:?}");
+        assert_eq!(propagated(&keys), [of_file, of_replicas], "{keys:?}");
     }
 }
 
 #[test]
-fn what_only_the_file_has_is_freed_when_it_was_read() {
+fn aof_only_commands_are_freed_once_read() {
     let log = Log::new(Offset(0));
     let mut file = log.pinned_reader(Offset(0)).unwrap();
     log.set_pinned_bytes_max(1000);
-    let tell_file = || {
-        let (mut batch, mut detours) = (Batch::new(), Detours::default());
+    let append_to_aof_only = || {
+        let (mut batch, mut overrides) = (Batch::new(), AofOverrides::default());
         let mark = batch.mark(0);
         batch.command(0, &[b"SET", b"k", &[0; 800]]);
-        batch.tell_only(mark, (true, false), &mut detours);
+        batch.propagate_only_to(mark, (true, false), &mut overrides);
         batch.finish(Framing::Transaction);
-        log.append_parted(&batch, detours);
+        log.append_with_overrides(&batch, overrides);
     };
-    (0..3).for_each(|_| tell_file());
+    (0..3).for_each(|_| append_to_aof_only());
     assert!(log.is_full());
     file.read_for_file(usize::MAX, &mut Vec::new()).unwrap();
-    assert!(file.makes_room());
+    assert!(file.releases_backpressure());
     assert!(!log.is_full());
-    assert!(log.state().detours.is_empty());
+    assert!(log.state().overrides.is_empty());
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn the_offset_advances_without_readers_and_nothing_is_kept() {
 }
 
 #[test]
-fn what_is_kept_for_many_slow_readers_is_one_copy_for_all_and_for_who_comes_back() {
+fn slow_readers_and_the_backlog_share_one_copy() {
     let held = |count: usize| {
         let log = Log::new(Offset(0));
         log.set_mode(Mode::Proxy);
@@ -213,7 +213,7 @@ fn what_is_kept_for_many_slow_readers_is_one_copy_for_all_and_for_who_comes_back
 }
 
 #[test]
-fn a_single_command_is_appended_as_its_batch_is_whether_or_not_it_is_kept() {
+fn append_command_matches_append_with_and_without_readers() {
     let [batched, kept, unread] = [(); 3].map(|()| Log::new(Offset(7)));
     let mut readers = [&batched, &kept].map(|log| log.reader(Offset(7)).unwrap());
     for (db, value) in [(0, &b"v"[..]), (0, b"0123456789"), (12, b""), (12, b"v"), (0, b"v")] {
@@ -249,7 +249,7 @@ fn a_small_backlog_reports_a_small_window() {
 }
 
 #[test]
-fn a_pinned_reader_is_never_given_up_and_fills_the_log() {
+fn pinned_reader_is_never_dropped_and_fills_the_log() {
     let log = Log::new(Offset(0));
     log.set_mode(Mode::Proxy);
     log.set_reader_lag_bytes_max(MIB);
@@ -261,9 +261,9 @@ fn a_pinned_reader_is_never_given_up_and_fills_the_log() {
     assert!(log.is_full());
     let mut out = Vec::new();
     assert_eq!(pinned.read(3 * SEGMENT_BYTES, &mut out), Ok(3 * SEGMENT_BYTES));
-    assert!(!pinned.makes_room() && log.is_full());
+    assert!(!pinned.releases_backpressure() && log.is_full());
     assert_eq!(pinned.read(SEGMENT_BYTES, &mut out), Ok(SEGMENT_BYTES));
-    assert!(pinned.makes_room() && !log.is_full());
+    assert!(pinned.releases_backpressure() && !log.is_full());
     log.append_raw(&vec![3; SEGMENT_BYTES]);
     assert!(log.is_full());
     drop(pinned);
@@ -287,7 +287,7 @@ fn the_lag_is_that_of_the_slowest_reader() {
 }
 
 #[test]
-fn a_reader_keeps_what_it_lacks_up_to_the_limit() {
+fn reader_retains_unread_bytes_up_to_the_limit() {
     let log = Log::new(Offset(0));
     log.set_mode(Mode::Proxy);
     log.set_reader_lag_bytes_max(4 * MIB);
@@ -296,7 +296,7 @@ fn a_reader_keeps_what_it_lacks_up_to_the_limit() {
     log.append_raw(&vec![1; 3 * SEGMENT_BYTES]);
     assert_eq!(slow.read(10, &mut out), Ok(10));
     log.append_raw(&vec![2; 2 * SEGMENT_BYTES]);
-    // The segment in hand is still readable; what follows was freed.
+    // The segment that the reader holds is still readable, but the following ones were freed.
     assert_eq!(slow.read(SEGMENT_BYTES, &mut out), Ok(SEGMENT_BYTES));
     log.append_raw(&vec![3; 3 * SEGMENT_BYTES]);
     let mut rest = Vec::new();

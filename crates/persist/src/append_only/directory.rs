@@ -1,4 +1,4 @@
-//! Where the append-only file lives.
+//! The location of the AOF.
 
 use aof::Directory;
 use base::disk::Disk;
@@ -6,7 +6,7 @@ use conf::Settings;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Where the append-only file lives that `settings` tell of.
+/// Returns the AOF directory that `settings` specify.
 pub fn directory(settings: &Settings, disk: &Arc<dyn Disk>) -> Directory {
     let parent = settings.dir.string();
     let (name, directory) = (settings.appendfilename.string(), settings.appenddirname.string());

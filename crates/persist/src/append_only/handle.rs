@@ -1,6 +1,6 @@
-//! What others hold of the writer's thread: its requests, and where it stands that they must know at once.
+//! The handle to the AOF writer thread: its request queue, and the state that other threads need immediately.
 
-use crate::snapshot::Cut;
+use crate::snapshot::SnapshotPoint;
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
 use engine::Node;
@@ -12,47 +12,47 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::Thread;
 
-/// What the writer's thread is asked.
+/// A request to the AOF writer thread.
 #[derive(Debug)]
 pub(super) enum Request {
     /// Settings have changed.
     Settings,
     /// `appendonly no`.
     Close,
-    /// Rewrite at this cut.
+    /// Starts a rewrite at a snapshot point.
     Rewrite {
-        /// Which it is of those that were begun.
+        /// The sequence number of the rewrite.
         number: u64,
-        /// Where.
-        cut: Box<Cut>,
-        /// It stands there; without one there is to be a base only.
+        /// The snapshot point.
+        point: Box<SnapshotPoint>,
+        /// A log reader at the snapshot point, or `None` to write only a base file.
         reader: Option<Reader>,
-        /// The base is to be a snapshot, not requests.
+        /// Whether the base file uses the RDB format instead of commands.
         is_snapshot: bool,
     },
-    /// The new base of the rewrite of that number is durable under this name, or why not.
+    /// The result of the rewrite with this number: the path of its durable base file, or an error.
     Rewritten(u64, Result<PathBuf, String>),
-    /// Say when the rewrite under way has ended, and how.
+    /// Replies with the result of the current rewrite when it ends.
     Await(Sender<Result<(), String>>),
-    /// Make durable what is in the log, and say so.
+    /// Makes the contents of the log durable, then replies.
     Flush(Sender<Result<(), String>>),
-    /// As before, and end.
+    /// Like `Flush`, then stops the thread.
     Stop(Sender<Result<(), String>>),
 }
 
-/// No offset, and no time.
-const NOWHERE: u64 = u64::MAX;
+/// The marker for an absent offset or time.
+const UNSET: u64 = u64::MAX;
 
-/// The writer's thread, as others see it.
+/// A handle to the AOF writer thread.
 #[derive(Debug)]
 pub(super) struct Handle {
-    /// `None` once nobody takes them any more.
+    /// The request queue, or `None` after the thread has exited.
     requests: Mutex<Option<VecDeque<Request>>>,
     thread: OnceLock<Thread>,
-    /// The offset at which the increment under way ends, [`NOWHERE`] if none. It is set with the whole
-    /// keyspace alone, so that whoever sees bytes behind it sees it too.
+    /// The offset at which the current incremental file ends, or [`UNSET`]. It is set under exclusive access to the
+    /// keyspace, so a thread that sees later log bytes also sees this value.
     rolls_at: AtomicU64,
-    /// The monotonic millisecond since which the writer waits for the disk, [`NOWHERE`] if it does not.
+    /// The monotonic time in milliseconds at which the current disk operation started, or [`UNSET`].
     busy_since: AtomicU64,
 }
 
@@ -61,19 +61,19 @@ impl Default for Handle {
         Handle {
             requests: Mutex::new(Rank::Mailbox, Some(VecDeque::new())),
             thread: OnceLock::new(),
-            rolls_at: AtomicU64::new(NOWHERE),
-            busy_since: AtomicU64::new(NOWHERE),
+            rolls_at: AtomicU64::new(UNSET),
+            busy_since: AtomicU64::new(UNSET),
         }
     }
 }
 
 impl Handle {
-    /// That of the writer of `node`; `None` before it has started.
+    /// Returns the writer handle of `node`, or `None` if the writer has not started.
     pub(super) fn of(node: &Node) -> Option<&Handle> {
         node.append_only.writer()?.downcast_ref()
     }
 
-    /// The thread has started.
+    /// Records the writer thread after it has started.
     pub(super) fn set_thread(&self, thread: Thread) {
         let _only_here = self.thread.set(thread);
     }
@@ -92,56 +92,56 @@ impl Handle {
         self.wake();
     }
 
-    /// Asks for something, and waits for the answer.
-    pub(super) fn ask(
+    /// Sends a request and waits for the reply.
+    pub(super) fn call(
         &self,
         request: impl FnOnce(Sender<Result<(), String>>) -> Request,
     ) -> Result<(), String> {
-        let (sender, answer) = channel();
+        let (sender, reply) = channel();
         self.send(request(sender));
-        answer.recv().unwrap_or_else(|_| Err("the writer's thread has ended".to_owned()))
+        reply.recv().unwrap_or_else(|_| Err("the AOF writer thread has exited".to_owned()))
     }
 
-    /// Takes what was asked so far.
+    /// Removes and returns all queued requests.
     pub(super) fn take_requests(&self) -> VecDeque<Request> {
         self.requests.lock().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Whether nothing was asked since.
+    /// Returns whether the request queue is empty.
     pub(super) fn is_idle(&self) -> bool {
         self.requests.lock().as_ref().is_none_or(VecDeque::is_empty)
     }
 
-    /// Nobody takes requests any more: whoever still waits for an answer is told that there will be none.
+    /// Closes the request queue. Callers that still wait for a reply get an error.
     pub(super) fn close(&self) {
         drop(self.requests.lock().take());
     }
 
-    /// Where the increment under way ends. To be asked after the log's end.
+    /// Returns the offset at which the current incremental file ends. Read the end of the log first.
     pub(super) fn rolls_at(&self) -> Option<Offset> {
         let at = self.rolls_at.load(Ordering::Acquire);
-        (at != NOWHERE).then_some(Offset(at))
+        (at != UNSET).then_some(Offset(at))
     }
 
-    /// The increment under way ends at `offset`.
+    /// Ends the current incremental file at `offset`.
     pub(super) fn roll_at(&self, offset: Offset) {
         self.rolls_at.store(offset.0, Ordering::Release);
     }
 
-    /// The increment under way goes on.
-    pub(super) fn forget_roll(&self) {
-        self.rolls_at.store(NOWHERE, Ordering::Release);
+    /// Cancels the scheduled end of the current incremental file.
+    pub(super) fn cancel_roll(&self) {
+        self.rolls_at.store(UNSET, Ordering::Release);
     }
 
-    /// Lets the disk do something that may take long.
+    /// Runs a disk operation that may block, and records when it started.
     pub(super) fn while_busy<T>(&self, action: impl FnOnce() -> T) -> T {
         self.busy_since.store(base::clock::monotonic().0, Ordering::SeqCst);
         let result = action();
-        self.busy_since.store(NOWHERE, Ordering::SeqCst);
+        self.busy_since.store(UNSET, Ordering::SeqCst);
         result
     }
 
-    /// Whether the disk has not answered for longer than `span` at the monotonic time `now`.
+    /// Returns whether the current disk operation has taken longer than `span` at the monotonic time `now`.
     pub(super) fn is_busy_for(&self, span: Millis, now: Millis) -> bool {
         self.busy_since.load(Ordering::SeqCst).saturating_add(span.0) < now.0
     }

@@ -1,12 +1,12 @@
-//! The increment that is written: the log, a batch at a time.
+//! Writes the replication log to the open incremental file, one batch at a time.
 //!
-//! A *batch* is what is in the log when the writer looks: whole commands and transactions. It ends where
-//! the history of the log changes, and where a rewrite's cut is, so that what a sum says of the history
-//! is true of every byte behind it.
+//! A *batch* is the unread part of the log when the writer checks it, and consists of complete commands and
+//! transactions. It ends early where the replication ID changes and at the snapshot point of a rewrite, so the
+//! replication ID in a checksum applies to every byte that follows it.
 
 use super::handle::Handle;
-use crate::snapshot::Cut;
-use aof::{AppendError, Appender, Note};
+use crate::snapshot::SnapshotPoint;
+use aof::{Annotation, AppendError, Appender};
 use base::{Millis, Offset, RunId};
 use engine::Node;
 use oplog::Reader;
@@ -14,85 +14,89 @@ use psync::history::History;
 use std::io;
 use std::path::PathBuf;
 
-/// Bytes of the log that are written at once.
+/// The maximum number of log bytes per write.
 const PIECE_BYTES_MAX: usize = 1 << 20;
-/// A sync writes a sum if the last is so old, or if the disk may write in parts what has none.
-const SUM_AGE: Millis = Millis(500);
-/// Bytes that the note of a second has at most.
+/// A sync writes a checksum if the previous one is at least this old, or if the unchecksummed range could be torn.
+const CHECKSUM_AGE: Millis = Millis(500);
+/// The maximum length of a timestamp annotation.
 const TIME_BYTES_MAX: u64 = 32;
 
-/// Why there is no next piece.
-pub(super) enum Unfilled {
-    /// The log has another history, of which the file knows nothing.
+/// The reason why the next chunk cannot be read.
+pub(super) enum FillError {
+    /// The log has a new replication history, which the AOF does not contain.
     Lost,
-    /// The file could not be told where it stands.
+    /// The replication position could not be written to the file.
     Disk(AppendError),
 }
 
-/// What is known where an increment begins.
+/// The state at the start of an incremental file.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Start {
-    /// The history, as the base says it.
-    pub(super) noted: Option<RunId>,
-    /// The database that must be chosen first.
+pub(super) struct IncrementStart {
+    /// The replication ID recorded in the base file.
+    pub(super) recorded_replid: Option<RunId>,
+    /// The database that must be selected first.
     pub(super) select: Option<u32>,
 }
 
-impl Start {
-    /// The beginning of a new increment at `cut`. A primary's log chooses its database anew behind each cut,
-    /// but the node may be a replica before the first write, whose stream goes on in the one in which it stands.
-    pub(super) fn at(node: &Node, cut: &Cut) -> Start {
-        Start { noted: node.originates().then_some(cut.replid), select: Some(cut.stream_db()) }
+impl IncrementStart {
+    /// Returns the state for a new incremental file at `point`. A primary's log has a SELECT after each snapshot point,
+    /// but the node may become a replica before the first write, and that stream continues in its current database.
+    pub(super) fn at(node: &Node, point: &SnapshotPoint) -> IncrementStart {
+        IncrementStart {
+            recorded_replid: node.originates().then_some(point.replid),
+            select: Some(point.stream_db()),
+        }
     }
 }
 
-/// The increment that is written.
-pub(super) struct Open {
+/// The incremental file that is being written.
+pub(super) struct OpenIncrement {
     pub(super) appender: Appender,
     pub(super) reader: Reader,
-    /// Read from the log but not in the file yet.
+    /// Bytes read from the log but not yet written to the file.
     pub(super) piece: Vec<u8>,
     pub(super) piece_ends: bool,
-    /// The file has something else than the log since the last sum, which so does not tell any more where it stands.
-    has_parted: bool,
-    /// Where the batch under way ends.
+    /// Whether the file has differed from the log since the last checksum, so that the offset can no longer be derived
+    /// from that checksum.
+    has_diverged: bool,
+    /// The end offset of the current batch.
     pub(super) target: Offset,
-    /// The history that the end of the file belongs to, if the file says so, or the base before it.
-    pub(super) noted: Option<RunId>,
-    /// The database that the file must choose, since the log does not say it anew.
+    /// The replication ID at the end of the file, if this file or its base file records it.
+    pub(super) recorded_replid: Option<RunId>,
+    /// The database that the file must select, because the log does not repeat its SELECT.
     pub(super) select: Option<u32>,
-    /// When the last sum was written.
-    summed_at: Millis,
-    /// The second that was last noted.
-    noted_s: u64,
-    /// Its name until the manifest on the disk names it.
+    /// The time at which the last checksum was written.
+    checksummed_at: Millis,
+    /// The last timestamp written, in Unix seconds.
+    timestamp_s: u64,
+    /// The temporary path of the file, until the manifest on disk lists it.
     pub(super) temporary: Option<PathBuf>,
-    /// Since when something in it is not durable.
+    /// The time of the oldest write that is not yet durable.
     pub(super) unsynced_since: Option<Millis>,
     pub(super) written: Offset,
     pub(super) synced: Offset,
 }
 
-impl Open {
-    /// `appender` goes on where `reader` stands; `start` is what its file says so far.
+impl OpenIncrement {
+    /// Continues `appender` at the position of `reader`. `start` describes what the file has recorded so far.
     pub(super) fn new(
         appender: Appender,
         reader: Reader,
-        start: Start,
+        start: IncrementStart,
         temporary: Option<PathBuf>,
-    ) -> Open {
+    ) -> OpenIncrement {
         let at = reader.position();
-        Open {
+        OpenIncrement {
             appender,
             reader,
             piece: Vec::new(),
             piece_ends: false,
-            has_parted: false,
+            has_diverged: false,
             target: at,
-            noted: start.noted,
+            recorded_replid: start.recorded_replid,
             select: start.select,
-            summed_at: base::clock::monotonic(),
-            noted_s: 0,
+            checksummed_at: base::clock::monotonic(),
+            timestamp_s: 0,
             temporary,
             unsynced_since: None,
             written: at,
@@ -100,19 +104,19 @@ impl Open {
         }
     }
 
-    /// Whether the manifest on the disk names it: what is in it counts.
+    /// Returns whether the manifest on disk lists the file, so that a restart would load it.
     pub(super) fn is_listed(&self) -> bool {
         self.temporary.is_none()
     }
 
-    /// Reads the next piece; false if there is none.
-    pub(super) fn fill(&mut self, node: &Node, handle: &Handle) -> Result<bool, Unfilled> {
+    /// Reads the next chunk from the log. Returns false if there is none.
+    pub(super) fn fill(&mut self, node: &Node, handle: &Handle) -> Result<bool, FillError> {
         let position = self.reader.position();
         let begins = position == self.target;
         if begins {
-            // The end first: a history that is seen now is at least as new as the bytes before it.
+            // Read the end first, so that the history is at least as new as the bytes before that end.
             let end = node.log.end();
-            let history = self.history(node).ok_or(Unfilled::Lost)?;
+            let history = self.history(node).ok_or(FillError::Lost)?;
             let (replid, until) = match history.second_offset {
                 Some(at) if at > position => (history.replid2, at),
                 _ => (history.replid, end),
@@ -121,50 +125,52 @@ impl Open {
             if target == position {
                 return Ok(false);
             }
-            self.tell_place(replid, position).map_err(Unfilled::Disk)?;
-            if self.has_parted || self.appender.needs_sum_before(target - position + TIME_BYTES_MAX)
+            self.record_position(replid, position).map_err(FillError::Disk)?;
+            if self.has_diverged
+                || self.appender.needs_checksum_before(target - position + TIME_BYTES_MAX)
             {
-                self.appender.seal((replid, position)).map_err(Unfilled::Disk)?;
-                self.has_parted = false;
+                self.appender.seal((replid, position)).map_err(FillError::Disk)?;
+                self.has_diverged = false;
             }
             self.target = target;
-            self.head(node);
+            self.add_timestamp(node);
         }
         let wanted = usize::try_from(self.target - position).unwrap_or(usize::MAX);
         let read = self.reader.read_for_file(wanted.min(PIECE_BYTES_MAX), &mut self.piece);
-        self.has_parted |= read.map_err(|_| Unfilled::Lost)?;
+        self.has_diverged |= read.map_err(|_| FillError::Lost)?;
         self.piece_ends = self.reader.position() == self.target;
         Ok(true)
     }
 
-    /// The history of the log, which is still the one that the file follows; `None` if it was replaced.
-    /// It may have changed its name, several times even: under each it begins with what is in the file.
+    /// Returns the replication history of the log, or `None` if a full sync has replaced it. Its ID may have changed,
+    /// even several times, but each ID continues from the data in the file.
     fn history(&self, node: &Node) -> Option<History> {
         // Log and history are replaced together, under this lock.
         let state = node.replication.state();
         self.reader.is_current().then_some(state.history)
     }
 
-    /// What follows goes to another file; `start` is what that says so far.
-    pub(super) fn go_on_in(&mut self, appender: Appender, start: Start) {
-        (self.appender, self.noted, self.select) = (appender, start.noted, start.select);
-        self.noted_s = 0;
+    /// Switches to another file. `start` describes what that file has recorded so far.
+    pub(super) fn switch_file(&mut self, appender: Appender, start: IncrementStart) {
+        (self.appender, self.recorded_replid, self.select) =
+            (appender, start.recorded_replid, start.select);
+        self.timestamp_s = 0;
     }
 
-    /// What stands in front of a batch: the second, if it is to be noted.
-    fn head(&mut self, node: &Node) {
+    /// Adds a timestamp annotation before a batch, if timestamps are enabled and the second has changed.
+    fn add_timestamp(&mut self, node: &Node) {
         if node.settings.aof_timestamp_enabled.get() {
             let now_s = base::clock::unix().0 / 1000;
-            if now_s > self.noted_s {
-                self.noted_s = now_s;
-                Note::Time(now_s).write(&mut self.piece);
+            if now_s > self.timestamp_s {
+                self.timestamp_s = now_s;
+                Annotation::Time(now_s).write(&mut self.piece);
             }
         }
     }
 
-    /// Sees to it that the file says to which history what follows belongs.
-    fn tell_place(&mut self, replid: RunId, position: Offset) -> Result<(), AppendError> {
-        if self.noted == Some(replid) {
+    /// Ensures that the file records the replication ID of the following bytes.
+    fn record_position(&mut self, replid: RunId, position: Offset) -> Result<(), AppendError> {
+        if self.recorded_replid == Some(replid) {
             return Ok(());
         }
         if let Some(db) = self.select {
@@ -173,40 +179,41 @@ impl Open {
             self.appender.write(&request)?;
             self.select = None;
         }
-        if let Some(noted) = self.noted {
-            self.appender.seal((noted, position))?;
+        if let Some(recorded_replid) = self.recorded_replid {
+            self.appender.seal((recorded_replid, position))?;
         }
         self.appender.begin((replid, position))?;
-        self.noted = Some(replid);
+        self.recorded_replid = Some(replid);
         Ok(())
     }
 
-    /// The end of a server: a sum tells that all before it is durable, so that damage to its end is known
-    /// for what it is. Without it everything is there all the same.
+    /// Writes a final checksum at shutdown. It records that all preceding bytes are durable, so that corruption at the
+    /// end of the file is not mistaken for a torn write. The data is complete even without it.
     pub(super) fn end(&mut self) {
-        if let Some(noted) = self.noted
+        if let Some(recorded_replid) = self.recorded_replid
             && self.is_listed()
             && self.synced == self.target
-            && self.appender.begin((noted, self.target)).is_ok()
+            && self.appender.begin((recorded_replid, self.target)).is_ok()
         {
             let _ = self.appender.sync();
         }
     }
 
-    /// Makes what is in the file durable, and sums it up now and then; never in the middle of a batch.
+    /// Makes the file durable. Periodically writes a checksum first, but never in the middle of a batch.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         let now = base::clock::monotonic();
-        let due =
-            now.since(self.summed_at) >= SUM_AGE || self.appender.needs_sum() || self.has_parted;
-        if let Some(noted) = self.noted
+        let due = now.since(self.checksummed_at) >= CHECKSUM_AGE
+            || self.appender.needs_checksum()
+            || self.has_diverged;
+        if let Some(recorded_replid) = self.recorded_replid
             && due
             && self.piece.is_empty()
             && self.reader.position() == self.target
         {
-            self.summed_at = now;
-            // A full disk has no room for it; what it is of can be made durable all the same.
-            match self.appender.seal((noted, self.target)) {
-                Ok(()) => self.has_parted = false,
+            self.checksummed_at = now;
+            // A full disk rejects the checksum, but the data can still be synced.
+            match self.appender.seal((recorded_replid, self.target)) {
+                Ok(()) => self.has_diverged = false,
                 Err(AppendError::Refused(_)) => {}
                 Err(AppendError::Suspect(error)) => return Err(error),
             }

@@ -1,19 +1,22 @@
-//! Reading the append-only file back: first what it is ([`find`]), then the data ([`load`]).
+//! Loads the AOF in two passes: [`find`] scans the files, and [`load`] builds the data.
 //!
-//! The data is built aside, in a node that nobody serves: the base is a snapshot or requests, the
-//! increments are requests, applied as a primary's stream is. So nothing half-loaded is ever served, and
-//! a file that cannot be loaded leaves everything as it was.
+//! The data is built in a staging node that serves no clients. The base file is a snapshot or requests, and the
+//! incremental files are requests, which are applied like a primary's stream. Partially loaded data is therefore never
+//! served, and a failed load changes nothing.
 
-use super::writer::Tail;
+use super::writer::AofTail;
 use crate::snapshot::{Dataset, Delay, LoadOptions, Rest, read_dataset};
 use aof::records::Reason;
-use aof::{Damage, Directory, DirectoryError, Manifest, Part, Piece, Record, Records, Survey};
+use aof::{
+    Corruption, Directory, DirectoryError, FileKind, Manifest, ManifestEntry, Record, Records,
+    ScanResult,
+};
 use base::{Offset, RunId};
 use engine::Node;
 use engine::args::OwnedRequest;
 use engine::client::Origin;
 use engine::functions::Libraries;
-use engine::pipeline::{Applied, Worker};
+use engine::pipeline::{ApplyResult, Worker};
 use engine::session::Session;
 use rdb::LoadError;
 use std::io::{self, BufRead, BufReader, Read};
@@ -21,34 +24,34 @@ use std::io::{self, BufRead, BufReader, Read};
 /// Read-ahead, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// An append-only file that is there.
+/// An AOF that has been found on disk and scanned.
 #[derive(Debug)]
-pub struct Found {
+pub struct ScannedAof {
     manifest: Manifest,
-    /// Of the files that are requests, in the order of the manifest.
-    surveys: Vec<Option<Survey>>,
-    /// The history it belongs to and its end there, if it says so.
+    /// The scan results in manifest order, with `None` for files in RDB format.
+    surveys: Vec<Option<ScanResult>>,
+    /// The replication ID and offset at the end of the AOF, if it records them.
     pub place: Option<(RunId, Offset)>,
-    /// All histories that are in it.
+    /// All replication IDs that occur in the AOF.
     pub histories: Vec<RunId>,
-    /// Bytes of all its files.
+    /// The total size of the files in bytes.
     pub bytes: u64,
-    /// Whether there may be keys in it.
+    /// Whether the AOF may contain keys.
     pub has_data: bool,
-    /// What was written after this Unix second does not count.
+    /// Data written after this Unix second is ignored.
     until: Option<u64>,
 }
 
-/// Why the file is not loaded.
+/// An error from loading the AOF.
 #[derive(Debug, thiserror::Error)]
 pub enum AofError {
-    /// The files are not as the manifest says, or cannot be read.
+    /// The files do not match the manifest, or cannot be read.
     #[error("{0}")]
     Directory(#[from] DirectoryError),
-    /// A snapshot in it cannot be read.
+    /// An RDB preamble cannot be read.
     #[error("Error reading the RDB preamble of the AOF file {0}: {1}")]
     Snapshot(String, LoadError),
-    /// It ends too early.
+    /// A file is truncated.
     #[error(
         "Unexpected end of file reading the append only file {file} at offset {offset}. You can: 1) \
          Make a backup of your AOF file, then use redoubt check-aof --fix <filename.manifest>. 2) \
@@ -56,73 +59,73 @@ pub enum AofError {
          the server."
     )]
     Truncated {
-        /// Which file.
+        /// The file name.
         file: String,
-        /// Where it is not whole any more.
+        /// The offset at which the truncation was detected.
         offset: u64,
     },
-    /// It is damaged.
+    /// A file is corrupt.
     #[error(
         "Bad file format reading the append only file {file}: {reason} at offset {offset}: make a \
          backup of your AOF file, then use redoubt check-aof --fix <filename.manifest>"
     )]
-    Damaged {
-        /// Which file.
+    Corrupt {
+        /// The file name.
         file: String,
-        /// The byte at which it was noticed.
+        /// The byte offset at which the corruption was detected.
         offset: u64,
-        /// What was noticed.
+        /// A description of the corruption.
         reason: String,
     },
-    /// It does not say what it held at that time.
+    /// The AOF cannot be restored to the requested time.
     #[error(
-        "What the append-only file held at second {until} cannot be told from {file}; from second \
-         {from} on it can"
+        "Cannot restore the append-only file to Unix time {until}: the earliest time that \
+         {file} can be restored to is {from}"
     )]
-    Forgotten {
-        /// The Unix second that was asked for.
+    TimeUnavailable {
+        /// The requested time, in Unix seconds.
         until: u64,
-        /// Which file.
+        /// The file name.
         file: String,
-        /// The first Unix second of which it is known.
+        /// The earliest time that can be restored, in Unix seconds.
         from: u64,
     },
-    /// A request cannot be run.
+    /// A request cannot be executed.
     #[error(
         "{reason} reading the append only file {file} at offset {offset}. If Redis or Valkey wrote \
          the file, stop writes there and run BGREWRITEAOF with aof-use-rdb-preamble yes: Redoubt \
          retains the values of unknown types in a snapshot, but cannot run their commands"
     )]
     Refused {
-        /// Which file.
+        /// The file name.
         file: String,
-        /// Where the request ends.
+        /// The offset at which the request ends.
         offset: u64,
-        /// Why.
+        /// The error message.
         reason: String,
     },
 }
 
-/// What was loaded.
+/// The result of loading an AOF.
 #[derive(Debug)]
-pub struct Loaded {
-    /// The data.
+pub struct LoadedAof {
+    /// The loaded data.
     pub dataset: Dataset,
-    /// How the files go on.
-    pub tail: Tail,
+    /// The state needed to continue appending.
+    pub tail: AofTail,
 }
 
-/// Looks whether there is an append-only file, and how far it is whole. Reads all of its requests, but
-/// applies none. With `until`, a Unix second, what was written later does not count.
+/// Checks whether an AOF exists and how much of it is valid. Reads all requests but applies none. Data written after
+/// the Unix second `until` is ignored.
 ///
 /// # Errors
-/// [`AofError`]; [`AofError::Forgotten`] if a base is younger than `until`, or if requests may be and
-/// nothing notes when they were written.
-pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<Found>, AofError> {
+/// Returns [`AofError`]. It is [`AofError::TimeUnavailable`] if the base file is newer than `until`, or if requests without
+/// timestamps may be newer.
+pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<ScannedAof>, AofError> {
     let Some(manifest) = directory.open()? else { return Ok(None) };
     let (mut surveys, mut place) = (Vec::new(), None);
     let (mut has_data, mut histories, mut bytes) = (false, Vec::new(), 0);
-    let mut known: Option<(u64, String)> = None;
+    let mut earliest: Option<(u64, String)> = None;
     for piece in manifest.pieces() {
         let (size, at) = directory.look(piece)?;
         bytes += size;
@@ -133,85 +136,85 @@ pub fn find(directory: &Directory, until: Option<u64>) -> Result<Option<Found>, 
             histories.extend(place.map(|(replid, _)| replid));
             has_data |= has_keys;
             let from_s = fields.created.map_or(at, |created| created.0 / 1000);
-            known = known.max(Some((from_s, piece.name.clone())));
+            earliest = earliest.max(Some((from_s, piece.name.clone())));
             surveys.push(None);
             continue;
         }
         let mut survey = aof::survey(input, 0, until, place);
-        if survey.damage.is_some() || survey.young_at.is_some() {
-            // Where it stands at the end of what is whole is found by reading no further.
-            let whole = survey.young_at.unwrap_or(survey.whole_until);
-            let again = aof::survey(open(directory, piece)?.take(whole), 0, None, place);
+        if survey.damage.is_some() || survey.newer_at.is_some() {
+            // Scan only the valid prefix again, to get the replication position at its end.
+            let valid_len = survey.newer_at.unwrap_or(survey.valid_until);
+            let again = aof::survey(open(directory, piece)?.take(valid_len), 0, None, place);
             survey.place = again.place;
         }
         has_data |= survey.requests > 0;
         histories.append(&mut survey.histories);
         place = survey.place;
-        let from_s = known_from(piece, &survey, at);
-        known = known.max(from_s.map(|from_s| (from_s, piece.name.clone())));
-        let is_end = survey.young_at.is_some();
+        let from_s = earliest_restorable(piece, &survey, at);
+        earliest = earliest.max(from_s.map(|from_s| (from_s, piece.name.clone())));
+        let is_end = survey.newer_at.is_some();
         surveys.push(Some(survey));
         if is_end {
             break;
         }
     }
-    if let (Some(until), Some((from, file))) = (until, known)
+    if let (Some(until), Some((from, file))) = (until, earliest)
         && from > until
     {
-        return Err(AofError::Forgotten { until, file, from });
+        return Err(AofError::TimeUnavailable { until, file, from });
     }
-    Ok(Some(Found { manifest, surveys, place, histories, bytes, has_data, until }))
+    Ok(Some(ScannedAof { manifest, surveys, place, histories, bytes, has_data, until }))
 }
 
-/// Loads what [`find`] has found. `node` is told how far it has come.
+/// Loads the AOF that [`find`] returned, and reports progress to `node`.
 ///
 /// # Errors
-/// [`AofError`]; nothing is kept then.
+/// Returns [`AofError`] and discards all loaded data.
 pub fn load(
     node: &Node,
     directory: &Directory,
-    found: Found,
+    found: ScannedAof,
     options: LoadOptions<'_>,
-) -> Result<Loaded, AofError> {
-    let scratch = node.aside();
-    let mut loading = Loading::new(&scratch, directory, options)?;
-    let Found { manifest, surveys, until, .. } = found;
+) -> Result<LoadedAof, AofError> {
+    let scratch = node.staging_node();
+    let mut loading = AofLoader::new(&scratch, directory, options)?;
+    let ScannedAof { manifest, surveys, until, .. } = found;
     loading.until = until;
     let count = surveys.len();
     let mut length = None;
     for (index, (piece, survey)) in manifest.pieces().zip(&surveys).enumerate() {
         let is_last = index + 1 == count;
         let began = base::clock::monotonic();
-        let whole = loading.file(node, piece, survey.as_ref(), is_last)?;
+        let valid_len = loading.file(node, piece, survey.as_ref(), is_last)?;
         let took = base::clock::monotonic().since(began).0;
-        let title = if piece.part == Part::Base { "base" } else { "incr" };
+        let title = if piece.part == FileKind::Base { "base" } else { "incr" };
         tracing::info!(
             "DB loaded from {title} file {}: {}.{:03} seconds",
             piece.name,
             took / 1000,
             took % 1000
         );
-        length = (is_last && piece.part == Part::Increment).then_some(whole);
+        length = (is_last && piece.part == FileKind::Incremental).then_some(valid_len);
     }
     let dataset = loading.finish();
-    // Without a word of a history, a log begins.
+    // Without a recorded replication position, the log starts at offset 0.
     let end = dataset.history.map_or(Offset(0), |(_, end)| end);
-    Ok(Loaded { dataset, tail: Tail { manifest, length, end } })
+    Ok(LoadedAof { dataset, tail: AofTail { manifest, length, end } })
 }
 
-/// The first Unix second of which a file of requests, last written in second `written_s`, tells what it
-/// held; `None` if it tells that of any.
-fn known_from(piece: &Piece, survey: &Survey, written_s: u64) -> Option<u64> {
+/// Returns the earliest Unix second to which a command file, last modified at `written_s`, can be restored, or `None`
+/// if there is no lower limit.
+fn earliest_restorable(piece: &ManifestEntry, survey: &ScanResult, written_s: u64) -> Option<u64> {
     match survey.first_s {
-        // A base is of one instant, unless it is a single file of before stock 7.
-        Some(first_s) => (piece.part == Part::Base).then_some(first_s),
+        // A base file represents one point in time, unless it is a single-file AOF from before Redis 7.
+        Some(first_s) => (piece.part == FileKind::Base).then_some(first_s),
         None => (survey.requests > 0).then_some(written_s),
     }
 }
 
 fn open(
     directory: &Directory,
-    piece: &Piece,
+    piece: &ManifestEntry,
 ) -> Result<BufReader<Box<dyn Read + Send>>, DirectoryError> {
     let path = directory.file(&piece.name);
     let file = directory.disk().read(&path);
@@ -220,42 +223,42 @@ fn open(
     Ok(BufReader::with_capacity(BUFFER_BYTES, file))
 }
 
-fn starts_with_snapshot(input: &mut impl BufRead, piece: &Piece) -> Result<bool, AofError> {
+fn starts_with_snapshot(input: &mut impl BufRead, piece: &ManifestEntry) -> Result<bool, AofError> {
     let head = input.fill_buf().map_err(|error| unreadable(piece, 0, &error))?;
     Ok(rdb::format::is_snapshot(head))
 }
 
-fn unreadable(piece: &Piece, offset: u64, error: &io::Error) -> AofError {
-    let reason = format!("cannot read: {error}");
-    AofError::Damaged { file: piece.name.clone(), offset, reason }
+fn unreadable(piece: &ManifestEntry, offset: u64, error: &io::Error) -> AofError {
+    let reason = format!("read error: {error}");
+    AofError::Corrupt { file: piece.name.clone(), offset, reason }
 }
 
-/// A load under way.
-struct Loading<'n> {
+/// A load in progress.
+struct AofLoader<'n> {
     scratch: &'n Node,
     worker: Worker<'n>,
     session: Session,
     directory: &'n Directory,
     options: LoadOptions<'n>,
-    /// What is known of the data, which is in the node meanwhile.
+    /// The metadata of the dataset. The keys are in the staging node during the load.
     dataset: Dataset,
     read: u64,
-    /// What was written after this Unix second is not to be loaded.
+    /// Data written after this Unix second is not loaded.
     until: Option<u64>,
 }
 
-impl<'n> Loading<'n> {
+impl<'n> AofLoader<'n> {
     fn new(
         scratch: &'n Node,
         directory: &'n Directory,
         options: LoadOptions<'n>,
-    ) -> Result<Loading<'n>, AofError> {
+    ) -> Result<AofLoader<'n>, AofError> {
         let Some(worker) = Worker::new(scratch) else {
-            let (file, reason) = (directory.name().to_owned(), "no seat is left".to_owned());
+            let (file, reason) = (directory.name().to_owned(), "No free worker slot".to_owned());
             return Err(AofError::Refused { file, offset: 0, reason });
         };
         let info = scratch.clients.add(Origin { primary: true, ..Origin::default() });
-        Ok(Loading {
+        Ok(AofLoader {
             scratch,
             worker,
             session: Session::new(info),
@@ -267,12 +270,12 @@ impl<'n> Loading<'n> {
         })
     }
 
-    /// Loads one file; gives up to where it is whole.
+    /// Loads one file and returns the length of its valid prefix.
     fn file(
         &mut self,
         node: &Node,
-        piece: &Piece,
-        survey: Option<&Survey>,
+        piece: &ManifestEntry,
+        survey: Option<&ScanResult>,
         is_last: bool,
     ) -> Result<u64, AofError> {
         let mut input = open(self.directory, piece)?;
@@ -286,36 +289,36 @@ impl<'n> Loading<'n> {
             let (_, written_s) = self.directory.look(piece)?;
             if let Some(until) = self.until.filter(|&until| until < written_s) {
                 let (file, from) = (piece.name.clone(), written_s);
-                return Err(AofError::Forgotten { until, file, from });
+                return Err(AofError::TimeUnavailable { until, file, from });
             }
             tracing::info!("Reading the remaining AOF tail...");
             let mut records = Records::new(head, offset);
             let damage = self.requests(node, piece, &mut records)?;
             return match damage {
-                None => Ok(records.whole_until()),
+                None => Ok(records.valid_until()),
                 Some(damage) => {
                     let torn = damage.is_truncation() || damage.is_gap();
-                    judge(node, piece, &damage, torn && is_last)?;
-                    Ok(records.whole_until())
+                    check_corruption(node, piece, &damage, torn && is_last)?;
+                    Ok(records.valid_until())
                 }
             };
         };
         if let Some(damage) = &survey.damage {
-            judge(node, piece, damage, survey.is_torn && is_last)?;
+            check_corruption(node, piece, damage, survey.is_torn && is_last)?;
         }
-        let whole = survey.young_at.unwrap_or(survey.whole_until);
-        let mut records = Records::new((&mut input).take(whole), 0);
+        let valid_len = survey.newer_at.unwrap_or(survey.valid_until);
+        let mut records = Records::new((&mut input).take(valid_len), 0);
         match self.requests(node, piece, &mut records)? {
-            None => Ok(whole),
-            // It has changed since it was looked at.
-            Some(damage) => judge(node, piece, &damage, false).map(|()| whole),
+            None => Ok(valid_len),
+            // The file has changed since it was scanned.
+            Some(damage) => check_corruption(node, piece, &damage, false).map(|()| valid_len),
         }
     }
 
     fn snapshot<'r>(
         &mut self,
         node: &Node,
-        piece: &Piece,
+        piece: &ManifestEntry,
         input: impl Read + 'r,
     ) -> Result<(Rest<'r>, u64), AofError> {
         let before = self.read;
@@ -329,26 +332,26 @@ impl<'n> Loading<'n> {
         Ok((rest, offset))
     }
 
-    /// Applies requests to the end, or to the first damage.
+    /// Applies requests up to the end of the file or the first corruption.
     fn requests(
         &mut self,
         node: &Node,
-        piece: &Piece,
+        piece: &ManifestEntry,
         records: &mut Records<impl BufRead>,
-    ) -> Result<Option<Damage>, AofError> {
-        /// Requests between two notes of how far it has come.
+    ) -> Result<Option<Corruption>, AofError> {
+        /// The number of requests between two progress reports.
         const PROGRESS_REQUESTS: u64 = 1024;
         let (mut count, begin, mut has_requests) = (0, records.offset(), false);
-        // What another file has chosen says nothing here; only Redoubt, which notes histories, has written
-        // replicas' files that go on in it.
+        // A SELECT normally does not carry over between files. The exception is files with a replication position: only
+        // Redoubt writes those, and a replica's file continues in the previous database.
         self.session.db = self.dataset.history.map_or(0, |_| self.dataset.stream_db);
         let mut delay = self.options.delay.map(Delay::new);
         self.worker.enter();
         let result = loop {
             match records.next_record() {
-                Ok(Some(Record::Request(words))) => {
+                Ok(Some(Record::Request(arguments))) => {
                     has_requests = true;
-                    if let Err(reason) = self.apply(&words) {
+                    if let Err(reason) = self.apply(&arguments) {
                         let (file, offset) = (piece.name.clone(), records.offset());
                         break Err(AofError::Refused { file, offset, reason });
                     }
@@ -356,7 +359,7 @@ impl<'n> Loading<'n> {
                         delay.wait(1, || true);
                     }
                 }
-                Ok(Some(Record::Note(_))) => {}
+                Ok(Some(Record::Annotation(_))) => {}
                 Ok(None) => break Ok(None),
                 Err(damage) => break Ok(Some(damage)),
             }
@@ -368,7 +371,7 @@ impl<'n> Loading<'n> {
         self.worker.leave();
         self.read += records.offset() - begin;
         self.dataset.history = records.place(self.dataset.history);
-        // A transaction that is not complete never happened.
+        // Discard an incomplete transaction.
         self.session.queue = None;
         if has_requests {
             self.dataset.stream_db = self.session.db;
@@ -376,13 +379,13 @@ impl<'n> Loading<'n> {
         result
     }
 
-    fn apply(&mut self, words: &[Vec<u8>]) -> Result<(), String> {
-        let request = OwnedRequest::from_words(words.iter().map(Vec::as_slice));
+    fn apply(&mut self, arguments: &[Vec<u8>]) -> Result<(), String> {
+        let request = OwnedRequest::from_words(arguments.iter().map(Vec::as_slice));
         match self.worker.apply(&mut self.session, request.request(), &[], &|| true) {
-            Applied::Done | Applied::Queued => Ok(()),
-            Applied::Overtaken => Err("overtaken".to_owned()),
-            Applied::Failed(reason) => {
-                let name = words.first().map_or(&[][..], Vec::as_slice);
+            ApplyResult::Done | ApplyResult::Queued => Ok(()),
+            ApplyResult::Overtaken => Err("Request was superseded".to_owned()),
+            ApplyResult::Failed(reason) => {
+                let name = arguments.first().map_or(&[][..], Vec::as_slice);
                 if self.scratch.table.find(name).is_none() {
                     return Err(format!("Unknown command '{}'", String::from_utf8_lossy(name)));
                 }
@@ -399,8 +402,13 @@ impl<'n> Loading<'n> {
     }
 }
 
-/// Decides on damage: an end that is missing may be done without.
-fn judge(node: &Node, piece: &Piece, damage: &Damage, torn: bool) -> Result<(), AofError> {
+/// Decides whether corruption is fatal. A torn tail is accepted if `aof-load-truncated` is enabled.
+fn check_corruption(
+    node: &Node,
+    piece: &ManifestEntry,
+    damage: &Corruption,
+    torn: bool,
+) -> Result<(), AofError> {
     let file = piece.name.clone();
     if torn && node.settings.aof_load_truncated.get() {
         tracing::warn!("!!! Warning: short read while loading the AOF file {file}!!!");
@@ -412,7 +420,7 @@ fn judge(node: &Node, piece: &Piece, damage: &Damage, torn: bool) -> Result<(), 
             Err(AofError::Truncated { file, offset: damage.offset })
         }
         reason => {
-            Err(AofError::Damaged { file, offset: damage.offset, reason: reason.to_string() })
+            Err(AofError::Corrupt { file, offset: damage.offset, reason: reason.to_string() })
         }
     }
 }

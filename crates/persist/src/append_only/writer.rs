@@ -1,24 +1,24 @@
-//! The writer: the thread that keeps the append-only file.
+//! The AOF writer thread.
 //!
-//! It owns the open increment, the reader of the log and the manifest. A batch goes into the file in
-//! pieces, ends with a sum, and counts as written, and later as synced, at once.
+//! It owns the open incremental file, the log reader and the manifest. A batch is written in chunks and followed by a
+//! checksum. It counts as written, and later as synced, only as a whole.
 
 mod progress;
 mod rewriting;
 
 use super::handle::{Handle, Request};
-use super::increment::{Open, Start, Unfilled};
+use super::increment::{FillError, IncrementStart, OpenIncrement};
 use super::{await_rewrite, directory, rewrite, set_error};
-use crate::known;
+use crate::inventory;
 use aof::{AppendError, Appender, Directory, DirectoryError, Manifest};
 use base::lock::MutexGuard;
 use base::{Millis, Offset};
 use conf::AppendFsync;
 use engine::Node;
-use engine::append_only::Facts;
+use engine::append_only::AofStatus;
 use engine::placement::{Slices, place};
-use engine::services::Held;
-use keyspace::Walk;
+use engine::services::DataLock;
+use keyspace::SnapshotScan;
 use oplog::{Reader, Sleeper};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -27,35 +27,35 @@ use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::Duration;
 
-/// A piece's buffer that has grown beyond this is given back.
+/// The chunk buffer is shrunk to this capacity after each write.
 const PIECE_BYTES_KEPT: usize = 256 << 10;
-/// Pieces that are written before it is looked what else there is to do: syncs, requests. A log that grows
-/// faster than the disk takes it has no end.
+/// The number of chunks written before the writer handles syncs and requests. Without a limit, a log that grows faster
+/// than the disk can write would starve them.
 const PIECES_AT_ONCE: usize = 16;
-/// Under `everysec`, how old what is not durable may become before it is synced.
+/// With `everysec`, the age at which unsynced data is synced.
 const SYNC_AGE: Millis = Millis(500);
-/// Under `everysec`, how old what is not durable may become before replies wait.
+/// With `everysec`, the age of unsynced data at which replies are held.
 const OVERDUE_AGE: Millis = Millis(900);
-/// Between two tries to write to a disk that refuses.
+/// The delay before a failed write is retried.
 const RETRY: Millis = Millis(100);
-/// Between two tries to begin a file anew.
+/// The delay between attempts to recreate the AOF.
 const RESTART: Millis = Millis(1000);
-/// The longest sleep.
+/// The maximum time that the writer sleeps.
 const SLEEP: Millis = Millis(1000);
 
-/// A rewrite under way.
+/// A rewrite in progress.
 struct Rewrite {
-    /// Keeps other servers away from the files, also if this one writes them for once only.
-    _held: Option<Held>,
+    /// Locks the files against other servers, even for a one-off rewrite with the AOF off.
+    _held: Option<DataLock>,
     number: u64,
     began: Millis,
-    walk: Arc<Walk>,
-    start: Start,
-    /// The base is to be a snapshot, not requests.
+    walk: Arc<SnapshotScan>,
+    start: IncrementStart,
+    /// Whether the base file uses the RDB format instead of commands.
     is_snapshot: bool,
-    /// The log goes on in the next increment, if there is to be one.
+    /// Whether the log has switched to the next incremental file, or needs none.
     rolled: bool,
-    /// The new base, once it is durable.
+    /// The new base file, once it is durable.
     base: Option<PathBuf>,
     awaited_by: Vec<Sender<Result<(), String>>>,
 }
@@ -66,32 +66,32 @@ struct Writer {
     sleeper: Sleeper,
     directory: Directory,
     manifest: Manifest,
-    open: Option<Open>,
+    open: Option<OpenIncrement>,
     rewrite: Option<Rewrite>,
-    /// The number of the last rewrite that was taken up; one of a greater number is on its way.
+    /// The number of the last rewrite that the writer accepted. A rewrite with a higher number is still queued.
     last_number: u64,
     last_rewrite: Result<(), String>,
     retry_at: Option<Millis>,
 }
 
-/// How the files go on from a start.
+/// The state needed to continue a loaded AOF at startup.
 #[derive(Debug)]
-pub struct Tail {
-    /// What was loaded.
+pub struct AofTail {
+    /// The manifest of the loaded files.
     pub manifest: Manifest,
-    /// The last increment is whole up to here; `None` if a new one is to be made.
+    /// The valid length of the last incremental file, or `None` if a new one must be created.
     pub length: Option<u64>,
-    /// The log's offset where the files end.
+    /// The replication offset at the end of the files.
     pub end: Offset,
 }
 
-/// Starts the thread that keeps the file of `node`, whose data and history are loaded, and whose log
-/// nobody has written or replaced since. With a `tail` the file goes on there; otherwise, if it is to be
-/// on, it begins with a base of the data. The thread runs in short slices: replies wait for it.
+/// Starts the AOF writer thread of `node`. The node's data and replication history must be loaded, and its log must not
+/// have been written or reset since. With a `tail`, the existing AOF is continued. Otherwise, if `appendonly` is set, a
+/// new AOF starts with a base file. The thread uses short time slices because replies wait for it.
 ///
 /// # Errors
-/// The text of what went wrong.
-pub fn start(node: &Arc<Node>, tail: Option<Tail>) -> Result<(), String> {
+/// Returns the error message.
+pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), String> {
     let handle = Arc::new(Handle::default());
     let waker = Arc::downgrade(&handle);
     let sleeper = node.log.subscribe(Arc::new(move || {
@@ -100,49 +100,51 @@ pub fn start(node: &Arc<Node>, tail: Option<Tail>) -> Result<(), String> {
         }
     }));
     let mut writer = Writer::new(node, Arc::clone(&handle), sleeper);
-    let goes_on = tail.is_some();
+    let resumes = tail.is_some();
     if let Some(tail) = tail {
         let end = node.log.end();
         if end != tail.end {
-            // The file would lack what lies between, and say that it does not.
+            // The AOF would silently miss the writes in between.
             return Err(format!(
-                "The append-only file ends at offset {}, but the log has come to {end} since",
+                "The append-only file ends at offset {}, but the replication offset is {end}",
                 tail.end
             ));
         }
         let reader = node.log.pinned_reader(end).map_err(|error| error.to_string())?;
         let failed = |error| format!("Can't open the append-only file: {error}");
-        writer.go_on(tail, reader).map_err(failed)?;
+        writer.resume(tail, reader).map_err(failed)?;
     }
-    let (of_thread, asked) = (Arc::clone(node), Arc::clone(&handle));
+    let (thread_node, thread_handle) = (Arc::clone(node), Arc::clone(&handle));
     let body = move || {
-        let node = of_thread;
+        let node = thread_node;
         node.take_slices(Slices::Short);
         place(&[&node.settings.bio_cpulist]);
         if catch_unwind(AssertUnwindSafe(|| writer.run())).is_err() {
-            // The data are whole. As after an error of the disk, PING is refused as well, and sentinels elect another.
-            tracing::error!("the writer of the append-only file panicked; writes are refused");
-            set_error(&node, Some("its writer has ended".to_owned()));
+            // The data is intact. As after a disk error, PING also fails, so Sentinel fails over.
+            tracing::error!("The AOF writer thread panicked; writes are refused");
+            set_error(&node, Some("the AOF writer thread has exited".to_owned()));
         }
-        asked.close();
+        thread_handle.close();
     };
     let spawned = thread::Builder::new().name("aof".into()).spawn(body);
-    let thread = spawned.map_err(|error| format!("cannot start the writer's thread: {error}"))?;
+    let thread = spawned.map_err(|error| format!("Cannot start the AOF writer thread: {error}"))?;
     handle.set_thread(thread.thread().clone());
     node.append_only.set_writer(handle);
-    if node.settings.appendonly.get() && !goes_on {
-        let alone = node.keyspace.gate.exclusive();
+    if node.settings.appendonly.get() && !resumes {
+        let alone = node.keyspace.global_lock.exclusive();
         let begun = rewrite(node, &alone);
         drop(alone);
-        begun.map_err(|_| "Can't begin the append-only file".to_owned())?;
-        // Nothing is promised before the file is there.
+        begun.map_err(|_| {
+            "Cannot create the append-only file: the initial rewrite did not start".to_owned()
+        })?;
+        // Acknowledge no write until the AOF exists.
         await_rewrite(node)?;
     }
     Ok(())
 }
 
 impl Writer {
-    /// One that has no file yet; `sleeper` wakes its thread.
+    /// Creates a writer without an open file. `sleeper` wakes its thread.
     fn new(node: &Arc<Node>, handle: Arc<Handle>, sleeper: Sleeper) -> Writer {
         Writer {
             node: Arc::clone(node),
@@ -158,8 +160,8 @@ impl Writer {
         }
     }
 
-    /// Opens the last increment of `tail`, or the next.
-    fn go_on(&mut self, tail: Tail, reader: Reader) -> Result<(), DirectoryError> {
+    /// Opens the last incremental file of `tail`, or creates the next one.
+    fn resume(&mut self, tail: AofTail, reader: Reader) -> Result<(), DirectoryError> {
         self.manifest = tail.manifest;
         self.node.log.force_select();
         let last = self.manifest.increments.last().map(|piece| piece.name.clone());
@@ -169,15 +171,18 @@ impl Writer {
             let place = (replid, reader.position());
             let opened = Appender::reopen(self.directory.disk(), &path, length, place);
             let failed = |source| DirectoryError::Disk { action: "Cannot open", path, source };
-            (opened.map_err(failed)?, Start { noted: Some(replid), select: None })
+            (
+                opened.map_err(failed)?,
+                IncrementStart { recorded_replid: Some(replid), select: None },
+            )
         } else {
             let (appender, manifest) = self.next_increment()?;
             self.directory.write_manifest(&manifest)?;
             self.manifest = manifest;
             let select = Some(self.node.replication.stream_db());
-            (appender, Start { noted: None, select })
+            (appender, IncrementStart { recorded_replid: None, select })
         };
-        self.open = Some(Open::new(appender, reader, start, None));
+        self.open = Some(OpenIncrement::new(appender, reader, start, None));
         if !self.node.settings.aof_disable_auto_gc.get() {
             self.directory.sweep(&mut self.manifest)?;
         }
@@ -185,24 +190,24 @@ impl Writer {
         let mut facts = self.facts();
         (facts.is_open, facts.size, facts.base_size) = (true, size, size);
         drop(facts);
-        self.note_files();
+        self.update_inventory();
         self.publish();
         Ok(())
     }
 
-    /// Notes which files are there now that the manifest is another, so that the next start can tell what
-    /// somebody has put there.
-    fn note_files(&self) {
+    /// Updates the file inventory after a manifest change, so that the next startup can detect files that were added
+    /// externally.
+    fn update_inventory(&self) {
         if self.node.saves.state().running.is_some() {
-            // A save notes them in the end.
+            // The save updates the inventory when it ends.
             return;
         }
-        if let Err(error) = known::note(&self.node.settings, &self.node.disk, None) {
-            tracing::warn!("Cannot note which files are there: {error}");
+        if let Err(error) = inventory::note(&self.node.settings, &self.node.disk, None) {
+            tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
         }
     }
 
-    fn facts(&self) -> MutexGuard<'_, Facts> {
+    fn facts(&self) -> MutexGuard<'_, AofStatus> {
         self.node.append_only.facts()
     }
 
@@ -216,7 +221,7 @@ impl Writer {
             if ends {
                 return;
             }
-            // Who is about to write comes into the same batch.
+            // Let threads that are about to write join this batch.
             thread::yield_now();
             let now = base::clock::monotonic();
             self.write(now);
@@ -237,37 +242,37 @@ impl Writer {
                 self.publish();
             }
             Request::Close => self.close(),
-            Request::Rewrite { number, cut, reader, is_snapshot } => {
-                self.begin_rewrite(number, *cut, reader, is_snapshot);
+            Request::Rewrite { number, point, reader, is_snapshot } => {
+                self.begin_rewrite(number, *point, reader, is_snapshot);
             }
             Request::Rewritten(number, result) => {
                 match (self.rewrite.as_mut().filter(|rewrite| rewrite.number == number), result) {
                     (Some(rewrite), Ok(base)) => rewrite.base = Some(base),
                     (Some(_), Err(error)) => self.rewrite_failed(&error),
-                    // Given up meanwhile.
+                    // The rewrite was aborted in the meantime.
                     (None, Ok(base)) => drop(self.directory.disk().remove(&base)),
                     (None, Err(_)) => {}
                 }
             }
             Request::Await(sender) => match &mut self.rewrite {
                 Some(rewrite) => rewrite.awaited_by.push(sender),
-                // Whoever asked may have gone; here and below.
+                // In this arm and the next ones, the requester may have stopped waiting.
                 None => drop(sender.send(self.last_rewrite.clone())),
             },
             Request::Flush(sender) => drop(sender.send(self.flush())),
             Request::Stop(sender) => {
-                self.end_rewrite(Err("the server stops"));
+                self.end_rewrite(Err("the server is shutting down"));
                 let flushed = self.flush();
                 if let Some(mut open) = self.open.take() {
                     open.end();
                 }
-                // Now the server may end.
+                // The server can exit now.
                 drop(sender.send(flushed));
             }
         }
     }
 
-    /// `appendonly no`: what is in the log is made durable, and nothing follows.
+    /// Handles `appendonly no`: makes the contents of the log durable and closes the AOF.
     fn close(&mut self) {
         self.end_rewrite(Err("the append-only file was turned off"));
         self.write_all();
@@ -285,20 +290,20 @@ impl Writer {
         self.publish();
     }
 
-    /// Removes an increment that no manifest has named.
-    fn drop_temporary(&self, open: &Open) {
+    /// Removes an incremental file that no manifest lists.
+    fn drop_temporary(&self, open: &OpenIncrement) {
         if let Some(path) = &open.temporary {
             let name = path.file_name().unwrap_or_default().display();
             tracing::info!("Removing the temp incr aof file {name} in the background");
-            // The next one of that name begins with nothing all the same.
+            // If this fails, the next file with this name truncates it anyway.
             let _ = self.directory.disk().remove(path);
         }
     }
 
-    /// Removes files that are history.
+    /// Deletes the history files.
     fn sweep(&mut self) {
         if let Err(error) = self.directory.sweep(&mut self.manifest) {
-            tracing::warn!("Old files of the AOF stay: {error}");
+            tracing::warn!("Failed to clean up old AOF files: {error}");
         }
     }
 
@@ -309,14 +314,14 @@ impl Writer {
         result.and_then(|()| self.sync().map_err(|error| error.to_string()))
     }
 
-    /// Writes all that is in the log now, as far as the disk takes it.
+    /// Writes the current contents of the log, stopping at a disk error.
     fn write_all(&mut self) {
         let end = self.node.log.end();
-        let lacks = |open: &Open| open.reader.position() < end;
-        while self.write(base::clock::monotonic()) && self.open.as_ref().is_some_and(lacks) {}
+        let is_behind = |open: &OpenIncrement| open.reader.position() < end;
+        while self.write(base::clock::monotonic()) && self.open.as_ref().is_some_and(is_behind) {}
     }
 
-    /// Writes what is in the log, or the first pieces of it. True if there may be more.
+    /// Writes a limited number of chunks from the log. Returns true if more may remain.
     fn write(&mut self, now: Millis) -> bool {
         if self.retry_at.is_some_and(|at| at > now) {
             return false;
@@ -329,9 +334,9 @@ impl Writer {
                     is_more = false;
                     break;
                 }
-                Err(Unfilled::Disk(error)) => Err(error),
-                Err(Unfilled::Lost) => {
-                    self.lose("the history was replaced", None);
+                Err(FillError::Disk(error)) => Err(error),
+                Err(FillError::Lost) => {
+                    self.abandon("the replication history was replaced", None);
                     return false;
                 }
             };
@@ -348,7 +353,7 @@ impl Writer {
                     break;
                 }
                 Err(AppendError::Suspect(error)) => {
-                    self.lose("it cannot be cut back", Some(&error));
+                    self.abandon("cannot truncate a partial write", Some(&error));
                     return false;
                 }
             }
@@ -366,7 +371,7 @@ impl Writer {
         open.piece.clear();
         open.piece.shrink_to(PIECE_BYTES_KEPT);
         open.unsynced_since.get_or_insert(now);
-        if open.reader.makes_room() {
+        if open.reader.releases_backpressure() {
             self.node.wake_loops();
         }
         if open.piece_ends {
@@ -381,8 +386,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Sees to it that there is a piece to be written; false if the log has nothing more.
-    fn fill(&mut self) -> Result<bool, Unfilled> {
+    /// Ensures that a chunk is ready to be written. Returns false if the log has no more data.
+    fn fill(&mut self) -> Result<bool, FillError> {
         loop {
             let Some(open) = &self.open else { return Ok(false) };
             if !open.piece.is_empty() {
@@ -393,22 +398,22 @@ impl Writer {
                 return open.fill(&self.node, &self.handle);
             }
             if self.rewrite.as_ref().is_none_or(|rewrite| rewrite.rolled) {
-                // The order to rewrite is on its way.
+                // The rewrite request is still queued.
                 return Ok(false);
             }
             self.roll();
         }
     }
 
-    /// The file cannot go on: it begins anew, with a base of what is in memory.
-    fn lose(&mut self, why: &str, error: Option<&std::io::Error>) {
+    /// Abandons an AOF that cannot be continued, and schedules a new one with a base file from memory.
+    fn abandon(&mut self, why: &str, error: Option<&std::io::Error>) {
         if let Some(error) = error {
-            tracing::error!("The AOF file is given up, {why}: {error}");
+            tracing::error!("Abandoning the AOF and rewriting it from memory: {why}: {error}");
             let text = format!("{why}: {}", base::reason(error));
             set_error(&self.node, Some(text));
         } else {
-            tracing::info!("The AOF file begins anew: {why}");
-            // What was not synced is of a history that is no more, or comes with the new base.
+            tracing::info!("Rewriting the AOF from memory: {why}");
+            // The unsynced data either belongs to the replaced history or goes into the new base file.
             self.publish_overdue(None);
         }
         self.end_rewrite(Err(why));
@@ -417,7 +422,7 @@ impl Writer {
         let at = if error.is_some() { base::clock::monotonic() + RESTART } else { Millis(0) };
         let mut facts = self.facts();
         facts.is_lost |= was_listed;
-        // With one that was begun meanwhile, and is on its way, the file begins anew as well.
+        // A rewrite that is already queued also recreates the AOF.
         if facts.end_rewrite(self.last_number) {
             facts.is_open = false;
             if self.node.settings.appendonly.get() {
@@ -444,8 +449,7 @@ impl Writer {
         }
     }
 
-    /// Until when there is nothing to be done unless somebody wakes this thread; `None` if there is
-    /// something at `now`.
+    /// Returns the time until which the writer can sleep unless it is woken, or `None` if it has work at `now`.
     fn wakes_at(&self, now: Millis) -> Option<Millis> {
         let mut until = now + SLEEP;
         if let Some(open) = &self.open {
@@ -456,7 +460,7 @@ impl Writer {
             }
             if let Some(since) = open.unsynced_since
                 && self.policy() == AppendFsync::Everysec
-                && !self.spares_syncs()
+                && !self.defers_syncs()
             {
                 until = until.min(since + SYNC_AGE);
             }

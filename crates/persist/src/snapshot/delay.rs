@@ -1,18 +1,18 @@
-//! Waiting for each key that is saved or loaded, for tests: `rdb-key-save-delay`, `key-load-delay`.
+//! Artificial per-key delays for tests: `rdb-key-save-delay` and `key-load-delay`.
 
 use conf::Number;
 use std::thread;
 use std::time::Duration;
 
-/// Microseconds that are slept between two looks at the setting.
+/// The maximum sleep between two reads of the setting, in microseconds.
 const SLEEP_US_MAX: u64 = 10_000;
 
-/// A wait that a setting asks for: so many microseconds for each key or, if it is negative, one for so many
-/// keys.
+/// A delay controlled by a setting. A positive value N means N microseconds per key, and a negative value -N means 1
+/// microsecond per N keys.
 #[derive(Debug)]
 pub(crate) struct Delay<'a> {
     setting: &'a Number,
-    /// Keys that came to no microsecond yet.
+    /// The remaining keys that do not yet add up to 1 microsecond.
     left: u64,
 }
 
@@ -21,15 +21,14 @@ impl<'a> Delay<'a> {
         Delay { setting, left: 0 }
     }
 
-    /// Waits for `keys` more keys, until the setting, which may change meanwhile, asks for no more or
-    /// `goes_on` says no.
-    pub(crate) fn wait(&mut self, keys: u64, goes_on: impl Fn() -> bool) {
+    /// Sleeps for `keys` more keys. Ends early if the setting is lowered in the meantime or `should_continue` returns false.
+    pub(crate) fn wait(&mut self, keys: u64, should_continue: impl Fn() -> bool) {
         let keys = keys + std::mem::take(&mut self.left);
         let mut waited_us = 0;
         loop {
-            let (wanted_us, left) = wanted(self.setting.get(), keys);
+            let (wanted_us, left) = delay_for(self.setting.get(), keys);
             let step_us = wanted_us.saturating_sub(waited_us).min(SLEEP_US_MAX);
-            if step_us == 0 || !goes_on() {
+            if step_us == 0 || !should_continue() {
                 self.left = left;
                 return;
             }
@@ -39,8 +38,8 @@ impl<'a> Delay<'a> {
     }
 }
 
-/// The microseconds that a setting asks for after so many keys, and the keys that came to none.
-fn wanted(setting: i64, keys: u64) -> (u64, u64) {
+/// Returns the delay in microseconds for `keys` keys, and the number of keys that are left over.
+fn delay_for(setting: i64, keys: u64) -> (u64, u64) {
     let each = setting.unsigned_abs();
     match setting {
         0 => (0, 0),
@@ -65,26 +64,26 @@ mod tests {
             (-100, 7, (0, 7)),
             (i64::MAX, u64::MAX, (u64::MAX, 0)),
         ] {
-            assert_eq!(wanted(setting, keys), expected, "{setting} {keys}");
+            assert_eq!(delay_for(setting, keys), expected, "{setting} {keys}");
         }
     }
 
     #[test]
-    fn a_wait_ends_when_the_setting_or_its_owner_says_so() {
+    fn delay_ends_when_the_setting_changes_or_the_caller_cancels() {
         let settings = conf::Settings::default();
-        let (setting, looks) = (&settings.key_load_delay, Cell::new(0));
+        let (setting, polls) = (&settings.key_load_delay, Cell::new(0));
         setting.set(i64::from(i32::MAX));
         let mut delay = Delay::new(setting);
         delay.wait(u64::from(u32::MAX), || {
-            looks.set(looks.get() + 1);
-            looks.get() < 3
+            polls.set(polls.get() + 1);
+            polls.get() < 3
         });
-        assert_eq!(looks.take(), 3);
+        assert_eq!(polls.take(), 3);
         delay.wait(u64::from(u32::MAX), || {
-            looks.set(looks.get() + 1);
+            polls.set(polls.get() + 1);
             setting.set(0);
             true
         });
-        assert_eq!(looks.get(), 1);
+        assert_eq!(polls.get(), 1);
     }
 }

@@ -1,11 +1,11 @@
-//! Loading a snapshot aside: the data set is replaced only when the new one is complete.
+//! Loads a snapshot into a staging dataset, which replaces the live data only when it is complete.
 
 mod build;
 
 use super::Delay;
 use base::disk::Disk;
 use base::{Millis, Offset, RunId};
-use build::{Batch, Crew, Site};
+use build::{Batch, LoadContext, WorkerPool};
 use conf::Number;
 use engine::Node;
 use engine::access::AccessClock;
@@ -21,73 +21,74 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// Threads that one load is spread over.
+/// The maximum number of threads per load.
 const THREADS_MAX: usize = 8;
 
-/// About the bytes of records that are handed to a thread at once: enough to be worth the hand-over, and
-/// little enough for a second-level cache.
+/// The approximate size of a batch of records for one thread: large enough to amortize the handoff, and small enough
+/// for the L2 cache.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// A data set that was loaded but is not served yet.
+/// A dataset that has been loaded but is not being served yet.
 #[derive(Debug)]
 pub struct Dataset {
     shards: Vec<Shard>,
     /// The highest database number seen, plus one.
     pub databases: u32,
-    /// Keys.
+    /// The number of keys loaded.
     pub keys: u64,
-    /// Keys that had expired; they are there if they were to be kept.
+    /// The number of expired keys. They are included in the data if `keeps_expired` was set.
     pub expired: u64,
-    /// Keys left out because their collections were empty.
+    /// The number of keys skipped because their collections were empty.
     pub empty: u64,
-    /// Keys left out because their values made no sense.
+    /// The number of keys skipped because their values were corrupt.
     pub lost: u64,
-    /// Keys left out because their values are those of modules.
+    /// The number of keys skipped because they have module values.
     pub left_out: u64,
-    /// What modules keep outside the keyspace.
+    /// Module auxiliary data.
     pub module_data: Vec<ModuleData>,
     /// Function libraries.
     pub functions: Libraries,
-    /// The history the snapshot belongs to and its offset in it, if it says so.
+    /// The replication ID and offset of the snapshot, if it records them.
     pub history: Option<(RunId, Offset)>,
-    /// The database in which that history's stream stands there.
+    /// The database selected in the replication stream at that offset.
     pub stream_db: u32,
 }
 
-/// What stands behind a snapshot.
+/// The input that follows a snapshot.
 pub type Rest<'r> = io::Chain<io::Cursor<Vec<u8>>, Box<dyn Read + 'r>>;
 
-/// How a load treats what it finds.
+/// Options for loading a snapshot.
 #[derive(Clone, Copy, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "independent facts, each named")]
+#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct LoadOptions<'a> {
-    /// Keys that expire before this count as expired; `None` if none do (at a replica).
+    /// Keys that expire by this time count as expired. `None` on a replica, where no keys do.
     pub expired_before: Option<Millis>,
-    /// These are kept all the same, not left out: replicas may hold them, and whoever takes them out
-    /// afterwards tells of it in the log.
+    /// Whether expired keys are loaded anyway. Replicas may still have them, so they must be deleted later through the
+    /// replication log.
     pub keeps_expired: bool,
-    /// How many databases there are.
+    /// The number of databases.
     pub databases: u32,
     /// Verify the checksum.
     pub checksum: bool,
-    /// How large packed values may be.
+    /// The size limits of the compact encodings.
     pub limits: Limits,
-    /// The keys of each slot are to be known: it is for a node of a cluster.
-    pub knows_slots: bool,
-    /// Data of modules is kept as it is (`rdb-keep-unknown-modules`), not left out.
+    /// Whether to index keys by slot, as a cluster node requires.
+    pub indexes_slots: bool,
+    /// Whether module data is retained as opaque bytes instead of skipped (`rdb-keep-unknown-modules`).
     pub keep_modules: bool,
     /// Key names are redacted in the log (`hide-user-data-from-log`).
     pub hides_keys: bool,
-    /// What the snapshot says of the use of keys counts from here; of keys without a word this is the first.
+    /// The reference time for the LRU and LFU data in the snapshot. Keys without such data count as first accessed at
+    /// this time.
     pub clock: AccessClock,
-    /// What is waited for each key (`key-load-delay`), if anything.
+    /// The delay per key (`key-load-delay`), if any.
     pub delay: Option<&'a Number>,
-    /// That nobody wants the data any more ends such a wait.
+    /// A cancellation flag that ends the delay.
     pub given_up: Option<&'a AtomicBool>,
 }
 
 impl LoadOptions<'_> {
-    /// As the settings of `node` want it.
+    /// Returns the options for the settings of `node`.
     pub fn of(node: &Node, expired_before: Option<Millis>) -> LoadOptions<'_> {
         let settings = &node.settings;
         LoadOptions {
@@ -96,7 +97,7 @@ impl LoadOptions<'_> {
             databases: node.stored_databases(),
             checksum: settings.rdbchecksum.get(),
             limits: Limits::of(settings),
-            knows_slots: node.slots.is_on(),
+            indexes_slots: node.slots.is_on(),
             keep_modules: settings.rdb_keep_unknown_modules.get(),
             hides_keys: settings.hide_user_data_from_log.get(),
             clock: node.access_clock(),
@@ -107,13 +108,13 @@ impl LoadOptions<'_> {
 }
 
 impl LoadOptions<'_> {
-    /// Whether nobody wants the data any more.
-    fn is_given_up(&self) -> bool {
+    /// Returns whether the load has been canceled.
+    fn is_canceled(&self) -> bool {
         self.given_up.is_some_and(|given_up| given_up.load(Ordering::Acquire))
     }
 }
 
-/// Everything is read, as without a configuration.
+/// Loads everything, as with the default configuration.
 impl Default for LoadOptions<'_> {
     fn default() -> Self {
         LoadOptions {
@@ -122,7 +123,7 @@ impl Default for LoadOptions<'_> {
             databases: 16,
             checksum: true,
             limits: Limits::default(),
-            knows_slots: false,
+            indexes_slots: false,
             keep_modules: true,
             hides_keys: false,
             clock: AccessClock::new(0, None),
@@ -133,7 +134,7 @@ impl Default for LoadOptions<'_> {
 }
 
 impl Dataset {
-    /// Tells the log that it was loaded, in the words that people look for there.
+    /// Logs the load statistics with the same message as Redis, which operators search for.
     pub fn log_loaded(&self) {
         let Dataset { keys, expired, empty, .. } = self;
         tracing::info!(
@@ -141,7 +142,7 @@ impl Dataset {
         );
     }
 
-    /// None, of which nothing is known.
+    /// Returns an empty dataset without metadata.
     pub(crate) fn empty() -> Dataset {
         Dataset {
             shards: Vec::new(),
@@ -158,7 +159,7 @@ impl Dataset {
         }
     }
 
-    /// Takes everything that `keyspace` holds, which nobody else uses.
+    /// Moves all data out of `keyspace`, which no other thread may be using.
     pub(crate) fn take_from(&mut self, keyspace: &Keyspace) {
         let take = |index| std::mem::take(&mut *keyspace.lock(index));
         self.shards = (0..SHARD_COUNT).map(take).collect();
@@ -166,10 +167,10 @@ impl Dataset {
         self.keys = databases.map(|(_, db)| db.len() as u64).sum();
     }
 
-    /// Makes the data set that of `node`, whose log goes on in its history: the start of a server.
+    /// Installs the dataset in `node` at startup, and continues the replication log from its position.
     pub fn adopt(self, node: &Node) {
         let (history, stream_db) = (self.history, self.stream_db);
-        let alone = node.keyspace.gate.exclusive();
+        let alone = node.keyspace.global_lock.exclusive();
         drop(self.install(node, &alone));
         if let Some((replid, offset)) = history {
             node.log.reset(offset);
@@ -180,7 +181,7 @@ impl Dataset {
         }
     }
 
-    /// Puts the data set in place of everything `node` holds, giving that back to be freed.
+    /// Replaces all data of `node` with the dataset, and returns the old shards for the caller to free.
     pub fn install(mut self, node: &Node, _alone: &Exclusive<'_>) -> Vec<Shard> {
         *node.module_data.lock() = std::mem::take(&mut self.module_data).into();
         node.functions.replace(std::mem::take(&mut self.functions));
@@ -196,7 +197,7 @@ impl Dataset {
         old
     }
 
-    /// As [`Dataset::install`], into a keyspace that nobody else knows; what is known of the data stays.
+    /// Like [`Dataset::install`], for a private keyspace. The metadata stays in `self`.
     pub(crate) fn put_into(&mut self, keyspace: &Keyspace) -> Vec<Shard> {
         let (mut old, now) = (Vec::new(), base::clock::unix());
         for (index, mut new) in (0..SHARD_COUNT).zip(std::mem::take(&mut self.shards)) {
@@ -213,146 +214,145 @@ impl Dataset {
     }
 }
 
-/// Reads a whole snapshot from `input`; `progress` is called now and then with the bytes read. Gives
-/// also what stands behind it, and how long it is.
+/// Reads a complete snapshot from `input`, and periodically calls `progress` with the number of bytes read. Returns the
+/// dataset, the remaining input and the length of the snapshot.
 ///
-/// Keys are built on as many threads as there are processors, the calling one included, which alone
-/// touches `input`.
+/// Keys are built on one thread per CPU, including the calling thread. Only the calling thread reads `input`.
 ///
 /// # Errors
-/// [`LoadError`]; nothing is kept then.
+/// Returns [`LoadError`] and discards all loaded data.
 pub fn read_dataset<'r>(
     input: impl Read + 'r,
     options: LoadOptions<'_>,
     mut progress: impl FnMut(u64),
 ) -> Result<(Dataset, Rest<'r>, u64), LoadError> {
-    let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    let division = Division { workers: processors.min(THREADS_MAX) - 1, batch_bytes: BATCH_BYTES };
-    read_divided(Loader::new(input), options, division, &mut progress)
+    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+    let parallelism = Parallelism { workers: cpus.min(THREADS_MAX) - 1, batch_bytes: BATCH_BYTES };
+    read_parallel(Loader::new(input), options, parallelism, &mut progress)
 }
 
 /// How the work is divided.
 #[derive(Clone, Copy, Debug)]
-struct Division {
-    /// Threads beside the calling one.
+struct Parallelism {
+    /// The number of threads in addition to the calling thread.
     workers: usize,
-    /// About the bytes of records that are handed to a thread at once.
+    /// The approximate size of a batch of records for one thread.
     batch_bytes: usize,
 }
 
-fn read_divided<'r>(
+fn read_parallel<'r>(
     loader: Loader<'r>,
     options: LoadOptions<'_>,
-    division: Division,
+    parallelism: Parallelism,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(Dataset, Rest<'r>, u64), LoadError> {
     let mut loader = loader.verify_checksum(options.checksum).keep_modules(options.keep_modules);
-    let site = Site::new(options);
-    let (about, counts) = thread::scope(|scope| {
-        let mut crew = Crew::start(scope, &site, division.workers);
-        let about = About::default();
-        let about = about.read(&mut loader, &site, division, &mut crew, progress);
-        (about, crew.finish())
+    let context = LoadContext::new(options);
+    let (metadata, counts) = thread::scope(|scope| {
+        let mut pool = WorkerPool::start(scope, &context, parallelism.workers);
+        let metadata = Metadata::default();
+        let metadata = metadata.read(&mut loader, &context, parallelism, &mut pool, progress);
+        (metadata, pool.finish())
     });
-    let shards = site.finish()?;
-    if !counts.passed_over.modules.is_empty() {
-        let names: Vec<_> = counts.passed_over.modules.iter().map(String::as_str).collect();
+    let shards = context.finish()?;
+    if !counts.skipped.modules.is_empty() {
+        let names: Vec<_> = counts.skipped.modules.iter().map(String::as_str).collect();
         tracing::warn!(
             "Dropped {} keys and all auxiliary data of unknown types ({}) from the snapshot, because \
              rdb-keep-unknown-modules is no",
-            counts.passed_over.keys,
+            counts.skipped.keys,
             names.join(", ")
         );
     }
-    if counts.lost + counts.mended > 0 {
+    if counts.lost + counts.repaired > 0 {
         tracing::warn!(
-            "The snapshot has odd values: {} keys are lost, {} were mended",
+            "The snapshot contains corrupt values: {} keys were dropped and {} were repaired",
             counts.lost,
-            counts.mended
+            counts.repaired
         );
     }
     let set = Dataset {
         shards,
-        databases: about.databases,
+        databases: metadata.databases,
         keys: counts.keys - counts.kept,
         expired: counts.expired + counts.kept,
         empty: counts.empty,
         lost: counts.lost,
-        left_out: counts.passed_over.keys,
-        module_data: about.module_data,
-        functions: about.functions,
-        history: about.history,
-        stream_db: about.stream_db,
+        left_out: counts.skipped.keys,
+        module_data: metadata.module_data,
+        functions: metadata.functions,
+        history: metadata.history,
+        stream_db: metadata.stream_db,
     };
     let offset = loader.offset();
     let (rest, unread) = loader.into_rest();
     Ok((set, io::Cursor::new(unread).chain(rest), offset))
 }
 
-/// What a snapshot says beside its keys.
+/// The contents of a snapshot other than its keys.
 #[derive(Debug, Default)]
-struct About {
+struct Metadata {
     databases: u32,
     history: Option<(RunId, Offset)>,
     stream_db: u32,
     module_data: Vec<ModuleData>,
     functions: Libraries,
-    /// The database of the keys that come next.
+    /// The currently selected database.
     db: u32,
     replid: Option<RunId>,
 }
 
-impl About {
-    /// Reads to the end or to the first fault, which the site is told.
+impl Metadata {
+    /// Reads up to the end of the snapshot or the first error, which is recorded in `context`.
     fn read(
         mut self,
         loader: &mut Loader<'_>,
-        site: &Site<'_>,
-        division: Division,
-        crew: &mut Crew<'_, '_>,
+        context: &LoadContext<'_>,
+        parallelism: Parallelism,
+        pool: &mut WorkerPool<'_, '_>,
         progress: &mut dyn FnMut(u64),
-    ) -> About {
-        let options = site.options();
+    ) -> Metadata {
+        let options = context.options();
         let mut delay = options.delay.map(Delay::new);
         let mut wait = |keys: u64| {
             if let Some(delay) = &mut delay {
-                delay.wait(keys, || !options.is_given_up());
+                delay.wait(keys, || !options.is_canceled());
             }
         };
-        while !site.has_fault() {
-            match loader.next_piece(division.batch_bytes) {
+        while !context.has_error() {
+            match loader.next_piece(parallelism.batch_bytes) {
                 Ok(None) => break,
                 Ok(Some(Piece::Keys(keys))) => {
                     let count = keys.count();
-                    crew.build(Batch { db: self.db, keys, is_cut_off: false });
+                    pool.build(Batch { db: self.db, keys, is_cut_off: false });
                     progress(loader.offset());
                     wait(count);
                 }
                 Ok(Some(Piece::Item(Item::Key(key)))) => {
-                    crew.add(self.db, key, loader.offset());
+                    pool.add(self.db, key, loader.offset());
                     progress(loader.offset());
                     wait(1);
                 }
                 Ok(Some(Piece::Item(Item::ModuleSkipped { module, key }))) => {
-                    crew.pass_over(module, key.is_some());
+                    pool.skip_module(module, key.is_some());
                 }
                 Ok(Some(Piece::Item(Item::Aux { key, value })))
-                    if MemberExpiry::is_said_by(&key) =>
+                    if MemberExpiry::is_expiry_field(&key) =>
                 {
-                    crew.note(&key, value);
+                    pool.note(&key, value);
                 }
                 Ok(Some(Piece::Item(item))) => {
-                    if let Err(source) = self.note(item, site.options().databases) {
+                    if let Err(source) = self.note(item, context.options().databases) {
                         let offset = loader.offset();
-                        site.blame(offset, LoadError::Io { offset, source });
+                        context.record_error(offset, LoadError::Io { offset, source });
                     }
                 }
                 Err((keys, error)) => {
-                    // What the keys before it show comes first.
+                    // An error in the preceding keys takes precedence.
                     if let Some(keys) = keys {
-                        crew.build(Batch { db: self.db, keys, is_cut_off: true });
+                        pool.build(Batch { db: self.db, keys, is_cut_off: true });
                     }
-                    site.blame(loader.offset(), error);
+                    context.record_error(loader.offset(), error);
                 }
             }
         }
@@ -367,7 +367,7 @@ impl About {
             }
             Item::SelectDb(number) => {
                 return Err(io::Error::other(format!(
-                    "the snapshot has a database {number} but only {databases} are configured"
+                    "the snapshot contains database {number}, but only {databases} are configured"
                 )));
             }
             Item::ModuleData(data) => self.module_data.push(data),
@@ -387,10 +387,10 @@ impl About {
     }
 }
 
-/// Reads the snapshot file at `path`; `Ok(None)` if there is none.
+/// Reads the snapshot file at `path`. Returns `Ok(None)` if it does not exist.
 ///
 /// # Errors
-/// [`LoadError`]; nothing is kept then.
+/// Returns [`LoadError`] and discards all loaded data.
 pub fn load_file(
     disk: &dyn Disk,
     path: &Path,

@@ -1,51 +1,51 @@
-//! What a walk records: keys, encoded under their shard's lock, on their way to the snapshot. Their long
-//! strings are packed when they are written, without the lock.
+//! The records produced by a snapshot scan. Keys are encoded under their shard lock, and their long strings are
+//! compressed later, without the lock, when they are written.
 
-use super::collected::Collected;
-use super::lent::Lent;
+use super::fragmented::FragmentedRecord;
+use super::shared::SharedRecord;
 use super::spool::{Limits, Spool};
 use base::lock::{Mutex, Rank};
 use engine::access::AccessClock;
 use engine::image;
-use engine::walk_queues::WalkQueues;
+use engine::snapshot_queues::SnapshotQueues;
 use keyspace::{Entry, Record, Recorder, Visitor};
 use rdb::{Attributes, Dialect, Encoder};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use values::fragment::Outline;
+use values::fragment::CollectionHeader;
 
-/// Bytes of records in memory from which on they are moved to a file in the data directory.
+/// The size of in-memory records above which they are spilled to a file in the data directory.
 pub const SPILL_BYTES: usize = 64 << 20;
 
-/// Bytes of records in memory from which on writers wait for that file. If it cannot be written, the
-/// walk is given up rather than memory.
+/// The size of in-memory records above which writers wait for the spill file. If that file cannot be written, the scan
+/// is aborted to avoid running out of memory.
 pub const QUEUE_BYTES_MAX: usize = 512 << 20;
 
-/// Records wait until so many bytes have gathered before they go to the sink.
+/// The number of record bytes that are buffered before they are written to the sink.
 pub(super) const FLUSH_BYTES: usize = 64 << 10;
 
-/// The limits of a walk.
-pub(super) const LIMITS: Limits = Limits { spill_bytes: SPILL_BYTES, most_bytes: QUEUE_BYTES_MAX };
+/// The memory limits of a scan.
+pub(super) const LIMITS: Limits = Limits { spill_bytes: SPILL_BYTES, max_bytes: QUEUE_BYTES_MAX };
 
-/// How keys are encoded.
+/// The encoding options for keys.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Form {
-    /// Long strings are packed.
+pub(super) struct Encoding {
+    /// Whether long strings are compressed.
     pub(super) compression: bool,
-    /// Whose form it is.
+    /// The RDB dialect.
     pub(super) dialect: Dialect,
 }
 
-impl Form {
-    /// An encoder that leaves the packing to another one.
+impl Encoding {
+    /// Returns an encoder that defers compression.
     pub(super) fn drafting(self) -> Encoder {
-        Encoder::drafting(self.compression).speaking(self.dialect)
+        Encoder::drafting(self.compression).with_dialect(self.dialect)
     }
 
-    /// An encoder that packs.
-    pub(super) fn packing(self) -> Encoder {
-        Encoder::new(self.compression).speaking(self.dialect)
+    /// Returns an encoder that compresses immediately.
+    pub(super) fn compressor(self) -> Encoder {
+        Encoder::new(self.compression).with_dialect(self.dialect)
     }
 }
 
@@ -53,73 +53,73 @@ impl Form {
 #[derive(Debug)]
 pub(super) struct Records {
     drafting: Mutex<Encoder>,
-    /// Packs the long strings of large collections. Only the walk's thread takes it.
-    pub(super) packing: Mutex<Encoder>,
-    pub(super) form: Form,
+    /// Compresses the long strings of large collections. Only the scan thread locks it.
+    pub(super) compressor: Mutex<Encoder>,
+    pub(super) form: Encoding,
     keys: AtomicU64,
-    /// The access clock, if keys are told with their use.
+    /// The access clock, if LRU or LFU data is saved with the keys.
     clock: Option<AccessClock>,
     pub(super) spool: Spool,
-    lent: Mutex<VecDeque<Lent>>,
+    shared: Mutex<VecDeque<SharedRecord>>,
 }
 
 impl Records {
-    /// `queues` counts what waits; with `clock` keys are told with their use.
+    /// Creates an empty set of records. `queues` accounts for pending bytes. With a `clock`, LRU or LFU data is saved.
     pub(super) fn new(
-        form: Form,
+        form: Encoding,
         clock: Option<AccessClock>,
         limits: Limits,
-        queues: Arc<WalkQueues>,
+        queues: Arc<SnapshotQueues>,
     ) -> Records {
         Records {
-            drafting: Mutex::new(Rank::Walk, form.drafting()),
-            packing: Mutex::new(Rank::Walk, form.packing()),
+            drafting: Mutex::new(Rank::SnapshotScan, form.drafting()),
+            compressor: Mutex::new(Rank::SnapshotScan, form.compressor()),
             form,
             keys: AtomicU64::new(0),
             clock,
             spool: Spool::new(limits, queues),
-            lent: Mutex::new(Rank::Walk, VecDeque::new()),
+            shared: Mutex::new(Rank::SnapshotScan, VecDeque::new()),
         }
     }
 
-    /// What is told of `entry` beside its value. Its use is told as it is now, not as it was at the cut.
+    /// Returns the attributes of `entry`. Its access data is the current one, not that at the snapshot point.
     pub(super) fn attributes(&self, entry: &Entry) -> Attributes {
-        let used = self.clock.map(|clock| clock.at(base::clock::unix()).told(entry.access()));
+        let used = self.clock.map(|clock| clock.at(base::clock::unix()).attributes(entry.access()));
         Attributes { expire_at: entry.expire_at(), ..used.unwrap_or_default() }
     }
 
-    /// A large value whose record is still to be written.
-    pub(super) fn next_lent(&self) -> Option<Lent> {
-        self.lent.lock().pop_front()
+    /// Returns the next large value whose record has not been written yet.
+    pub(super) fn next_shared(&self) -> Option<SharedRecord> {
+        self.shared.lock().pop_front()
     }
 
-    /// Takes a reference to a large value. What a writer is about to change may live for that alone. It was
-    /// in memory before, so that nobody waits for it: what writers copy of it is what they change, once for
-    /// each walk, as it would be behind a fork.
-    fn lend(&self, mut lent: Lent, visitor: Visitor) {
-        if visitor == Visitor::Walk {
-            (lent.copied_bytes, lent.kept_bytes) = (0, 0);
+    /// Queues a reference to a large value. If a writer is about to modify the value, the reference may be all that
+    /// keeps the old data alive. That data was already in memory, so it causes no backpressure. As after a fork,
+    /// writers copy only what they modify, once per scan.
+    fn queue_shared(&self, mut shared: SharedRecord, visitor: Visitor) {
+        if visitor == Visitor::SnapshotScan {
+            (shared.copied_bytes, shared.retained_bytes) = (0, 0);
         }
-        self.spool.hold(lent.copied_bytes);
-        self.spool.keep(lent.kept_bytes);
-        self.lent.lock().push_back(lent);
+        self.spool.hold(shared.copied_bytes);
+        self.spool.keep(shared.retained_bytes);
+        self.shared.lock().push_back(shared);
     }
 
-    /// How many keys were recorded.
+    /// Returns the number of keys recorded.
     pub(super) fn keys(&self) -> u64 {
         self.keys.load(Ordering::Acquire)
     }
 }
 
-/// The end of the records at which a walk puts them in.
-pub(super) struct Recording(pub(super) Arc<Records>);
+/// The adapter through which a scan adds records.
+pub(super) struct RecordSink(pub(super) Arc<Records>);
 
-impl Recorder for Recording {
+impl Recorder for RecordSink {
     fn record(&self, db: u32, entry: &mut Entry, visitor: Visitor) {
         self.0.keys.fetch_add(1, Ordering::AcqRel);
         let attributes = self.0.attributes(entry);
-        if let Some(lent) = Lent::of(db, entry, attributes) {
-            return self.0.lend(lent, visitor);
+        if let Some(shared) = SharedRecord::of(db, entry, attributes) {
+            return self.0.queue_shared(shared, visitor);
         }
         let mut encoder = self.0.drafting.lock();
         self.0.spool.append(db, |draft| {
@@ -127,13 +127,13 @@ impl Recorder for Recording {
         });
     }
 
-    fn begin(&self, db: u32, entry: &Entry, outline: Outline) -> Arc<dyn Record> {
+    fn begin(&self, db: u32, entry: &Entry, outline: CollectionHeader) -> Arc<dyn Record> {
         self.0.keys.fetch_add(1, Ordering::AcqRel);
-        Arc::new(Collected::new(Arc::clone(&self.0), db, entry, outline))
+        Arc::new(FragmentedRecord::new(Arc::clone(&self.0), db, entry, outline))
     }
 
     fn is_full(&self) -> bool {
-        self.0.spool.memory_bytes() >= FLUSH_BYTES || !self.0.lent.lock().is_empty()
+        self.0.spool.memory_bytes() >= FLUSH_BYTES || !self.0.shared.lock().is_empty()
     }
 }
 

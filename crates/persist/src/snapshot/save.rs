@@ -1,7 +1,7 @@
-//! The saver: what SAVE, BGSAVE, save rules and the end of a server do.
+//! Saves snapshots to disk for SAVE, BGSAVE, save rules and shutdown.
 
-use super::{Cut, catch};
-use crate::known;
+use super::{SnapshotPoint, catch};
+use crate::inventory;
 use conf::{RdbFormat, Settings};
 use engine::Node;
 use engine::services::Data;
@@ -11,40 +11,41 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-/// How often a stop looks whether the save that it has given up is over.
-const LOOK: Duration = Duration::from_millis(10);
+/// The interval at which shutdown checks whether an aborted save has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Why a save cannot begin.
+/// The reason why a save cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaveRefusal {
-    /// One is under way.
+    /// A save is already in progress.
     Running,
-    /// Too many walks are.
+    /// Too many snapshot scans are running.
     TooManyWalks,
 }
 
-/// The directory and the name of the snapshot.
+/// Returns the directory and file name of the snapshot.
 fn target(settings: &Settings) -> (PathBuf, String) {
     (settings.dir.string().into(), settings.dbfilename.string())
 }
 
-/// Begins a save; the caller has the whole keyspace alone.
-fn begin(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<Cut, SaveRefusal> {
+/// Starts a save. The caller has exclusive access to the keyspace.
+fn begin(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<SnapshotPoint, SaveRefusal> {
     if node.saves.state().running.is_some() {
         return Err(SaveRefusal::Running);
     }
-    let cut = Cut::take(node, alone, dialect(&node.settings)).ok_or(SaveRefusal::TooManyWalks)?;
+    let point = SnapshotPoint::take(node, alone, dialect(&node.settings))
+        .ok_or(SaveRefusal::TooManyWalks)?;
     let mut state = node.saves.state();
-    state.running = Some(Arc::clone(cut.walk()));
+    state.running = Some(Arc::clone(point.walk()));
     state.started = Some(base::clock::monotonic());
     state.keys_saved = 0;
-    state.keys_total = cut.keys();
+    state.keys_total = point.keys();
     state.scheduled = false;
     state.last_try_s = base::clock::unix().0 / 1000;
-    Ok(cut)
+    Ok(point)
 }
 
-/// Whose form snapshots are to have.
+/// Returns the configured RDB dialect.
 pub fn dialect(settings: &Settings) -> Dialect {
     match settings.rdb_format.get() {
         RdbFormat::Redis => Dialect::Redis,
@@ -52,27 +53,31 @@ pub fn dialect(settings: &Settings) -> Dialect {
     }
 }
 
-/// How the snapshot of `cut` is to be written.
-pub fn options(settings: &Settings, cut: &Cut) -> rdb::Options {
+/// Returns the options for writing the snapshot of `point`.
+pub fn options(settings: &Settings, point: &SnapshotPoint) -> rdb::Options {
     rdb::Options {
-        dialect: cut.dialect(),
+        dialect: point.dialect(),
         compression: settings.rdbcompression.get(),
         checksum: settings.rdbchecksum.get(),
         ..rdb::Options::default()
     }
 }
 
-/// Who a save is for.
+/// The way in which a save was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum For {
-    /// Somebody who waits for it and is told what came of it.
-    Caller,
-    /// Nobody: that it failed is kept in mind, and may refuse writes.
+enum SaveMode {
+    /// The caller waits for the save and receives its result.
+    Foreground,
+    /// The save runs in the background. A failure is recorded, and may cause writes to be refused.
     Background,
 }
 
-/// Writes the snapshot of `cut` to its file. A start knows it, whenever the process ends.
-fn store(node: &Node, cut: &mut Option<Cut>, options: rdb::Options) -> Result<(), rdb::SaveError> {
+/// Writes the snapshot of `point` to its file. The file inventory identifies it whenever the process exits.
+fn store(
+    node: &Node,
+    point: &mut Option<SnapshotPoint>,
+    options: rdb::Options,
+) -> Result<(), rdb::SaveError> {
     let (dir, name) = target(&node.settings);
     let held = node.services().map_or(Ok(None), |services| services.hold(Data::Snapshot));
     let _held = held.map_err(|text| rdb::SaveError {
@@ -82,35 +87,35 @@ fn store(node: &Node, cut: &mut Option<Cut>, options: rdb::Options) -> Result<()
     })?;
     let incremental_sync = node.settings.rdb_save_incremental_fsync.get();
     let options = rdb::Options { incremental_sync, ..options };
-    let write = |writer: &mut _| match cut.take() {
-        Some(cut) => cut.write(node, writer, |keys| {
+    let write = |writer: &mut _| match point.take() {
+        Some(point) => point.write(node, writer, |keys| {
             node.saves.state().keys_saved = keys;
             true
         }),
         None => Err(io::ErrorKind::InvalidInput.into()),
     };
-    let announce = |next: &Path| known::note(&node.settings, &node.disk, Some(next));
+    let announce = |next: &Path| inventory::note(&node.settings, &node.disk, Some(next));
     let saved = rdb::save_to_file(&*node.disk, &dir, &name, options, write, announce);
-    // Also if it has failed: it may have been announced, and others leave the note to a save.
-    if let Err(error) = known::note(&node.settings, &node.disk, None) {
-        tracing::warn!("Cannot note which files are there: {error}");
+    // Also after a failure: the file may have been listed, and other threads leave the update to a running save.
+    if let Err(error) = inventory::note(&node.settings, &node.disk, None) {
+        tracing::warn!("Cannot update the data file inventory (redoubt.*.note): {error}");
     }
     saved.map(drop)
 }
 
-fn carry_out(node: &Node, cut: Cut, whom: For) -> Result<(), rdb::SaveError> {
-    let (changes, walk) = (cut.changes, Arc::clone(cut.walk()));
-    let options = options(&node.settings, &cut);
-    let mut cut = Some(cut);
-    let save = || store(node, &mut cut, options);
+fn run_save(node: &Node, point: SnapshotPoint, mode: SaveMode) -> Result<(), rdb::SaveError> {
+    let (changes, walk) = (point.changes, Arc::clone(point.walk()));
+    let options = options(&node.settings, &point);
+    let mut point = Some(point);
+    let save = || store(node, &mut point, options);
     let result = catch(&walk, save).unwrap_or_else(|| {
         let source = io::Error::other("the save panicked");
         let (dir, name) = target(&node.settings);
         Err(rdb::SaveError { action: "Cannot write", path: dir.join(name), source })
     });
-    if let Some(cut) = cut {
-        // The file could not even be made: the walk must still be taken out of the shards.
-        cut.discard(node);
+    if let Some(point) = point {
+        // The file could not be created, but the scan must still be unregistered from the shards.
+        point.discard(node);
     }
     let now_s = base::clock::unix().0 / 1000;
     let mut state = node.saves.state();
@@ -127,39 +132,39 @@ fn carry_out(node: &Node, cut: Cut, whom: For) -> Result<(), rdb::SaveError> {
         state.saved_changes = changes;
         state.last_save_s = now_s;
     }
-    let is_noted = whom == For::Background && !aborted;
-    let is_ok = result.is_ok() || (!is_noted && state.last_ok);
+    let records_failure = mode == SaveMode::Background && !aborted;
+    let is_ok = result.is_ok() || (!records_failure && state.last_ok);
     node.saves.set_last_ok(&mut state, is_ok);
     drop(state);
     node.refresh();
     result
 }
 
-/// Saves on a thread of its own. The caller has the whole keyspace alone.
+/// Starts a save on a new thread. The caller has exclusive access to the keyspace.
 ///
 /// # Errors
-/// [`SaveRefusal`] if it cannot begin.
+/// Returns [`SaveRefusal`] if the save cannot start.
 pub fn save_in_background(
     node: &Arc<Node>,
     alone: &keyspace::Exclusive<'_>,
 ) -> Result<(), SaveRefusal> {
-    let cut = begin(node, alone)?;
-    let (saver, walk) = (Arc::clone(node), Arc::clone(cut.walk()));
+    let point = begin(node, alone)?;
+    let (saver, walk) = (Arc::clone(node), Arc::clone(point.walk()));
     tracing::info!("Background saving started");
     let spawned = thread::Builder::new().name("saver".into()).spawn(move || {
         saver.place_saver(&saver.settings.bgsave_cpulist);
-        match carry_out(&saver, cut, For::Background) {
+        match run_save(&saver, point, SaveMode::Background) {
             Ok(()) => tracing::info!("Background saving terminated with success"),
             Err(error) if error.source.kind() == io::ErrorKind::Interrupted => {
-                tracing::warn!("Background saving given up");
+                tracing::warn!("Background saving aborted");
             }
             Err(error) => tracing::error!("Background saving error: {error}"),
         }
     });
     if let Err(error) = spawned {
-        tracing::error!("cannot start the saver's thread: {error}");
+        tracing::error!("Cannot start the background save thread: {error}");
         walk.abort();
-        node.keyspace.walk(&walk, |_| false);
+        node.keyspace.run_scan(&walk, |_| false);
         let mut state = node.saves.state();
         (state.running, state.started) = (None, None);
         return Err(SaveRefusal::TooManyWalks);
@@ -167,37 +172,37 @@ pub fn save_in_background(
     Ok(())
 }
 
-/// Saves and waits for it. The caller has the whole keyspace alone, which it keeps.
+/// Saves synchronously. The caller has exclusive access to the keyspace throughout.
 ///
 /// # Errors
-/// The text of what went wrong.
+/// Returns the error message.
 pub fn save_now(node: &Node, alone: &keyspace::Exclusive<'_>) -> Result<(), String> {
     finish(node, begin(node, alone))
 }
 
-/// Saves and waits for it while others go on reading: the end of a server, whose writes are paused. A save
-/// that is under way, or comes before, is given up.
+/// Saves synchronously at shutdown, while writes are paused and reads continue. Aborts any save that is running or
+/// starts first.
 ///
 /// # Errors
-/// The text of what went wrong.
+/// Returns the error message.
 pub fn save_at_exit(node: &Node) -> Result<(), String> {
     loop {
-        let alone = node.keyspace.gate.exclusive();
-        let cut = begin(node, &alone);
+        let alone = node.keyspace.global_lock.exclusive();
+        let point = begin(node, &alone);
         drop(alone);
-        if !matches!(cut, Err(SaveRefusal::Running)) {
-            return finish(node, cut);
+        if !matches!(point, Err(SaveRefusal::Running)) {
+            return finish(node, point);
         }
         while node.saves.state().running.is_some() {
             node.saves.abort();
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-fn finish(node: &Node, cut: Result<Cut, SaveRefusal>) -> Result<(), String> {
-    let cut = cut.map_err(|_| "Background save already in progress".to_owned())?;
-    carry_out(node, cut, For::Caller).map_err(|error| {
+fn finish(node: &Node, point: Result<SnapshotPoint, SaveRefusal>) -> Result<(), String> {
+    let point = point.map_err(|_| "Background save already in progress".to_owned())?;
+    run_save(node, point, SaveMode::Foreground).map_err(|error| {
         tracing::error!("Error saving DB to disk: {error}");
         error.to_string()
     })?;
@@ -209,14 +214,14 @@ fn finish(node: &Node, cut: Result<Cut, SaveRefusal>) -> Result<(), String> {
 mod tests {
     use super::*;
     use base::disk::memory::{Fault, MemoryDisk};
-    use base::disk::{Disk, DiskFile, Facts, Scratch};
+    use base::disk::{Disk, DiskFile, FileMetadata, Scratch};
     use engine::gates;
 
-    /// A disk with a bug.
+    /// A disk whose operations all panic.
     #[derive(Debug)]
-    struct Panics;
+    struct PanickingDisk;
 
-    impl Disk for Panics {
+    impl Disk for PanickingDisk {
         fn create(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
             panic!("a bug");
         }
@@ -237,7 +242,7 @@ mod tests {
             panic!("a bug");
         }
 
-        fn look(&self, _: &Path) -> io::Result<Facts> {
+        fn metadata(&self, _: &Path) -> io::Result<FileMetadata> {
             panic!("a bug");
         }
 
@@ -263,66 +268,66 @@ mod tests {
     }
 
     #[test]
-    fn a_save_that_panics_is_over_and_has_failed() {
+    fn save_that_panics_ends_as_failed() {
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        let node = Arc::new(node.another(Arc::clone(&node.settings), Arc::new(Panics), 1));
-        save_in_background(&node, &node.keyspace.gate.exclusive()).expect("begun");
+        let node = Arc::new(node.another(Arc::clone(&node.settings), Arc::new(PanickingDisk), 1));
+        save_in_background(&node, &node.keyspace.global_lock.exclusive()).expect("begun");
         while node.saves.state().running.is_some() && Arc::strong_count(&node) > 1 {
             thread::yield_now();
         }
         assert!(node.saves.state().running.is_none() && node.saves.last_failed());
-        assert!(!node.failure.is_there(), "the data are as they were");
-        save_now(&node, &node.keyspace.gate.exclusive()).expect_err("a bug");
+        assert!(!node.failure.has_failed(), "the data are as they were");
+        save_now(&node, &node.keyspace.global_lock.exclusive()).expect_err("a bug");
         assert!(node.saves.state().running.is_none());
     }
 
     #[test]
-    fn a_save_that_fails_shuts_the_gate_until_one_succeeds() {
+    fn failed_save_blocks_writes_until_one_succeeds() {
         let memory = MemoryDisk::default();
         let settings = Arc::new(Settings::default());
         settings.dir.set(b"/d"[..].into());
         let node = Node::new(Arc::clone(&settings), None, &[], &[], 1, None);
         let node = Arc::new(node.another(settings, Arc::new(memory.clone()), 1));
         let is_shut = || node.shut_gates() & gates::DISK != 0;
-        // The file cannot even be made.
+        // The file cannot be created.
         memory.set_fault(Some(Fault::From(1, io::ErrorKind::StorageFull)));
         save_at_exit(&node).expect_err("a full disk");
-        assert!(!is_shut(), "whoever waited was told");
-        save_in_background(&node, &node.keyspace.gate.exclusive()).expect("begun");
+        assert!(!is_shut(), "only the caller gets the error");
+        save_in_background(&node, &node.keyspace.global_lock.exclusive()).expect("begun");
         while !is_shut() {
             thread::yield_now();
         }
-        assert_eq!(node.keyspace.walks(), 0);
+        assert_eq!(node.keyspace.scans(), 0);
         memory.set_fault(None);
         save_at_exit(&node).expect("a save");
         assert!(!is_shut());
     }
 
     #[test]
-    fn a_save_that_fails_leaves_a_note_of_what_is_there() {
+    fn failed_save_updates_the_inventory() {
         let memory = MemoryDisk::default();
         let settings = Arc::new(Settings::default());
         settings.dir.set(b"/d"[..].into());
         let node = Node::new(Arc::clone(&settings), None, &[], &[], 1, None);
         let node = node.another(Arc::clone(&settings), Arc::new(memory.clone()), 1);
-        let save = || save_now(&node, &node.keyspace.gate.exclusive());
+        let save = || save_now(&node, &node.keyspace.global_lock.exclusive());
         save().unwrap();
         let before = memory.calls();
         save().unwrap();
         let calls = memory.calls() - before;
         let mut failures = 0;
         for call in 1..=calls {
-            // Who writes that leaves the note to the save.
+            // The AOF writer leaves the inventory update to the save.
             memory.put(Path::new("/d/appendonlydir/appendonly.aof.manifest"), b"");
             memory.set_fault(Some(Fault::Once(call, io::ErrorKind::StorageFull)));
             let has_failed = save().is_err();
             memory.set_fault(None);
             if has_failed {
                 failures += 1;
-                let origin = || known::origin(&settings, &node.disk).unwrap();
-                assert_eq!(origin(), known::Origin::Left, "call {call}");
+                let origin = || inventory::origin(&settings, &node.disk).unwrap();
+                assert_eq!(origin(), inventory::Origin::Server, "call {call}");
                 memory.put(Path::new("/d/dump.rdb"), b"a backup");
-                assert_eq!(origin(), known::Origin::Foreign, "call {call}");
+                assert_eq!(origin(), inventory::Origin::External, "call {call}");
                 save().unwrap();
             }
         }

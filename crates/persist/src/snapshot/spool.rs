@@ -1,16 +1,16 @@
-//! Records on their way from those who write to a walk's thread: in memory, and beyond a limit on disk.
+//! Buffers records between writers and the scan thread: in memory, and on disk above a limit.
 //!
-//! Whoever is about to change an entry that a walk lacks appends it here, under a shard's lock, and never
-//! waits. The walk's thread takes what has gathered. While that waits for its sink, a thread beside it
-//! ([`Spool::spill`]) moves pieces to a file without a name, so that a slow sink costs disk and not
-//! memory. In which order records leave does not matter, as long as those of a database stay together.
+//! A writer that is about to modify an entry that the scan has not visited appends it to the spool, under the shard
+//! lock and without blocking. The scan thread takes the accumulated records. While it waits for its sink, a second
+//! thread ([`Spool::spill`]) moves chunks to an unnamed temporary file, so a slow sink costs disk space instead of
+//! memory. Records can leave in any order, as long as each chunk contains one database.
 //!
-//! Invariant: `memory_bytes` is the sum of the pieces in `open` and `full` and of the one that is being
-//! moved to the file; a piece is in exactly one of `open`, `full`, the mover's hands and `spilled`.
+//! Invariant: `memory_bytes` is the total size of the chunks in `open` and `full` and of the one being spilled. Each
+//! chunk is in exactly one of `open`, `full`, the spill thread and `spilled`.
 
 use base::disk::{Disk, Scratch};
 use base::lock::{Mutex, Rank};
-use engine::walk_queues::WalkQueues;
+use engine::snapshot_queues::SnapshotQueues;
 use rdb::Draft;
 use std::io::{self, SeekFrom};
 use std::mem;
@@ -19,27 +19,27 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 
-/// A piece is whole, and the next one is begun, when it has so many bytes.
+/// The size at which a chunk is full and the next one starts.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// When a spool defends itself.
+/// The memory limits of a spool.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Bytes in memory from which on pieces are moved to the file.
+    /// The number of bytes in memory above which chunks are spilled to the file.
     pub(super) spill_bytes: usize,
-    /// Bytes in memory from which on writers wait; if there is no file they can be moved to, the
-    /// records are given up.
-    pub(super) most_bytes: usize,
+    /// The number of bytes in memory above which writers wait. If there is no spill file, the records are discarded
+    /// instead.
+    pub(super) max_bytes: usize,
 }
 
 /// Encoded records of one database.
 #[derive(Debug)]
-pub(super) struct Piece {
+pub(super) struct Chunk {
     pub(super) db: u32,
     pub(super) draft: Draft,
 }
 
-/// A piece in the file: its records, then where their long strings stand.
+/// A chunk in the spill file: its records, followed by the positions of their long strings.
 #[derive(Debug)]
 struct Extent {
     db: u32,
@@ -50,44 +50,44 @@ struct Extent {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Pieces that grow, one for each database.
-    open: Vec<Piece>,
-    full: Vec<Piece>,
+    /// The chunks that are being filled, one per database.
+    open: Vec<Chunk>,
+    full: Vec<Chunk>,
     spilled: Vec<Extent>,
-    /// An empty draft, whose memory is used again.
+    /// An empty draft whose allocation is reused.
     spare: Draft,
-    /// The file cannot be written.
+    /// Whether the spill file cannot be written.
     has_failed: bool,
-    /// Writers are told to wait.
-    is_crowded: bool,
+    /// Whether backpressure is applied to writers.
+    is_throttling: bool,
 }
 
-/// The records that wait.
+/// The pending records of a scan.
 #[derive(Debug)]
 pub(super) struct Spool {
     limits: Limits,
     state: Mutex<State>,
     memory_bytes: AtomicUsize,
-    /// Bytes of records that are written past the spool, and wait all the same.
+    /// The size of pending records that are stored outside the spool.
     held_bytes: AtomicUsize,
-    /// Bytes of values that live for their records alone.
-    kept_bytes: AtomicUsize,
-    queues: Arc<WalkQueues>,
-    /// Whoever moves a piece has it until that is where it belongs.
+    /// The size of values that are kept alive only for their records.
+    retained_bytes: AtomicUsize,
+    queues: Arc<SnapshotQueues>,
+    /// The spill file. A thread holds this lock for as long as it moves a chunk.
     file: Mutex<Option<Box<dyn Scratch>>>,
     spiller: OnceLock<Thread>,
     is_closed: AtomicBool,
-    /// More was queued than is allowed, and thrown away.
-    is_over: AtomicBool,
+    /// Whether the limit was exceeded and records were discarded.
+    has_overflowed: AtomicBool,
 }
 
-/// Ends [`Spool::spill`] when it is dropped.
-pub(super) struct Closing<'a>(&'a Spool);
+/// A guard that stops [`Spool::spill`] when it is dropped.
+pub(super) struct CloseGuard<'a>(&'a Spool);
 
-impl Drop for Closing<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         {
-            // The spiller says who it is under the same lock: it is woken, or sees this.
+            // The spill thread registers under the same lock, so it is either woken or sees the flag.
             let _state = self.0.state.lock();
             self.0.is_closed.store(true, Ordering::Release);
         }
@@ -96,22 +96,22 @@ impl Drop for Closing<'_> {
 }
 
 impl Spool {
-    pub(super) fn new(limits: Limits, queues: Arc<WalkQueues>) -> Spool {
+    pub(super) fn new(limits: Limits, queues: Arc<SnapshotQueues>) -> Spool {
         Spool {
             limits,
             state: Mutex::new(Rank::Spool, State::default()),
             memory_bytes: AtomicUsize::new(0),
             held_bytes: AtomicUsize::new(0),
-            kept_bytes: AtomicUsize::new(0),
+            retained_bytes: AtomicUsize::new(0),
             queues,
             file: Mutex::new(Rank::SpoolFile, None),
             spiller: OnceLock::new(),
             is_closed: AtomicBool::new(false),
-            is_over: AtomicBool::new(false),
+            has_overflowed: AtomicBool::new(false),
         }
     }
 
-    /// Bytes that wait in memory.
+    /// Returns the number of pending bytes in memory.
     pub(super) fn memory_bytes(&self) -> usize {
         self.memory_bytes.load(Ordering::Acquire)
     }
@@ -120,16 +120,16 @@ impl Spool {
         self.held_bytes.load(Ordering::Acquire)
     }
 
-    /// Counts in `bytes` of a record that waits elsewhere. Its writers wait if that is too much.
+    /// Accounts for `bytes` of a record that is stored elsewhere. Writers wait if the total exceeds the limit.
     pub(super) fn hold(&self, bytes: usize) {
         self.queues.add(bytes);
         let held = self.held_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        if held + self.memory_bytes() > self.limits.most_bytes {
-            self.defend(&mut self.state.lock());
+        if held + self.memory_bytes() > self.limits.max_bytes {
+            self.enforce_limit(&mut self.state.lock());
         }
     }
 
-    /// Counts them out.
+    /// Subtracts bytes that were added with `hold`.
     pub(super) fn release(&self, bytes: usize) {
         if bytes > 0 {
             self.queues.take(bytes);
@@ -138,55 +138,55 @@ impl Spool {
         }
     }
 
-    /// Counts in `bytes` of values that were in memory before, and now live until they are recorded. Nobody
-    /// waits for them, since writers do not make more of them.
+    /// Accounts for `bytes` of existing values that stay alive until they are recorded. They cause no backpressure,
+    /// because writers do not increase them.
     pub(super) fn keep(&self, bytes: usize) {
-        self.kept_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.retained_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.queues.add(bytes);
     }
 
-    /// Counts them out.
-    pub(super) fn let_go(&self, bytes: usize) {
-        self.kept_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    /// Subtracts bytes that were added with `keep`.
+    pub(super) fn release_retained(&self, bytes: usize) {
+        self.retained_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.queues.take(bytes);
     }
 
-    /// Whether records had to be thrown away.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Acquire)
+    /// Returns whether records had to be discarded.
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.has_overflowed.load(Ordering::Acquire)
     }
 
     /// Appends what `encode` writes to the records of database `db`.
     pub(super) fn append(&self, db: u32, encode: impl FnOnce(&mut Draft)) {
         let mut state = self.state.lock();
-        if self.is_over() {
+        if self.has_overflowed() {
             return;
         }
         let at = state.open.iter().position(|piece| piece.db == db).unwrap_or_else(|| {
             let draft = mem::take(&mut state.spare);
-            state.open.push(Piece { db, draft });
+            state.open.push(Chunk { db, draft });
             state.open.len() - 1
         });
         let Some(piece) = state.open.get_mut(at) else { return };
         let before = piece.draft.len();
         encode(&mut piece.draft);
-        let (added, is_whole) = (piece.draft.len() - before, piece.draft.len() >= PIECE_BYTES);
-        if is_whole {
+        let (added, is_full) = (piece.draft.len() - before, piece.draft.len() >= PIECE_BYTES);
+        if is_full {
             let piece = state.open.swap_remove(at);
             state.full.push(piece);
         }
         self.queues.add(added);
         let in_memory = self.memory_bytes.fetch_add(added, Ordering::AcqRel) + added;
-        if in_memory + self.held_bytes() > self.limits.most_bytes {
-            self.defend(&mut state);
+        if in_memory + self.held_bytes() > self.limits.max_bytes {
+            self.enforce_limit(&mut state);
         }
-        if is_whole && in_memory > self.limits.spill_bytes {
+        if is_full && in_memory > self.limits.spill_bytes {
             self.wake_spiller();
         }
     }
 
-    /// Takes all that is in memory; none of it counts any more.
-    pub(super) fn take(&self) -> Vec<Piece> {
+    /// Removes and returns all chunks in memory, and subtracts their size.
+    pub(super) fn take(&self) -> Vec<Chunk> {
         let mut state = self.state.lock();
         let mut pieces = mem::take(&mut state.full);
         pieces.append(&mut state.open);
@@ -195,11 +195,11 @@ impl Spool {
         pieces
     }
 
-    /// Takes a piece out of the file, if there is one.
+    /// Reads one chunk back from the spill file, if there is one.
     ///
     /// # Errors
-    /// Those of the disk.
-    fn take_spilled(&self) -> io::Result<Option<Piece>> {
+    /// Returns any I/O error.
+    fn take_spilled(&self) -> io::Result<Option<Chunk>> {
         let mut file = self.file.lock();
         let Some(extent) = self.state.lock().spilled.pop() else { return Ok(None) };
         let Some(file) = file.as_mut() else { return Err(io::ErrorKind::NotFound.into()) };
@@ -209,17 +209,17 @@ impl Spool {
             file.read_exact(&mut bytes).map(|()| bytes)
         };
         let draft = Draft::of_parts(read(extent.records_len)?, read(extent.gaps_len)?);
-        Ok(Some(Piece { db: extent.db, draft }))
+        Ok(Some(Chunk { db: extent.db, draft }))
     }
 
-    /// Gives everything that waits to `write`, nobody appending any more: what is in memory, in the file,
-    /// and on its way there, which is waited for.
+    /// Passes all pending chunks to `write`, after appends have stopped. This includes chunks in memory, in the spill
+    /// file, and in transit to it, for which it waits.
     ///
     /// # Errors
-    /// Those of the disk and of `write`.
+    /// Returns any error from the disk or from `write`.
     pub(super) fn take_rest(
         &self,
-        mut write: impl FnMut(&Piece) -> io::Result<()>,
+        mut write: impl FnMut(&Chunk) -> io::Result<()>,
     ) -> io::Result<()> {
         loop {
             for piece in self.take() {
@@ -229,35 +229,35 @@ impl Spool {
             while let Some(piece) = self.take_spilled()? {
                 write(&piece)?;
             }
-            // A piece that could not be written to the file has come back.
+            // A chunk that could not be spilled is back in memory.
             if self.memory_bytes() == 0 {
                 return Ok(());
             }
         }
     }
 
-    /// Gives a piece's buffer back.
-    pub(super) fn reuse(&self, piece: Piece) {
+    /// Stores a chunk's buffer for reuse.
+    pub(super) fn reuse(&self, piece: Chunk) {
         let mut draft = piece.draft;
         draft.clear();
         self.state.lock().spare = draft;
     }
 
-    /// Ends [`Spool::spill`] at the end of a scope.
-    pub(super) fn closing(&self) -> Closing<'_> {
-        Closing(self)
+    /// Returns a guard that stops [`Spool::spill`] at the end of the scope.
+    pub(super) fn closing(&self) -> CloseGuard<'_> {
+        CloseGuard(self)
     }
 
-    /// There will be no file.
-    pub(super) fn do_without_file(&self) {
+    /// Marks the spill file as unavailable.
+    pub(super) fn disable_spilling(&self) {
         self.fail(&mut self.state.lock());
     }
 
-    /// Moves pieces to a file in `directory` whenever more waits in memory than is good, until the spool
-    /// is closed or the disk fails.
+    /// Moves chunks to a file in `directory` whenever memory use exceeds the spill limit, until the spool is closed or
+    /// a write fails.
     pub(super) fn spill(&self, disk: &dyn Disk, directory: &Path) {
         {
-            // Whatever was queued, or closed, before is seen below; whoever does so later wakes this thread.
+            // Earlier appends and closes are seen below, and later ones wake this thread.
             let _state = self.state.lock();
             if self.spiller.set(thread::current()).is_err() {
                 return;
@@ -266,7 +266,7 @@ impl Spool {
         let mut end = 0;
         while !self.is_closed.load(Ordering::Acquire) {
             let mut file = self.file.lock();
-            let Some(piece) = self.surplus() else {
+            let Some(piece) = self.next_to_spill() else {
                 drop(file);
                 thread::park();
                 continue;
@@ -276,7 +276,7 @@ impl Spool {
             let (db, length) = (piece.db, piece.draft.len());
             let (records_len, gaps_len) = (piece.draft.bytes.len(), piece.draft.gaps().len());
             if let Err(error) = written {
-                tracing::warn!("A snapshot's surplus cannot be put in {directory:?}: {error}");
+                tracing::warn!("Cannot write a temporary snapshot file in {directory:?}: {error}");
                 state.full.push(piece);
                 self.fail(&mut state);
                 return;
@@ -287,51 +287,51 @@ impl Spool {
         }
     }
 
-    /// A piece that should not be in memory.
-    fn surplus(&self) -> Option<Piece> {
+    /// Returns a chunk to spill, if memory use exceeds the spill limit.
+    fn next_to_spill(&self) -> Option<Chunk> {
         if self.memory_bytes() <= self.limits.spill_bytes {
             return None;
         }
         self.state.lock().full.pop()
     }
 
-    /// Nobody waits for the file any more; if that is needed, gives up.
+    /// Handles the loss of the spill file: releases waiting writers, and discards the records if they exceed the limit.
     fn fail(&self, state: &mut State) {
         state.has_failed = true;
-        self.disperse(state);
-        if self.memory_bytes() + self.held_bytes() > self.limits.most_bytes {
-            self.defend(state);
+        self.mark_not_full(state);
+        if self.memory_bytes() + self.held_bytes() > self.limits.max_bytes {
+            self.enforce_limit(state);
         }
     }
 
-    /// Too much is in memory: has writers wait for the file, or gives up.
-    fn defend(&self, state: &mut State) {
+    /// Enforces the memory limit: makes writers wait for the spill file, or discards the records if there is none.
+    fn enforce_limit(&self, state: &mut State) {
         if state.has_failed {
-            self.is_over.store(true, Ordering::Release);
+            self.has_overflowed.store(true, Ordering::Release);
             state.open.clear();
             state.full.clear();
             let bytes = self.memory_bytes();
             self.forget(state, bytes);
-        } else if !state.is_crowded {
-            state.is_crowded = true;
-            self.queues.crowd();
+        } else if !state.is_throttling {
+            state.is_throttling = true;
+            self.queues.mark_full();
         }
     }
 
-    /// Counts `bytes` out of memory.
+    /// Subtracts `bytes` from the memory in use.
     fn forget(&self, state: &mut State, bytes: usize) {
         self.queues.take(bytes);
         let left = self.memory_bytes.fetch_sub(bytes, Ordering::AcqRel).saturating_sub(bytes);
         let left = left + self.held_bytes();
-        if left <= self.limits.most_bytes / 2 {
-            self.disperse(state);
+        if left <= self.limits.max_bytes / 2 {
+            self.mark_not_full(state);
         }
     }
 
-    /// Has writers wait no more.
-    fn disperse(&self, state: &mut State) {
-        if mem::take(&mut state.is_crowded) {
-            self.queues.disperse();
+    /// Releases the backpressure on writers.
+    fn mark_not_full(&self, state: &mut State) {
+        if mem::take(&mut state.is_throttling) {
+            self.queues.mark_not_full();
         }
     }
 
@@ -360,11 +360,11 @@ fn write(
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        let left = [&mut self.memory_bytes, &mut self.held_bytes, &mut self.kept_bytes];
+        let left = [&mut self.memory_bytes, &mut self.held_bytes, &mut self.retained_bytes];
         let left: usize = left.into_iter().map(|bytes| *bytes.get_mut()).sum();
         self.queues.take(left);
-        if self.state.get_mut().is_crowded {
-            self.queues.disperse();
+        if self.state.get_mut().is_throttling {
+            self.queues.mark_not_full();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Snapshots whose sink is slower than those who write, and of values that are large.
+//! Tests snapshots with a sink that is slower than the writers, and with large values.
 
 use super::*;
 use base::disk::memory::MemoryDisk;
@@ -18,13 +18,13 @@ use values::{
     SortedSetLimits, Stream,
 };
 
-/// A sink that takes no records until `wait` is through, which is called once.
-struct Slow<F: FnOnce()> {
+/// A sink that calls `wait` once before it accepts records.
+struct SlowSink<F: FnOnce()> {
     wait: Option<F>,
     bytes: Vec<u8>,
 }
 
-impl<F: FnOnce()> Write for Slow<F> {
+impl<F: FnOnce()> Write for SlowSink<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if bytes.len() > VALUE_BYTES
             && let Some(wait) = self.wait.take()
@@ -40,9 +40,9 @@ impl<F: FnOnce()> Write for Slow<F> {
     }
 }
 
-fn form(node: &Node) -> Form {
+fn form(node: &Node) -> Encoding {
     let compression = node.settings.rdbcompression.get();
-    Form { compression, dialect: Dialect::Redis }
+    Encoding { compression, dialect: Dialect::Redis }
 }
 
 const KEYS: u32 = 8000;
@@ -52,7 +52,7 @@ fn key(number: u32) -> Vec<u8> {
     format!("key-{number}").into_bytes()
 }
 
-/// Gives every key a value of bytes `fill`.
+/// Sets every key to a value filled with the byte `fill`.
 fn put_all(node: &Node, fill: u8) {
     for number in 0..KEYS {
         let key = key(number);
@@ -64,15 +64,15 @@ fn put_all(node: &Node, fill: u8) {
 }
 
 #[test]
-fn what_a_sink_is_too_slow_for_goes_to_the_disk() {
+fn records_for_a_slow_sink_are_spilled_to_disk() {
     let disk = Arc::new(MemoryDisk::default());
     let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
     let node = node.another(Arc::clone(&node.settings), disk, 1);
     node.settings.rdbcompression.set(false);
     put_all(&node, b'a');
-    let limits = Limits { spill_bytes: 2 << 20, most_bytes: 4 << 20 };
-    let alone = node.keyspace.gate.exclusive();
-    let cut = Cut::with_limits(&node, &alone, form(&node), limits).expect("a walk");
+    let limits = Limits { spill_bytes: 2 << 20, max_bytes: 4 << 20 };
+    let alone = node.keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
     drop(alone);
     let records = Arc::clone(&cut.records);
     let wait = || {
@@ -81,7 +81,7 @@ fn what_a_sink_is_too_slow_for_goes_to_the_disk() {
             std::thread::yield_now();
         }
     };
-    let out = Slow { wait: Some(wait), bytes: Vec::new() };
+    let out = SlowSink { wait: Some(wait), bytes: Vec::new() };
     let options = rdb::Options { compression: false, ..rdb::Options::default() };
     let mut writer = rdb::Writer::begin(out, options).expect("begun");
     assert_eq!(cut.write(&node, &mut writer, |_| true).expect("written"), u64::from(KEYS));
@@ -89,7 +89,7 @@ fn what_a_sink_is_too_slow_for_goes_to_the_disk() {
     let options = LoadOptions::default();
     let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
     assert_eq!(loaded.keys, u64::from(KEYS));
-    loaded.install(&node, &node.keyspace.gate.exclusive());
+    loaded.install(&node, &node.keyspace.global_lock.exclusive());
     for number in 0..KEYS {
         let key = key(number);
         let shard = node.keyspace.lock(Keyspace::shard_of(&key));
@@ -98,7 +98,7 @@ fn what_a_sink_is_too_slow_for_goes_to_the_disk() {
     }
 }
 
-/// Large values of every type; an odd number has an expiry.
+/// Returns a large value of type `kind`. Keys of odd length get an expiry.
 fn large(key: &[u8], kind: Kind) -> Entry {
     const COUNT: u32 = 3_000;
     let name = |number: u32| format!("member:{number:06}").into_bytes();
@@ -163,7 +163,7 @@ fn large(key: &[u8], kind: Kind) -> Entry {
     }
 }
 
-/// A value of a module: its id, a string of a million bytes, and the end.
+/// Returns a module value: its ID, a string of 1,000,000 bytes, and the end marker.
 fn large_of_module(key: &[u8], at: Option<Millis>) -> Entry {
     let mut bytes = b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x80\x00\x0f\x42\x40".to_vec();
     bytes.resize(bytes.len() + 1_000_000, b'm');
@@ -173,8 +173,8 @@ fn large_of_module(key: &[u8], at: Option<Millis>) -> Entry {
     image::entry(key, value, at, &image::Limits::default()).expect("sound").entry
 }
 
-/// Changes a large value in many places.
-fn spoil(mut change: Change<'_>) {
+/// Modifies a large value at many positions.
+fn modify(mut change: Change<'_>) {
     let ValueMut::Boxed(object) = change.value_mut() else { panic!("a large value") };
     let name = |number: u32| format!("member:{number:06}").into_bytes();
     let limits = ListLimits { size: -1, compress_depth: 2, ..ListLimits::default() };
@@ -225,7 +225,7 @@ fn spoil(mut change: Change<'_>) {
     }
 }
 
-/// Each key with the digest of its value, behind which stands the sum of its members' expiries.
+/// Returns each key with the digest of its value, followed by the sum of its members' expiry times.
 fn digests(keyspace: &Keyspace) -> Vec<(u32, Vec<u8>, String, Option<Millis>)> {
     let mut found = Vec::new();
     keyspace.each_shard(|_, shard| {
@@ -244,7 +244,7 @@ fn digests(keyspace: &Keyspace) -> Vec<(u32, Vec<u8>, String, Option<Millis>)> {
 }
 
 #[test]
-fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
+fn large_values_are_saved_as_of_the_snapshot_point() {
     let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
     let node = node.another(Arc::clone(&node.settings), Arc::new(MemoryDisk::default()), 1);
     let kinds = [
@@ -267,15 +267,15 @@ fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
         }
     }
     let before = digests(&node.keyspace);
-    let alone = node.keyspace.gate.exclusive();
-    let cut = Cut::take(&node, &alone, Dialect::Redis).expect("a walk");
+    let alone = node.keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::take(&node, &alone, Dialect::Redis).expect("a walk");
     drop(alone);
-    // A third is changed, deleted or renamed before the walk begins, the rest in the midst of it.
+    // One third of the keys is modified, deleted or renamed before the scan starts, and the rest during it.
     let act = |at: usize, (db, key): &(u32, Vec<u8>)| {
         let hash = Keyspace::hash(key);
         let mut shard = node.keyspace.lock(Keyspace::shard_of(key));
         match at % 4 {
-            0 | 1 => spoil(shard.change(*db, hash, key).expect("it is there")),
+            0 | 1 => modify(shard.change(*db, hash, key).expect("it is there")),
             2 => drop(shard.remove(*db, hash, key)),
             _ => {
                 let entry = shard.remove(*db, hash, key).expect("it is there");
@@ -284,7 +284,7 @@ fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
                 let (hash, mut shard) =
                     (Keyspace::hash(&to), node.keyspace.lock(Keyspace::shard_of(&to)));
                 shard.insert(1 - *db, hash, entry.renamed(&to));
-                spoil(shard.change(1 - *db, hash, &to).expect("it was put in"));
+                modify(shard.change(1 - *db, hash, &to).expect("it was put in"));
             }
         }
     };
@@ -293,14 +293,14 @@ fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
         chosen.for_each(|(at, place)| act(at, place));
     };
     some(true);
-    let out = Slow { wait: Some(|| some(false)), bytes: Vec::new() };
+    let out = SlowSink { wait: Some(|| some(false)), bytes: Vec::new() };
     let mut writer = rdb::Writer::begin(out, rdb::Options::default()).expect("begun");
     cut.write(&node, &mut writer, |_| true).expect("written");
     let bytes = writer.finish().expect("finished").bytes;
     assert_ne!(digests(&node.keyspace), before);
     let options = LoadOptions::default();
     let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
-    loaded.install(&node, &node.keyspace.gate.exclusive());
+    loaded.install(&node, &node.keyspace.global_lock.exclusive());
     let after = digests(&node.keyspace);
     for (one, other) in before.iter().zip(&after) {
         assert_eq!(one, other);
@@ -308,10 +308,10 @@ fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
     assert_eq!(before.len(), after.len());
 }
 
-/// What is lent was in memory before. However large it is, nobody waits for it, and no snapshot is given up
-/// for it; but eviction does not count it until it is written.
+/// A shared value was already in memory. Whatever its size, it neither blocks writers nor aborts the snapshot, and
+/// eviction does not count it until it has been written.
 #[test]
-fn a_large_value_that_is_lent_stops_no_writer() {
+fn shared_large_value_blocks_no_writer() {
     for kind in [Kind::List, Kind::Stream, Kind::Module] {
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
         let node = node.another(Arc::clone(&node.settings), Arc::new(MemoryDisk::default()), 1);
@@ -319,27 +319,27 @@ fn a_large_value_that_is_lent_stops_no_writer() {
         let entry = large(b"k", kind);
         let ValueRef::Boxed(object) = entry.value() else { panic!("a large value") };
         let heap_bytes = object.heap_bytes();
-        let limits = Limits { spill_bytes: heap_bytes / 4, most_bytes: heap_bytes / 2 };
+        let limits = Limits { spill_bytes: heap_bytes / 4, max_bytes: heap_bytes / 2 };
         node.keyspace.lock(shard).insert(0, hash, entry);
-        let alone = node.keyspace.gate.exclusive();
-        let cut = Cut::with_limits(&node, &alone, form(&node), limits).expect("a walk");
+        let alone = node.keyspace.global_lock.exclusive();
+        let cut = SnapshotPoint::with_limits(&node, &alone, form(&node), limits).expect("a walk");
         drop(alone);
         let records = Arc::clone(&cut.records);
-        spoil(node.keyspace.lock(shard).change(0, hash, b"k").expect("it is there"));
+        modify(node.keyspace.lock(shard).change(0, hash, b"k").expect("it is there"));
         assert!(!node.is_full(), "{kind:?}");
-        assert_eq!(node.walk_queues.bytes(), heap_bytes, "{kind:?}");
-        records.spool.do_without_file();
-        assert!(!records.spool.is_over(), "{kind:?}");
+        assert_eq!(node.snapshot_queues.bytes(), heap_bytes, "{kind:?}");
+        records.spool.disable_spilling();
+        assert!(!records.spool.has_overflowed(), "{kind:?}");
         let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
         assert_eq!(cut.write(&node, &mut writer, |_| true).expect("written"), 1, "{kind:?}");
-        assert_eq!(node.walk_queues.bytes(), 0, "{kind:?}");
+        assert_eq!(node.snapshot_queues.bytes(), 0, "{kind:?}");
     }
 }
 
-/// What a snapshot of `node` says of each key beside its value.
+/// Returns a snapshot of `node` and the attributes of each key in it.
 fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
-    let alone = node.keyspace.gate.exclusive();
-    let cut = Cut::take(node, &alone, Dialect::Redis).expect("a walk");
+    let alone = node.keyspace.global_lock.exclusive();
+    let cut = SnapshotPoint::take(node, &alone, Dialect::Redis).expect("a walk");
     drop(alone);
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
     cut.write(node, &mut writer, |_| true).expect("written");
@@ -355,12 +355,12 @@ fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
 }
 
 #[test]
-fn the_use_of_keys_is_told_if_the_policy_goes_by_it() {
+fn access_data_is_saved_if_the_eviction_policy_uses_it() {
     use MaxmemoryPolicy as P;
     let kinds = [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash, Kind::Stream];
     let idle = Attributes { lru_idle_s: Some(5_000), ..Attributes::default() };
     let often = Attributes { lfu_frequency: Some(77), ..Attributes::default() };
-    for (policy, used, is_told) in [
+    for (policy, used, is_saved) in [
         (P::Noeviction, idle, false),
         (P::VolatileTtl, idle, false),
         (P::AllkeysRandom, idle, false),
@@ -383,20 +383,20 @@ fn the_use_of_keys_is_told_if_the_policy_goes_by_it() {
         let (bytes, told) = told(&node);
         assert_eq!(told.len(), kinds.len() + 2);
         for (key, told) in &told {
-            // Time may pass.
+            // Allow for elapsed time.
             let seconds = told.lru_idle_s.map(|seconds| seconds / 1_000 * 1_000);
             let told = Attributes { lru_idle_s: seconds, ..*told };
-            let expected = if is_told { used } else { Attributes::default() };
+            let expected = if is_saved { used } else { Attributes::default() };
             assert_eq!(told, expected, "{policy:?} {}", key.escape_ascii());
         }
         let options = LoadOptions::of(&node, None);
         let clock = options.clock;
         let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
-        loaded.install(&node, &node.keyspace.gate.exclusive());
+        loaded.install(&node, &node.keyspace.global_lock.exclusive());
         node.keyspace.each_shard(|_, shard| {
             for entry in shard.dbs().flat_map(|(_, db)| db.iter()) {
                 let access = entry.access();
-                match (is_told, clock.is_lfu()) {
+                match (is_saved, clock.is_lfu()) {
                     (false, _) => assert_eq!(access, clock.fresh()),
                     (true, true) => assert_eq!(clock.frequency(access), 77),
                     (true, false) => assert_eq!(clock.idle_s(access) / 1_000, 5),
@@ -406,9 +406,9 @@ fn the_use_of_keys_is_told_if_the_policy_goes_by_it() {
     }
 }
 
-/// As stock has it: what is told of the other kind of clock counts for nothing.
+/// As in Redis, LRU data is ignored under an LFU policy, and vice versa.
 #[test]
-fn what_is_told_of_the_other_clock_is_not_taken() {
+fn access_data_of_the_other_policy_is_ignored() {
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
     writer.select(0, 2, 0).expect("written");
     let idle = Attributes { lru_idle_s: Some(5_000), ..Attributes::default() };
@@ -418,7 +418,7 @@ fn what_is_told_of_the_other_clock_is_not_taken() {
     }
     let bytes = writer.finish().expect("finished");
     let lfu = Lfu { log_factor: 10, decay_minutes: 1 };
-    // The counter stands below the minutes; a new one is 5.
+    // The counter is in the bits below the minutes, and starts at 5.
     let minutes = (1_000_000 / 60) << 8;
     for (lfu, of_idle, of_often) in
         [(None, 1_000_000 - 5_000, 1_000_000), (Some(lfu), minutes + 5, minutes + 77)]
@@ -427,7 +427,7 @@ fn what_is_told_of_the_other_clock_is_not_taken() {
         let options = LoadOptions { clock, ..LoadOptions::default() };
         let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
         let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
-        loaded.install(&node, &node.keyspace.gate.exclusive());
+        loaded.install(&node, &node.keyspace.global_lock.exclusive());
         for (key, access) in [(b"i", of_idle), (b"f", of_often)] {
             let shard = node.keyspace.lock(Keyspace::shard_of(key));
             assert_eq!(shard.find(0, Keyspace::hash(key), key).expect("there").access(), access);
@@ -435,9 +435,9 @@ fn what_is_told_of_the_other_clock_is_not_taken() {
     }
 }
 
-/// Large values of every type take a fraction of their bytes in a snapshot.
+/// Large values of every type compress to a fraction of their size.
 #[test]
-fn large_values_are_packed() {
+fn large_values_are_compressed() {
     let node = Node::new(Arc::new(Settings::default()), None, &[], &[], 1, None);
     let text = "{\"id\":17,\"state\":\"active\",\"tags\":[\"a\",\"b\"]},".repeat(200);
     let limits = image::Limits::default();
@@ -463,7 +463,8 @@ fn large_values_are_packed() {
     let bytes_of = |compression: bool| {
         node.settings.rdbcompression.set(compression);
         let cut =
-            Cut::take(&node, &node.keyspace.gate.exclusive(), Dialect::Redis).expect("a walk");
+            SnapshotPoint::take(&node, &node.keyspace.global_lock.exclusive(), Dialect::Redis)
+                .expect("a walk");
         let options = options(&node.settings, &cut);
         let mut writer = rdb::Writer::begin(Vec::new(), options).expect("begun");
         cut.write(&node, &mut writer, |_| true).expect("written");
@@ -473,6 +474,6 @@ fn large_values_are_packed() {
     assert!(packed.len() * 20 < plain.len(), "{} of {}", packed.len(), plain.len());
     let before = digests(&node.keyspace);
     let (loaded, ..) = read_dataset(&packed[..], LoadOptions::default(), |_| {}).expect("sound");
-    loaded.install(&node, &node.keyspace.gate.exclusive());
+    loaded.install(&node, &node.keyspace.global_lock.exclusive());
     assert!(digests(&node.keyspace) == before);
 }

@@ -1,8 +1,8 @@
-//! Full syncs over two connections, as Valkey 8 does them: the snapshot comes over one, and beside it the stream
-//! over the other, so that it waits at the replica and not here.
+//! The primary's side of dual-channel full syncs, as in Valkey 8. The snapshot and the stream are sent concurrently on
+//! separate connections, so the replica buffers the stream instead of the primary.
 //!
 //! ```text
-//! main channel                                    snapshot's channel
+//! main channel                                    snapshot channel
 //! PSYNC id next          ->
 //!                        <-  +DUALCHANNELSYNC
 //!                                                 REPLCONF rdb-channel 1 ...     ->
@@ -15,7 +15,7 @@
 //! REPLCONF ACK offset    ->  (loaded)
 //! ```
 //!
-//! Until the replica has asked for the stream, the log is kept for the snapshot's channel.
+//! Until the replica requests the stream, the log is retained on behalf of the snapshot channel.
 //!
 //! Source: transcripts of Valkey 9.1.0.
 
@@ -24,23 +24,22 @@ use crate::Request;
 use crate::encode::integer;
 use base::{Millis, Offset, RunId};
 
-/// How long a replica that was sent its snapshot may take to ask for the stream, as in Valkey, unless the settings say
-/// otherwise.
+/// The default for how long a replica may take to request the stream after its snapshot was sent, as in Valkey.
 pub const MAIN_WAIT_MAX: Millis = Millis(60_000);
 
-/// Which of a replica's connections this is.
+/// The role of a replica's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
-    /// It has one.
+    /// The replica's only connection.
     Only,
-    /// The snapshot comes over it.
+    /// The connection that carries the snapshot.
     Snapshot,
-    /// The stream comes over it, while the snapshot is on its way.
+    /// The connection that carries the stream while the snapshot is being transferred.
     Main,
 }
 
 impl Channel {
-    /// The word in INFO.
+    /// Returns the name used in INFO.
     pub fn as_str(self) -> &'static str {
         match self {
             Channel::Only => "replica",
@@ -50,40 +49,41 @@ impl Channel {
     }
 }
 
-/// The line that tells a replica where the stream behind its snapshot begins, and the number of the connection.
-/// Behind a cut the stream names its database itself.
+/// Returns the line that announces the offset of the snapshot and the ID of the connection. The database is always 0,
+/// because the stream has a SELECT after every snapshot point.
 pub(super) fn announce(id: ReplicaId, replid: RunId, offset: Offset) -> Vec<u8> {
     format!("$ENDOFF:{offset} {replid} 0 {}\r\n", id.0).into_bytes()
 }
 
 impl Link {
-    /// Which of its replica's connections it is.
+    /// Returns the role of this connection.
     pub(super) fn channel(&self) -> Channel {
         match self.state {
-            _ if self.facts.is_for_snapshot => Channel::Snapshot,
+            _ if self.info.is_for_snapshot => Channel::Snapshot,
             State::Buffering => Channel::Main,
             _ => Channel::Only,
         }
     }
 
-    /// Where the stream begins that the log is kept for until the replica asks for it.
+    /// Returns the offset from which the log is retained until the replica requests the stream.
     fn awaited_from(&self) -> Option<Offset> {
         let (State::Sending { offset: from, .. } | State::AwaitMain { offset: from, .. }) =
             self.state
         else {
             return None;
         };
-        (self.facts.is_for_snapshot && self.main.is_none()).then_some(from)
+        (self.info.is_for_snapshot && self.main.is_none()).then_some(from)
     }
 }
 
 impl Primary {
-    /// How many replicas have yet to ask for the stream behind their snapshot: INFO's `replicas_waiting_psync`.
+    /// Returns the number of replicas that have not yet requested the stream that follows their snapshot
+    /// (`replicas_waiting_psync` in INFO).
     pub fn awaited_count(&self) -> usize {
         self.links.values().filter(|link| link.awaited_from().is_some()).count()
     }
 
-    /// `REPLCONF set-rdb-client-id`: the replica's snapshot comes over that other connection.
+    /// Handles `REPLCONF set-rdb-client-id`, which identifies the replica's snapshot channel.
     pub(super) fn name_snapshot_link(
         &mut self,
         id: ReplicaId,
@@ -96,17 +96,17 @@ impl Primary {
         if known.and_then(Link::awaited_from).is_none() {
             return Err(format!("ERR Unrecognized RDB client id {number}"));
         }
-        self.facts_of(id, ip).snapshot = named;
+        self.info_of(id, ip).snapshot = named;
         Ok(())
     }
 
-    /// Has a replica that can take its snapshot over a connection of its own do so. False if it cannot, or if
-    /// that is switched off.
-    pub(super) fn ask_for_second_channel(&mut self, id: ReplicaId) -> bool {
-        let can = self.links.get(&id).is_some_and(|link| link.facts.dual_channel);
-        // A snapshot that is written to a file first is worth no second connection, as in Valkey.
-        let asks = can && self.settings.dual_channel && self.settings.diskless;
-        if asks {
+    /// Directs the replica to open a snapshot channel. Returns false if the replica does not support dual-channel
+    /// replication or if it is disabled.
+    pub(super) fn request_snapshot_channel(&mut self, id: ReplicaId) -> bool {
+        let can = self.links.get(&id).is_some_and(|link| link.info.dual_channel);
+        // As in Valkey, dual-channel replication is used only for diskless syncs.
+        let is_enabled = can && self.settings.dual_channel && self.settings.diskless;
+        if is_enabled {
             let name = self.name(id);
             self.notice(format!(
                 "Replica {name} is capable of dual channel synchronization, and partial sync isn't possible. \
@@ -114,34 +114,35 @@ impl Primary {
             ));
             self.actions.push_back(Action::Send(id, b"+DUALCHANNELSYNC\r\n".to_vec()));
         }
-        asks
+        is_enabled
     }
 
-    /// The snapshot's connection does not say again what the replica reads: its main channel has.
+    /// Copies the version, identity and announced address from the main channel, because the snapshot channel does not
+    /// repeat them.
     pub(super) fn note_main_channel(&mut self, id: ReplicaId) {
-        let Some(link) = self.links.get(&id).filter(|link| link.facts.is_for_snapshot) else {
+        let Some(link) = self.links.get(&id).filter(|link| link.info.is_for_snapshot) else {
             return;
         };
-        let (ip, port) = (&link.facts.ip, link.facts.port);
+        let (ip, port) = (&link.info.ip, link.info.port);
         let main = self.links.values().find(|other| {
-            let facts = &other.facts;
-            facts.dual_channel
-                && other.state == State::Greeting
-                && (&facts.ip, facts.port) == (ip, port)
+            let info = &other.info;
+            info.dual_channel
+                && other.state == State::Handshake
+                && (&info.ip, info.port) == (ip, port)
         });
         let Some(main) = main else { return };
         let (version, peer, announced) =
-            (main.facts.version, main.facts.peer, main.facts.announced_ip.clone());
+            (main.info.version, main.info.peer, main.info.announced_ip.clone());
         if let Some(link) = self.links.get_mut(&id) {
-            (link.facts.version, link.facts.peer, link.facts.announced_ip) =
+            (link.info.version, link.info.peer, link.info.announced_ip) =
                 (version, peer, announced);
         }
     }
 
-    /// Starts the stream on the main channel of a replica, if `request` asks for what stands behind the snapshot that
-    /// comes over its other one.
+    /// Starts the stream on a replica's main channel if `request` continues exactly at the offset of the snapshot on
+    /// its other channel.
     pub(super) fn join_channels(&mut self, now: Millis, id: ReplicaId, request: Request) -> bool {
-        let Some(snapshot) = self.links.get(&id).and_then(|link| link.facts.snapshot) else {
+        let Some(snapshot) = self.links.get(&id).and_then(|link| link.info.snapshot) else {
             return false;
         };
         let awaited = self.links.get(&snapshot).and_then(Link::awaited_from);
@@ -162,16 +163,16 @@ impl Primary {
         self.actions.push_back(Action::StartStream { id, from });
         self.actions.push_back(Action::ForgetStream(snapshot));
         let name = self.name(id);
-        self.notice(format!("Replica {name} is sent the stream beside its snapshot"));
+        self.notice(format!("Streaming to replica {name} during its dual-channel sync"));
         if has_sent {
             self.end_snapshot_link(now, snapshot);
         }
         true
     }
 
-    /// The connection of a snapshot has done its work.
+    /// Closes a snapshot connection after its transfer is complete.
     pub(super) fn end_snapshot_link(&mut self, now: Millis, id: ReplicaId) {
-        let reason = "the snapshot it asked for was sent".to_owned();
+        let reason = "snapshot transfer completed".to_owned();
         self.actions.push_back(Action::Disconnect { id, flush: true, reason });
         self.handle_closed(now, id);
     }

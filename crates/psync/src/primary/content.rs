@@ -1,22 +1,22 @@
-//! What of the data a snapshot for somebody holds: everything, or what `REPLCONF rdb-filter-only` leaves.
+//! The contents of a snapshot for a replica: all data, or the subset selected by `REPLCONF rdb-filter-only`.
 
-/// What a snapshot holds.
+/// The contents of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Content {
-    /// Everything.
+    /// All data.
     #[default]
     All,
-    /// The functions, and no key.
+    /// Functions only, without keys.
     Functions,
-    /// Nothing but what it says of itself.
+    /// Metadata only.
     Nothing,
 }
 
 impl Content {
-    /// What the value of `rdb-filter-only` leaves: the parts that it names, by words.
+    /// Parses the value of `rdb-filter-only`, a space-separated list of the parts to include.
     ///
     /// # Errors
-    /// The text of what is wrong with it, stock's.
+    /// Returns the Redis error message if a part is not supported.
     pub fn parse(value: &[u8]) -> Result<Content, String> {
         let value = String::from_utf8_lossy(value);
         let mut content = Content::Nothing;
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_functions_can_be_asked_for() {
+    fn functions_is_the_only_supported_filter() {
         for (value, expected) in [
             (&b"functions"[..], Ok(Content::Functions)),
             (b" Functions  functions ", Ok(Content::Functions)),

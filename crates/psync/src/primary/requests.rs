@@ -1,46 +1,46 @@
-//! What clients ask of the primary's side: REPLCONF, PSYNC, SYNC.
+//! Handles REPLCONF, PSYNC and SYNC on the primary.
 //!
-//! They arrive as ordinary commands on ordinary connections. REPLCONF is answered through the
-//! session; a PSYNC that is taken makes the connection the machine's, which answers by actions.
+//! These arrive as ordinary commands on ordinary connections. The session sends the reply to REPLCONF. An accepted
+//! PSYNC transfers the connection to the state machine, which replies through actions.
 
 use super::{
-    Action, Content, Dialect, Facts, Kind, LINKS_MAX, Link, NEWLINE_PERIOD, Primary, ReplicaId,
-    State,
+    Action, Content, Dialect, LINKS_MAX, Link, NEWLINE_PERIOD, Primary, ReplicaId, ReplicaInfo,
+    SnapshotKind, State,
 };
 use crate::encode::integer;
 use crate::identity::PeerIdentity;
-use crate::stream_sum::{self, SUMS_MAX};
-use crate::{Decision, FullReason, Level, Request, StreamSum, Window};
+use crate::stream_checksum::{self, CHECKSUMS_MAX};
+use crate::{Decision, FullReason, Level, Request, StreamChecksum, Window};
 use base::{Millis, Offset};
 
-/// The first version of Valkey with snapshots of its own form.
+/// The first major version of Valkey with its own RDB format.
 const VALKEY_VERSION_MIN: u64 = 9;
 
-/// The longest address a replica may announce, as in stock.
+/// The maximum length of an address that a replica may announce, as in Redis.
 const ANNOUNCED_IP_BYTES_MAX: usize = 255;
 
-/// The answer to REPLCONF.
+/// The reply to REPLCONF.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReplconfAnswer {
+pub enum ReplconfReply {
     /// A simple string, without its `+`.
     Status(String),
     /// An error, without its `-`.
     Error(String),
-    /// Nothing is sent: acknowledgements are not answered.
+    /// No reply. Acknowledgements do not get one.
     Nothing,
-    /// The client asks for our own acknowledgement (GETACK); only the link to our primary may, see
-    /// [`crate::Replica::handle_getack`]. Nothing is sent.
+    /// No reply. The client requested an acknowledgement (GETACK), which only this node's primary may do; see
+    /// [`crate::Replica::handle_getack`].
     GetAck,
 }
 
-/// What becomes of the connection that sent PSYNC or SYNC.
+/// The outcome of PSYNC or SYNC.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PsyncAnswer {
-    /// It is a replica now: the machine's actions say what is sent.
-    Taken,
-    /// An error, without its `-`; it stays a client.
+pub enum PsyncOutcome {
+    /// The request was accepted. The actions of the state machine contain the reply.
+    Accepted,
+    /// An error, without its `-`. The connection remains a normal client.
     Error(String),
-    /// It is a replica already; nothing is sent.
+    /// The connection is already a replica. No reply is sent.
     Ignored,
 }
 
@@ -48,8 +48,8 @@ const SYNTAX: &str = "ERR syntax error";
 const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
 impl Primary {
-    /// Takes `REPLCONF option value ...`; `args` without the name. `ip` is the peer's address and
-    /// `end` the end of our log, beyond which nothing can be acknowledged.
+    /// Handles `REPLCONF option value ...`. `args` excludes the command name, and `ip` is the peer's address. `end` is
+    /// the end of the local log, the highest offset that can be acknowledged.
     pub fn handle_replconf(
         &mut self,
         now: Millis,
@@ -57,11 +57,11 @@ impl Primary {
         ip: &str,
         args: &[&[u8]],
         end: Offset,
-    ) -> ReplconfAnswer {
+    ) -> ReplconfReply {
         if !args.len().is_multiple_of(2) {
-            return ReplconfAnswer::Error(SYNTAX.to_owned());
+            return ReplconfReply::Error(SYNTAX.to_owned());
         }
-        let mut asked_identity = false;
+        let mut requested_identity = false;
         for pair in args.chunks_exact(2) {
             let &[option, value] = pair else { continue };
             let option = String::from_utf8_lossy(option).to_ascii_lowercase();
@@ -71,35 +71,35 @@ impl Primary {
                         self.take_ack(now, id, offset, end);
                     }
                     self.take_durable(id, args, end);
-                    return ReplconfAnswer::Nothing;
+                    return ReplconfReply::Nothing;
                 }
-                "getack" => return ReplconfAnswer::GetAck,
+                "getack" => return ReplconfReply::GetAck,
                 "set-rdb-client-id" => {
                     if let Err(error) = self.name_snapshot_link(id, ip, value) {
-                        return ReplconfAnswer::Error(error);
+                        return ReplconfReply::Error(error);
                     }
                 }
                 _ if self.links.len() >= LINKS_MAX && !self.links.contains_key(&id) => {
-                    return ReplconfAnswer::Error("ERR too many replicas".to_owned());
+                    return ReplconfReply::Error("ERR too many replicas".to_owned());
                 }
                 option => {
-                    asked_identity |= PeerIdentity::knows(option);
-                    if let Err(error) = self.facts_of(id, ip).set(option, value) {
-                        return ReplconfAnswer::Error(error);
+                    requested_identity |= PeerIdentity::is_identity_option(option);
+                    if let Err(error) = self.info_of(id, ip).set(option, value) {
+                        return ReplconfReply::Error(error);
                     }
                 }
             }
         }
         match &self.settings.identity {
-            Some(identity) if asked_identity => {
-                ReplconfAnswer::Status(identity.answer((!self.chained).then_some(&self.history)))
-            }
-            _ => ReplconfAnswer::Status("OK".to_owned()),
+            Some(identity) if requested_identity => ReplconfReply::Status(
+                identity.replconf_reply((!self.chained).then_some(&self.history)),
+            ),
+            _ => ReplconfReply::Status("OK".to_owned()),
         }
     }
 
-    /// Takes `PSYNC replid offset`; `args` without the name. `window` is what the backlog holds. A connection that
-    /// is told to take its snapshot over another one is a client still, and will ask again.
+    /// Handles `PSYNC replid offset`. `args` excludes the command name, and `window` is the range in the backlog. A
+    /// connection that is directed to open a snapshot channel remains a normal client, and sends PSYNC again later.
     pub fn handle_psync(
         &mut self,
         now: Millis,
@@ -107,21 +107,21 @@ impl Primary {
         ip: &str,
         args: &[&[u8]],
         window: Option<Window>,
-    ) -> PsyncAnswer {
-        let &[replid, offset] = args else { return PsyncAnswer::Error(SYNTAX.to_owned()) };
-        if let Some(answer) = self.refuse_sync(id) {
-            return answer;
+    ) -> PsyncOutcome {
+        let &[replid, offset] = args else { return PsyncOutcome::Error(SYNTAX.to_owned()) };
+        if let Some(outcome) = self.refuse_sync(id) {
+            return outcome;
         }
-        self.facts_of(id, ip);
+        self.info_of(id, ip);
         let name = self.name(id);
         self.notice(format!("Replica {name} asks for synchronization"));
         let Some(request) = Request::parse(replid, offset) else {
             let text = format!("Replica {name} asks for synchronization but with a wrong offset");
             self.actions.push_back(Action::Log(Level::Warning, text));
-            return PsyncAnswer::Error(NOT_AN_INTEGER.to_owned());
+            return PsyncOutcome::Error(NOT_AN_INTEGER.to_owned());
         };
         if self.join_channels(now, id, request) {
-            return PsyncAnswer::Taken;
+            return PsyncOutcome::Accepted;
         }
         let decided = match self.history.decide(request, window) {
             Decision::Continue { .. } if self.has_diverged(id) => {
@@ -133,55 +133,55 @@ impl Primary {
             Decision::Continue { from, .. } => self.accept_partial(now, id, from, window),
             Decision::FullResync(reason) => {
                 self.log_refused_partial(&name, replid, request, reason, window);
-                if !self.ask_for_second_channel(id) {
+                if !self.request_snapshot_channel(id) {
                     self.wait_for_snapshot(now, id, false);
                 }
             }
         }
-        PsyncAnswer::Taken
+        PsyncOutcome::Accepted
     }
 
-    /// What a connection has told of the stream that it holds. Before its PSYNC is handled, the driver compares that with
-    /// the log, and calls [`Primary::note_divergence`] if a sum is another there.
-    pub fn sums_of(&self, id: ReplicaId) -> &[StreamSum] {
-        self.links.get(&id).map_or(&[][..], |link| link.facts.sums.as_slice())
+    /// Returns the stream checksums that a connection has reported. Before its PSYNC is handled, the driver compares
+    /// them with the log and calls [`Primary::note_divergence`] on a mismatch.
+    pub fn checksums_of(&self, id: ReplicaId) -> &[StreamChecksum] {
+        self.links.get(&id).map_or(&[][..], |link| link.info.checksums.as_slice())
     }
 
-    /// What a connection holds is not our stream, though it may bear its name.
+    /// Records that a connection's copy of the stream differs from the local one, even if the replication IDs match.
     pub fn note_divergence(&mut self, id: ReplicaId) {
         if let Some(link) = self.links.get_mut(&id) {
-            link.facts.has_diverged = true;
+            link.info.has_diverged = true;
         }
     }
 
     fn has_diverged(&self, id: ReplicaId) -> bool {
-        self.links.get(&id).is_some_and(|link| link.facts.has_diverged)
+        self.links.get(&id).is_some_and(|link| link.info.has_diverged)
     }
 
-    /// Takes SYNC, the request of old replicas and of `redis-cli --replica`: a snapshot without the
-    /// line that names history and offset.
-    pub fn handle_sync(&mut self, now: Millis, id: ReplicaId, ip: &str) -> PsyncAnswer {
-        if let Some(answer) = self.refuse_sync(id) {
-            return answer;
+    /// Handles SYNC, which old replicas and `redis-cli --replica` send. The snapshot is sent without the line that
+    /// contains the replication ID and offset.
+    pub fn handle_sync(&mut self, now: Millis, id: ReplicaId, ip: &str) -> PsyncOutcome {
+        if let Some(outcome) = self.refuse_sync(id) {
+            return outcome;
         }
-        self.facts_of(id, ip);
+        self.info_of(id, ip);
         self.note_main_channel(id);
         let name = self.name(id);
         self.notice(format!("Replica {name} asks for synchronization"));
         self.wait_for_snapshot(now, id, true);
-        PsyncAnswer::Taken
+        PsyncOutcome::Accepted
     }
 
-    fn refuse_sync(&self, id: ReplicaId) -> Option<PsyncAnswer> {
-        if self.links.get(&id).is_some_and(|link| link.state != State::Greeting) {
-            return Some(PsyncAnswer::Ignored);
+    fn refuse_sync(&self, id: ReplicaId) -> Option<PsyncOutcome> {
+        if self.links.get(&id).is_some_and(|link| link.state != State::Handshake) {
+            return Some(PsyncOutcome::Ignored);
         }
         if self.chained && !self.linked {
             let text = "NOMASTERLINK Can't SYNC while not connected with my master";
-            return Some(PsyncAnswer::Error(text.to_owned()));
+            return Some(PsyncOutcome::Error(text.to_owned()));
         }
         if self.links.len() >= LINKS_MAX && !self.links.contains_key(&id) {
-            return Some(PsyncAnswer::Error("ERR too many replicas".to_owned()));
+            return Some(PsyncOutcome::Error("ERR too many replicas".to_owned()));
         }
         None
     }
@@ -191,13 +191,13 @@ impl Primary {
         self.gain_replica(now);
         let replid = self.history.replid;
         let Some(link) = self.links.get_mut(&id) else { return };
-        // What it asked for says what it holds, of a history that was just found to be ours; unless it has a snapshot to
-        // load first, whose connection is gone.
-        link.state = match link.facts.snapshot {
+        // The history matches, so the requested offset counts as acknowledged. The exception is a replica whose
+        // snapshot channel has closed and that still has to load the snapshot.
+        link.state = match link.info.snapshot {
             Some(_) => State::Buffering,
             None => State::Online { acked: from, acked_at: now },
         };
-        let line = if link.facts.psync2 {
+        let line = if link.info.psync2 {
             format!("+CONTINUE {replid}\r\n")
         } else {
             "+CONTINUE\r\n".to_owned()
@@ -220,8 +220,8 @@ impl Primary {
             link.legacy = legacy;
             link.state = State::WaitSnapshot { since: now, next_newline: now + NEWLINE_PERIOD };
         }
-        self.start_due_cuts(now);
-        if self.links.get(&id).is_some_and(|link| link.state.cut().is_none()) {
+        self.start_due_scans(now);
+        if self.links.get(&id).is_some_and(|link| link.state.scan().is_none()) {
             self.notice("Delay next BGSAVE for diskless SYNC".to_owned());
         }
     }
@@ -234,7 +234,7 @@ impl Primary {
         reason: FullReason,
         window: Option<Window>,
     ) {
-        if reason == FullReason::Asked {
+        if reason == FullReason::Requested {
             self.notice(format!("Full resync requested by replica {name}"));
             return;
         }
@@ -242,13 +242,13 @@ impl Primary {
         if reason == FullReason::Diverged {
             self.counts.diverged += 1;
             let text = format!(
-                "Replica {name} holds another stream than we do under the same replication ID and offset: it gets a \
-                 full sync. Data may have differed since it was last in step; please report this"
+                "Replica {name} has a different stream checksum for the same replication ID and offset; forcing a \
+                 full sync. Its data may have diverged. This is a bug; please report it."
             );
             self.actions.push_back(Action::Log(Level::Warning, text));
             return;
         }
-        let asked = crate::replica::printable(replid);
+        let requested = crate::replica::printable(replid);
         let from = match request {
             Request::Continue { from, .. } => (from + 1).to_string(),
             Request::Anything => "-1".to_owned(),
@@ -266,7 +266,7 @@ impl Primary {
             }
             _ => format!(
                 "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for \
-                 '{asked}', my replication IDs are '{}' and '{}')",
+                 '{requested}', my replication IDs are '{}' and '{}')",
                 history.replid, history.replid2
             ),
         });
@@ -274,55 +274,55 @@ impl Primary {
 
     fn take_ack(&mut self, now: Millis, id: ReplicaId, offset: i64, end: Offset) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        let told = u64::try_from(offset).map_or(Offset(0), Offset);
-        // More than we have: it follows another history, or lies. Its link lives, its word not.
-        let told = if told <= end { told } else { Offset(0) };
+        let reported = u64::try_from(offset).map_or(Offset(0), Offset);
+        // An offset beyond the log is bogus or from another history. Ignore it, but count the ACK as activity.
+        let reported = if reported <= end { reported } else { Offset(0) };
         match &mut link.state {
             State::Online { acked, acked_at } => {
-                *acked = (*acked).max(told);
+                *acked = (*acked).max(reported);
                 *acked_at = now;
             }
             State::AwaitAck { offset, .. } => {
                 let from = *offset;
-                link.state = State::Online { acked: told.max(from), acked_at: now };
+                link.state = State::Online { acked: reported.max(from), acked_at: now };
                 self.start_stream(id, from);
             }
             State::Buffering => {
-                link.state = State::Online { acked: told, acked_at: now };
+                link.state = State::Online { acked: reported, acked_at: now };
                 let text = format!("Synchronization with replica {} succeeded", link.name());
                 self.notice(text);
             }
             State::Sending { progress, offset, has_acked, .. } => {
                 *progress = now;
-                *has_acked |= told == *offset;
+                *has_acked |= reported == *offset;
             }
             _ => {}
         }
     }
 
-    /// Takes what a replica says behind its acknowledgement of its append-only file (`FACK`).
+    /// Records the durable offset of the replica's append-only file (`FACK`), which follows the offset of an ACK.
     fn take_durable(&mut self, id: ReplicaId, args: &[&[u8]], end: Offset) {
         let is_fack =
             |pair: &&[&[u8]]| pair.first().is_some_and(|w| w.eq_ignore_ascii_case(b"fack"));
-        let told = args.chunks_exact(2).find(is_fack).and_then(|pair| integer(pair.get(1)?));
-        let told = told.and_then(|told| u64::try_from(told).ok()).map(Offset);
-        if let (Some(link), Some(told)) =
-            (self.links.get_mut(&id), told.filter(|told| *told <= end))
+        let reported = args.chunks_exact(2).find(is_fack).and_then(|pair| integer(pair.get(1)?));
+        let reported = reported.and_then(|reported| u64::try_from(reported).ok()).map(Offset);
+        if let (Some(link), Some(reported)) =
+            (self.links.get_mut(&id), reported.filter(|reported| *reported <= end))
         {
-            link.durable = link.durable.max(Some(told));
+            link.durable = link.durable.max(Some(reported));
         }
     }
 
-    pub(super) fn facts_of(&mut self, id: ReplicaId, ip: &str) -> &mut Facts {
+    pub(super) fn info_of(&mut self, id: ReplicaId, ip: &str) -> &mut ReplicaInfo {
         let link = self.links.entry(id).or_insert_with(|| Link {
-            facts: Facts::default(),
-            state: State::Greeting,
+            info: ReplicaInfo::default(),
+            state: State::Handshake,
             legacy: false,
             main: None,
             durable: None,
         });
-        ip.clone_into(&mut link.facts.ip);
-        &mut link.facts
+        ip.clone_into(&mut link.info.ip);
+        &mut link.info
     }
 
     pub(super) fn name(&self, id: ReplicaId) -> String {
@@ -330,17 +330,17 @@ impl Primary {
     }
 }
 
-impl Facts {
-    /// The kind of snapshot that the replica needs. Valkey sends its version. So do Redoubt's replicas and backups,
-    /// which get Redis's dialect.
-    pub(super) fn kind(&self) -> Kind {
+impl ReplicaInfo {
+    /// Returns the kind of snapshot that the replica needs. Valkey sends its version. So do Redoubt's replicas and
+    /// backups, which get the Redis dialect.
+    pub(super) fn kind(&self) -> SnapshotKind {
         let is_valkey = self.version.is_some_and(|version| version >= VALKEY_VERSION_MIN);
         let is_redoubt = self.peer.node.is_some() || self.needs_redis_rdb;
         let dialect = if is_valkey && !is_redoubt { Dialect::Valkey } else { Dialect::Redis };
-        Kind { dialect, content: self.content }
+        SnapshotKind { dialect, content: self.content }
     }
 
-    /// Takes over one option of REPLCONF.
+    /// Applies one REPLCONF option.
     fn set(&mut self, option: &str, value: &[u8]) -> Result<(), String> {
         match option {
             "listening-port" => {
@@ -362,7 +362,7 @@ impl Facts {
                 b"psync2" => self.psync2 = true,
                 b"dual-channel" => self.dual_channel = true,
                 b"redis-rdb" => self.needs_redis_rdb = true,
-                // Unknown abilities are those of the future.
+                // Ignore unknown capabilities, for forward compatibility.
                 _ => {}
             },
             "rdb-only" => self.rdb_only = integer(value) == Some(1),
@@ -376,10 +376,10 @@ impl Facts {
                 })?);
             }
             "rdb-filter-only" => self.content = Content::parse(value)?,
-            option if PeerIdentity::knows(option) => self.peer.set(option, value),
-            stream_sum::OPTION => {
-                let room = SUMS_MAX - self.sums.len().min(SUMS_MAX);
-                self.sums.extend(StreamSum::parse(value).into_iter().take(room));
+            option if PeerIdentity::is_identity_option(option) => self.peer.set(option, value),
+            stream_checksum::OPTION => {
+                let available = CHECKSUMS_MAX - self.checksums.len().min(CHECKSUMS_MAX);
+                self.checksums.extend(StreamChecksum::parse(value).into_iter().take(available));
             }
             option => {
                 let shown = crate::replica::printable(option.as_bytes());

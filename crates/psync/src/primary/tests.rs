@@ -1,4 +1,4 @@
-//! Timers, acknowledgements and cuts of the primary's side.
+//! Tests the primary's timers, acknowledgements and snapshot scheduling.
 
 use super::*;
 use crate::Window;
@@ -18,7 +18,7 @@ fn drain(primary: &mut Primary) -> Vec<Action> {
     actions.filter(|action| !matches!(action, Action::Log(..))).collect()
 }
 
-/// Connects a replica that continues at `from`.
+/// Connects a replica with a partial resync at `from`.
 fn join(primary: &mut Primary, now: u64, number: u64, from: u64) {
     let window = Some(Window { first: Offset(0), end: END });
     let offset = (from + 1).to_string();
@@ -50,10 +50,10 @@ fn counts_acknowledgements() {
     let port = [&b"listening-port"[..], b"6380"];
     primary.handle_replconf(Millis(2500), ReplicaId(1), "10.0.0.1", &port, END);
     assert_eq!(primary.count_acked(Offset(300)), 2);
-    // Back, negative, beyond the log, beyond all bounds, no number: nothing moves.
-    for told in ["5", "-7", "1001", "9223372036854775807", "99999999999999999999", "x"] {
-        ack(&mut primary, 2600, 1, told);
-        assert_eq!(acked(&primary), [None, Some(1000), Some(300), Some(200), None], "{told}");
+    // Lower, negative, out-of-range, overflowing and non-numeric offsets are ignored.
+    for reported in ["5", "-7", "1001", "9223372036854775807", "99999999999999999999", "x"] {
+        ack(&mut primary, 2600, 1, reported);
+        assert_eq!(acked(&primary), [None, Some(1000), Some(300), Some(200), None], "{reported}");
     }
     for (now, least, good) in [(3600, 0, 1), (3601, 0, 0), (3600, 1000, 1), (3600, 1001, 0)] {
         assert_eq!(primary.good_replicas(Millis(now), Millis(1000), Offset(least)), good);
@@ -65,7 +65,7 @@ fn counts_acknowledgements() {
 }
 
 #[test]
-fn counts_what_replicas_have_made_durable() {
+fn tracks_durable_offsets() {
     let mut primary = primary();
     join(&mut primary, 0, 1, 100);
     join(&mut primary, 0, 2, 100);
@@ -73,20 +73,20 @@ fn counts_what_replicas_have_made_durable() {
         let rows = primary.rows(Millis(0));
         rows.iter().map(|row| row.durable.map(|offset| offset.0)).collect()
     };
-    let told = |primary: &mut Primary, ack: &str, fack: &str| {
+    let reported = |primary: &mut Primary, ack: &str, fack: &str| {
         let args = [&b"ACK"[..], ack.as_bytes(), b"fack", fack.as_bytes()];
         primary.handle_replconf(Millis(0), ReplicaId(2), "10.0.0.1", &args, END);
     };
     ack(&mut primary, 0, 2, "300");
     assert_eq!(durable(&primary), [None, None]);
-    told(&mut primary, "300", "200");
+    reported(&mut primary, "300", "200");
     assert_eq!(durable(&primary), [None, Some(200)]);
-    // Back, negative, beyond the log, no number: nothing moves.
+    // Lower, negative, out-of-range and non-numeric offsets are ignored.
     for fack in ["5", "-7", "1001", "99999999999999999999", "x", ""] {
-        told(&mut primary, "300", fack);
+        reported(&mut primary, "300", fack);
         assert_eq!(durable(&primary), [None, Some(200)], "{fack}");
     }
-    told(&mut primary, "1000", "1000");
+    reported(&mut primary, "1000", "1000");
     assert_eq!(durable(&primary), [None, Some(1000)]);
 }
 
@@ -107,7 +107,7 @@ fn pings_while_there_are_replicas() {
 }
 
 #[test]
-fn another_period_of_pings_counts_from_the_last() {
+fn new_ping_period_is_measured_from_the_last_ping() {
     let mut primary = primary();
     join(&mut primary, 500, 1, 0);
     drain(&mut primary);
@@ -124,7 +124,7 @@ fn another_period_of_pings_counts_from_the_last() {
 }
 
 #[test]
-fn frees_the_backlog_when_nobody_came_back() {
+fn frees_the_backlog_when_no_replica_reconnects() {
     let mut primary = primary();
     join(&mut primary, 0, 1, 0);
     primary.handle_closed(Millis(1000), ReplicaId(1));
@@ -143,7 +143,7 @@ fn frees_the_backlog_when_nobody_came_back() {
 }
 
 #[test]
-fn drops_silent_replicas() {
+fn drops_unresponsive_replicas() {
     let mut primary = primary();
     join(&mut primary, 0, 1, 0);
     ack(&mut primary, 1000, 1, "10");
@@ -157,14 +157,14 @@ fn drops_silent_replicas() {
 }
 
 #[test]
-fn one_that_takes_no_snapshot_goes_before_the_others_give_up() {
+fn stalled_replica_is_dropped_before_the_others_time_out() {
     let mut primary = primary();
     for number in [1, 2] {
         wait(&mut primary, 0, number);
     }
     primary.handle_timeout(Millis(5000));
-    let (cut, _) = cut_of(&drain(&mut primary));
-    primary.handle_cut(Millis(5000), cut, Ok(END), id(b'e'));
+    let (scan, _) = scan_of(&drain(&mut primary));
+    primary.handle_snapshot_started(Millis(5000), scan, Ok(END), id(b'e'));
     primary.handle_progress(Millis(20_000), ReplicaId(2));
     drain(&mut primary);
     primary.handle_timeout(Millis(35_001));
@@ -177,7 +177,7 @@ fn one_that_takes_no_snapshot_goes_before_the_others_give_up() {
         dropped.collect()
     };
     assert_eq!(dropped(&mut primary), [ReplicaId(1)]);
-    // Nobody waits for the other one.
+    // The remaining replica blocks no other, so it gets the full timeout.
     primary.handle_timeout(Millis(80_000));
     assert_eq!(dropped(&mut primary), []);
     primary.handle_timeout(Millis(80_001));
@@ -185,7 +185,7 @@ fn one_that_takes_no_snapshot_goes_before_the_others_give_up() {
 }
 
 #[test]
-fn asks_for_acknowledgements_once_per_poll() {
+fn requests_acknowledgements_once_per_poll() {
     let mut primary = primary();
     primary.request_acks();
     assert_eq!(drain(&mut primary), []);
@@ -199,49 +199,52 @@ fn asks_for_acknowledgements_once_per_poll() {
     assert_eq!(drain(&mut primary), [Action::AppendGetAck]);
 }
 
-fn cut_of(actions: &[Action]) -> (CutId, usize) {
-    let cuts: Vec<_> = actions
+fn scan_of(actions: &[Action]) -> (SnapshotScanId, usize) {
+    let scans: Vec<_> = actions
         .iter()
         .filter_map(|action| match action {
-            Action::Cut { cut, replicas, .. } => Some((*cut, replicas.len())),
+            Action::StartSnapshot { scan, replicas, .. } => Some((*scan, replicas.len())),
             _ => None,
         })
         .collect();
-    assert_eq!(cuts.len(), 1, "{actions:?}");
-    cuts[0]
+    assert_eq!(scans.len(), 1, "{actions:?}");
+    scans[0]
 }
 
 #[test]
-fn replicas_share_a_cut_and_latecomers_wait_for_the_next() {
+fn replicas_share_a_snapshot_and_late_ones_wait_for_the_next() {
     let mut primary = primary();
     wait(&mut primary, 0, 1);
     wait(&mut primary, 4000, 2);
     primary.handle_timeout(Millis(5000));
-    let (cut, replicas) = cut_of(&drain(&mut primary));
+    let (scan, replicas) = scan_of(&drain(&mut primary));
     assert_eq!(replicas, 2);
     wait(&mut primary, 5001, 3);
-    primary.handle_cut(Millis(5001), cut, Ok(Offset(7)), id(b'e'));
+    primary.handle_snapshot_started(Millis(5001), scan, Ok(Offset(7)), id(b'e'));
     primary.handle_timeout(Millis(20_000));
     let actions = drain(&mut primary);
-    assert!(!actions.iter().any(|action| matches!(action, Action::Cut { .. })), "{actions:?}");
+    assert!(
+        !actions.iter().any(|action| matches!(action, Action::StartSnapshot { .. })),
+        "{actions:?}"
+    );
     primary.handle_snapshot_sent(Millis(20_000), ReplicaId(1));
     primary.handle_closed(Millis(20_000), ReplicaId(2));
-    assert_eq!(drain(&mut primary), [Action::CancelCut(cut)]);
+    assert_eq!(drain(&mut primary), [Action::CancelSnapshot(scan)]);
     primary.handle_timeout(Millis(20_000));
-    assert_eq!(cut_of(&drain(&mut primary)).1, 1);
+    assert_eq!(scan_of(&drain(&mut primary)).1, 1);
 }
 
 #[test]
-fn a_cut_is_for_those_who_read_one_dialect() {
+fn snapshot_serves_replicas_of_one_dialect() {
     let settings = PrimarySettings { diskless_delay: Millis(9), ..PrimarySettings::default() };
     let mut primary = Primary::new(settings, History::new(id(b'a')));
     let node = "b".repeat(40);
-    let told: [&[&[u8]]; 6] = [
+    let reported: [&[&[u8]]; 6] = [
         &[b"capa", b"eof", b"version", b"9.1.2", b"listening-port", b"7"],
         &[b"capa", b"eof", b"version", b"8.1.0", b"listening-port", b"7"],
         &[b"capa", b"eof"],
         &[b"capa", b"eof", b"version", b"10.0.0", b"listening-port", b"7"],
-        // One of ours, which reads either.
+        // A Redoubt replica, which reads both dialects.
         &[
             b"capa",
             b"eof",
@@ -254,32 +257,32 @@ fn a_cut_is_for_those_who_read_one_dialect() {
         ],
         &[b"version", b"new"],
     ];
-    for (number, args) in (1..).zip(told) {
+    for (number, args) in (1..).zip(reported) {
         let answer = primary.handle_replconf(Millis(0), ReplicaId(number), "10.0.0.1", args, END);
-        let is_refused = matches!(answer, ReplconfAnswer::Error(_));
+        let is_refused = matches!(answer, ReplconfReply::Error(_));
         assert_eq!(is_refused, number == 6, "{answer:?}");
         if number < 6 {
             wait(&mut primary, number, number);
         }
     }
     drain(&mut primary);
-    let mut cuts = Vec::new();
+    let mut scans = Vec::new();
     for now in [Millis(10), Millis(20)] {
         primary.handle_timeout(now);
         for action in drain(&mut primary) {
-            if let Action::Cut { cut, replicas, kind, .. } = action {
-                primary.handle_cut(now, cut, Ok(Offset(7)), id(b'e'));
+            if let Action::StartSnapshot { scan, replicas, kind, .. } = action {
+                primary.handle_snapshot_started(now, scan, Ok(Offset(7)), id(b'e'));
                 for replica in &replicas {
                     primary.handle_snapshot_sent(now, *replica);
                 }
-                cuts.push((
+                scans.push((
                     kind.dialect,
                     replicas.iter().map(|replica| replica.0).collect::<Vec<_>>(),
                 ));
             }
         }
     }
-    assert_eq!(cuts, [(Dialect::Valkey, vec![1, 4]), (Dialect::Redis, vec![2, 3, 5])]);
+    assert_eq!(scans, [(Dialect::Valkey, vec![1, 4]), (Dialect::Redis, vec![2, 3, 5])]);
 }
 
 #[test]
@@ -289,23 +292,28 @@ fn enough_waiting_replicas_shorten_the_delay() {
     wait(&mut primary, 0, 1);
     drain(&mut primary);
     wait(&mut primary, 1, 2);
-    assert_eq!(cut_of(&drain(&mut primary)).1, 2);
+    assert_eq!(scan_of(&drain(&mut primary)).1, 2);
 }
 
 #[test]
-fn a_refused_cut_is_tried_again_and_a_failed_walk_drops_its_replicas() {
+fn rejected_snapshot_is_retried_and_failed_scan_drops_its_replicas() {
     let settings = PrimarySettings { diskless_delay: Millis(0), ..PrimarySettings::default() };
     let mut primary = Primary::new(settings, History::new(id(b'a')));
     wait(&mut primary, 0, 1);
-    let (cut, _) = cut_of(&drain(&mut primary));
-    primary.handle_cut(Millis(0), cut, Err("no walk is free".into()), id(b'e'));
+    let (scan, _) = scan_of(&drain(&mut primary));
+    primary.handle_snapshot_started(
+        Millis(0),
+        scan,
+        Err("too many snapshot scans".into()),
+        id(b'e'),
+    );
     primary.handle_timeout(Millis(999));
     assert_eq!(drain(&mut primary), []);
     primary.handle_timeout(Millis(1000));
-    let (again, replicas) = cut_of(&drain(&mut primary));
+    let (again, replicas) = scan_of(&drain(&mut primary));
     assert_eq!(replicas, 1);
-    assert_ne!(again, cut);
-    primary.handle_cut(Millis(1000), again, Ok(Offset(7)), id(b'e'));
+    assert_ne!(again, scan);
+    primary.handle_snapshot_started(Millis(1000), again, Ok(Offset(7)), id(b'e'));
     drain(&mut primary);
     primary.handle_snapshot_failed(Millis(1100), again, "disk full");
     let actions = drain(&mut primary);
@@ -313,39 +321,39 @@ fn a_refused_cut_is_tried_again_and_a_failed_walk_drops_its_replicas() {
     assert_eq!(primary.replica_count(), 0);
 }
 
-/// The replica may be quicker than the thread that says that all was sent.
+/// The replica's ACK may arrive before the sender thread reports that the transfer is complete.
 #[test]
-fn an_acknowledgement_of_the_cut_counts_before_it_is_known_that_all_was_sent() {
-    for (told, streams) in [("7", true), ("6", false), ("8", false)] {
+fn ack_counts_before_the_transfer_is_reported_complete() {
+    for (reported, streams) in [("7", true), ("6", false), ("8", false)] {
         let settings = PrimarySettings { diskless_delay: Millis(0), ..PrimarySettings::default() };
         let mut primary = Primary::new(settings, History::new(id(b'a')));
         wait(&mut primary, 0, 1);
         primary.handle_timeout(Millis(0));
-        let (cut, _) = cut_of(&drain(&mut primary));
-        primary.handle_cut(Millis(0), cut, Ok(Offset(7)), id(b'e'));
-        ack(&mut primary, 1, 1, told);
+        let (scan, _) = scan_of(&drain(&mut primary));
+        primary.handle_snapshot_started(Millis(0), scan, Ok(Offset(7)), id(b'e'));
+        ack(&mut primary, 1, 1, reported);
         let begins = |actions: &[Action]| {
             let start = Action::StartStream { id: ReplicaId(1), from: Offset(7) };
             actions.contains(&start)
         };
-        assert!(!begins(&drain(&mut primary)), "{told}: another thread writes to the socket");
+        assert!(!begins(&drain(&mut primary)), "{reported}: another thread writes to the socket");
         primary.handle_snapshot_sent(Millis(2), ReplicaId(1));
-        assert_eq!(begins(&drain(&mut primary)), streams, "{told}");
+        assert_eq!(begins(&drain(&mut primary)), streams, "{reported}");
         ack(&mut primary, 3, 1, "7");
-        assert_eq!(begins(&drain(&mut primary)), !streams, "{told}: once");
+        assert_eq!(begins(&drain(&mut primary)), !streams, "{reported}: once");
         assert_eq!(primary.acked(1), Some(Offset(7)));
     }
 }
 
 #[test]
-fn an_old_replica_gets_a_snapshot_without_a_line_and_is_not_timed_out() {
+fn sync_replica_gets_no_fullresync_line_and_no_timeout() {
     let settings = PrimarySettings { diskless: false, ..PrimarySettings::default() };
     let mut primary = Primary::new(settings, History::new(id(b'a')));
     primary.handle_sync(Millis(0), ReplicaId(1), "10.0.0.1");
-    let (cut, _) = cut_of(&drain(&mut primary));
-    primary.handle_cut(Millis(0), cut, Ok(Offset(7)), id(b'e'));
+    let (scan, _) = scan_of(&drain(&mut primary));
+    primary.handle_snapshot_started(Millis(0), scan, Ok(Offset(7)), id(b'e'));
     assert_eq!(drain(&mut primary), []);
-    primary.handle_snapshot_length(Millis(0), cut, 5);
+    primary.handle_snapshot_length(Millis(0), scan, 5);
     assert_eq!(drain(&mut primary)[0], Action::Send(ReplicaId(1), b"$5\r\n".to_vec()));
     primary.handle_snapshot_sent(Millis(0), ReplicaId(1));
     drain(&mut primary);
@@ -354,14 +362,14 @@ fn an_old_replica_gets_a_snapshot_without_a_line_and_is_not_timed_out() {
 }
 
 #[test]
-fn an_rdb_only_client_is_closed_behind_its_snapshot() {
+fn rdb_only_client_is_closed_after_its_snapshot() {
     let settings = PrimarySettings { diskless_delay: Millis(0), ..PrimarySettings::default() };
     let mut primary = Primary::new(settings, History::new(id(b'a')));
     let (now, number) = (Millis(0), ReplicaId(1));
     primary.handle_replconf(now, number, "10.0.0.1", &[b"rdb-only", b"1"], END);
     wait(&mut primary, 0, 1);
-    let (cut, _) = cut_of(&drain(&mut primary));
-    primary.handle_cut(now, cut, Ok(Offset(7)), id(b'e'));
+    let (scan, _) = scan_of(&drain(&mut primary));
+    primary.handle_snapshot_started(now, scan, Ok(Offset(7)), id(b'e'));
     drain(&mut primary);
     primary.handle_snapshot_sent(now, number);
     let actions = drain(&mut primary);

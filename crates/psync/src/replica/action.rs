@@ -1,60 +1,60 @@
-//! What the machine of a replica wants done.
+//! The actions of the replica's state machine.
 
 use crate::Level;
-use crate::failover::Step;
+use crate::failover::PromotionStatus;
 use base::{HostPort, Offset, RunId};
 
-/// What the driver must do, in order.
+/// An action that the driver must perform, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Write a line to the log.
     Log(Level, String),
-    /// Open a connection to the primary, then report `handle_connected` or `handle_closed`.
+    /// Open a connection to the primary, then call `handle_connected` or `handle_closed`.
     Connect(HostPort),
     /// Send bytes to the primary.
     Send(Vec<u8>),
-    /// Open a second connection to the primary, for the snapshot, then report `handle_snapshot_connected` or
+    /// Open the snapshot channel, a second connection to the primary. Then call `handle_snapshot_connected` or
     /// `handle_snapshot_closed`.
     ConnectForSnapshot(HostPort),
-    /// Send bytes to the primary over that connection.
+    /// Send bytes to the primary on the snapshot channel.
     SendForSnapshot(Vec<u8>),
-    /// Close that connection, if it is open.
+    /// Close the snapshot channel, if it is open.
     DisconnectForSnapshot,
-    /// Make durable, before any later action, that we know this epoch.
+    /// Make this epoch durable before performing any later action.
     Persist {
-        /// The epoch of our primary, newer than the one we knew.
+        /// The primary's epoch, which is newer than the stored one.
         epoch: u64,
     },
-    /// A snapshot of the data begins; load it aside. The old data stays in service.
+    /// Start loading a snapshot into a staging dataset. The old dataset remains live.
     StartSnapshot {
         /// The history that the snapshot belongs to.
         replid: RunId,
-        /// The offset at which it was cut.
+        /// The offset of the snapshot point.
         offset: Offset,
-        /// Its length, if the primary told.
+        /// The length of the snapshot, if the primary announced it.
         length: Option<u64>,
     },
     /// The next bytes of the snapshot.
     SnapshotBytes(Vec<u8>),
-    /// The snapshot is complete: finish loading, swap the data set, reset the log to the offset and
-    /// the history to the id of `StartSnapshot` (no second id), drop our own replicas, then report
-    /// `handle_loaded`. If loading fails, keep the old data and report that.
+    /// The snapshot is complete. Finish loading, swap the dataset, reset the log to the offset and the history to the
+    /// ID of `StartSnapshot` (without a secondary ID), disconnect this node's replicas, then call `handle_loaded`. If
+    /// loading fails, retain the old data and report the error.
     EndSnapshot,
-    /// The snapshot will not be completed: throw away what was loaded aside.
+    /// The snapshot will not be completed. Discard the staging dataset.
     AbortSnapshot,
-    /// The primary continues our history. If `replid` is not the node's, shift the history to it at
-    /// the applied offset and drop our own replicas, that they learn it too.
+    /// The primary accepted a partial resync. If `replid` differs from the node's ID, shift the history to it at the
+    /// applied offset, and disconnect this node's replicas so that they learn the new ID.
     Continue {
-        /// The id that the history bears from now on.
+        /// The replication ID from now on.
         replid: RunId,
     },
-    /// Bytes of the command stream: parse, apply, append to the log as they are, report `applied`.
+    /// Bytes of the replication stream. Parse and apply them, append them to the log unchanged, and call `applied`.
     Stream(Vec<u8>),
-    /// Tell the machine of FAILOVER what has become of asking the successor.
-    HandOver(Step),
-    /// Close the connection; drop what was received and not applied.
+    /// Report the status of the promotion request to the FAILOVER state machine.
+    Switchover(PromotionStatus),
+    /// Close the connection and discard bytes that were received but not applied.
     Disconnect {
-        /// Why, for the log of the driver.
+        /// The reason, for the driver's log.
         reason: String,
     },
 }

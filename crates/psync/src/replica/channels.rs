@@ -1,19 +1,19 @@
-//! A full sync over two connections, as Valkey 8 does them: the snapshot comes over one of its own, and the stream
-//! beside it over the main one. The stream is kept here until the snapshot is loaded, so that the primary's log need
-//! not hold it.
+//! The replica's side of a dual-channel full sync, as in Valkey 8. The snapshot arrives on its own connection while the
+//! stream arrives on the main one. The replica buffers the stream until the snapshot is loaded, so the primary's log
+//! does not have to retain it.
 //!
 //! ```text
-//! main channel       +DUALCHANNELSYNC .............. set-rdb-client-id  PSYNC  +CONTINUE  stream, kept ....... applied
-//! snapshot's channel         connect, SYNC, $ENDOFF:offset id db number, $EOF:mark snapshot mark | load | close
-//! state              Handshake ---> Second ------------------------> Transfer ------------> Loading [-> Joining] -> Online
+//! main channel       +DUALCHANNELSYNC .............. set-rdb-client-id  PSYNC  +CONTINUE  stream, buffered ... applied
+//! snapshot channel           connect, SYNC, $ENDOFF:offset id db number, $EOF:mark snapshot mark | load | close
+//! state              Handshake ---> SnapshotHandshake -------------> Transfer ------------> Loading [-> Joining] -> Online
 //! ```
 //!
-//! The state is that of the snapshot; what the main channel does beside it is in [`Beside`]. `Joining` is for a
-//! snapshot that is loaded before the primary has answered PSYNC.
+//! The replica's state tracks the snapshot, and [`MainChannel`] tracks the main channel. `Joining` is used when the snapshot
+//! is loaded before the primary has replied to PSYNC.
 //!
 //! Source: transcripts of Valkey 9.1.0.
 
-use super::handshake::{authenticate, keeps_out};
+use super::handshake::{authenticate, is_auth_rejected};
 use super::{Action, EAGER_ACKS, Fault, FullSync, Replica, State, printable};
 use crate::OFFSET_MAX;
 use crate::encode::{command, integer};
@@ -21,58 +21,58 @@ use crate::identity::PeerIdentity;
 use crate::line::LineBuffer;
 use base::{Millis, Offset, RunId};
 
-/// What is waited for on the snapshot's channel before the snapshot comes.
+/// The next event expected during the handshake on the snapshot channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expect {
     Connection,
     Auth,
     Replconf,
-    Cut,
+    SnapshotOffset,
 }
 
-/// The snapshot's channel before the snapshot comes.
+/// The handshake on the snapshot channel.
 #[derive(Debug)]
-pub(super) struct Second {
+pub(super) struct SnapshotHandshake {
     line: LineBuffer,
     expect: Expect,
 }
 
-/// How far the main channel is beside the snapshot.
+/// The progress of the main channel during a dual-channel sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Main {
-    /// It is not known yet where the stream will begin.
+enum MainChannelState {
+    /// The start offset of the stream is not known yet.
     Idle,
-    /// The primary was told which connection the snapshot comes over.
-    Named,
-    /// It was asked for the stream.
-    Asked,
-    /// The stream comes in.
-    Flowing,
+    /// The ID of the snapshot channel has been sent to the primary.
+    IdSent,
+    /// PSYNC has been sent.
+    Requested,
+    /// The stream is being received.
+    Streaming,
 }
 
-/// The main channel, while the snapshot comes over another.
+/// The main channel during a dual-channel sync.
 #[derive(Debug)]
-pub(super) struct Beside {
+pub(super) struct MainChannel {
     peer: Option<PeerIdentity>,
     line: LineBuffer,
-    main: Main,
-    /// Where the stream begins.
+    main: MainChannelState,
+    /// The replication ID and offset at which the stream starts.
     from: Option<(RunId, Offset)>,
 }
 
 impl Replica {
-    /// The connection that was asked for by [`Action::ConnectForSnapshot`] is open.
+    /// Handles the establishment of the connection requested by [`Action::ConnectForSnapshot`].
     pub fn handle_snapshot_connected(&mut self, now: Millis) {
-        let State::Second(second) = &mut self.state else { return };
-        if second.expect != Expect::Connection {
+        let State::SnapshotHandshake(handshake) = &mut self.state else { return };
+        if handshake.expect != Expect::Connection {
             return;
         }
         self.last_io = now;
         let (settings, mut out) = (&self.settings, Vec::new());
-        let says_who = authenticate(settings, &mut out);
-        second.expect = if says_who { Expect::Auth } else { Expect::Replconf };
+        let has_sent_auth = authenticate(settings, &mut out);
+        handshake.expect = if has_sent_auth { Expect::Auth } else { Expect::Replconf };
         let port = settings.listening_port.to_string();
-        let words: [&[u8]; 9] = [
+        let args: [&[u8]; 9] = [
             b"REPLCONF",
             b"capa",
             b"eof",
@@ -83,34 +83,34 @@ impl Replica {
             b"listening-port",
             port.as_bytes(),
         ];
-        command(&words, &mut out);
+        command(&args, &mut out);
         self.actions.push_back(Action::SendForSnapshot(out));
     }
 
-    /// That connection could not be opened, or was closed by the other side or by an error. Once the snapshot is
-    /// there, nothing more is expected of it.
+    /// Handles a snapshot channel that could not be opened, or was closed by the peer or after an error. This is not a
+    /// failure once the snapshot has been received.
     pub fn handle_snapshot_closed(&mut self, now: Millis, reason: &str) {
         match &self.state {
-            State::Second(Second { expect: Expect::Connection, .. }) => {
+            State::SnapshotHandshake(SnapshotHandshake { expect: Expect::Connection, .. }) => {
                 self.fail(now, &Fault::ConnectFailed(reason.to_owned()));
             }
-            State::Second(_) => self.fail(now, &Fault::Lost),
-            State::Transfer { .. } if self.beside.is_some() => self.fail(now, &Fault::Lost),
+            State::SnapshotHandshake(_) => self.fail(now, &Fault::Lost),
+            State::Transfer { .. } if self.main_channel.is_some() => self.fail(now, &Fault::Lost),
             _ => {}
         }
     }
 
-    /// Takes bytes from the snapshot's channel.
+    /// Handles bytes from the snapshot channel.
     pub fn handle_snapshot_bytes(&mut self, now: Millis, bytes: &[u8]) {
         let mut input = bytes;
         self.last_io = now;
         while !input.is_empty() {
             let stepped = match &self.state {
-                State::Second(_) => self.step_second(now, &mut input),
-                State::Transfer { .. } if self.beside.is_some() => {
+                State::SnapshotHandshake(_) => self.step_snapshot_handshake(now, &mut input),
+                State::Transfer { .. } if self.main_channel.is_some() => {
                     self.step_transfer(now, &mut input)
                 }
-                // What stands behind the mark is not ours.
+                // Ignore anything after the EOF marker.
                 _ => return,
             };
             if let Err(fault) = stepped {
@@ -119,57 +119,64 @@ impl Replica {
         }
     }
 
-    /// The primary asks for a second connection.
-    pub(super) fn open_second(&mut self, peer: Option<PeerIdentity>) {
+    /// Opens the snapshot channel at the primary's request.
+    pub(super) fn open_snapshot_channel(&mut self, peer: Option<PeerIdentity>) {
         let Some(target) = self.target.clone() else { return };
         self.notice("PSYNC is not possible, initialize RDB channel.".to_owned());
-        self.beside =
-            Some(Beside { peer, line: LineBuffer::default(), main: Main::Idle, from: None });
-        self.state =
-            State::Second(Second { line: LineBuffer::default(), expect: Expect::Connection });
+        self.main_channel = Some(MainChannel {
+            peer,
+            line: LineBuffer::default(),
+            main: MainChannelState::Idle,
+            from: None,
+        });
+        self.state = State::SnapshotHandshake(SnapshotHandshake {
+            line: LineBuffer::default(),
+            expect: Expect::Connection,
+        });
         self.actions.push_back(Action::ConnectForSnapshot(target));
     }
 
-    fn step_second(&mut self, now: Millis, input: &mut &[u8]) -> Result<(), Fault> {
-        let State::Second(second) = &mut self.state else { return Ok(()) };
-        let line = second.line.take(input).map_err(|error| Fault::Protocol(error.to_string()))?;
+    fn step_snapshot_handshake(&mut self, now: Millis, input: &mut &[u8]) -> Result<(), Fault> {
+        let State::SnapshotHandshake(handshake) = &mut self.state else { return Ok(()) };
+        let line =
+            handshake.line.take(input).map_err(|error| Fault::Protocol(error.to_string()))?;
         let Some(line) = line else { return Ok(()) };
         let is_error = line.first() == Some(&b'-');
-        match second.expect {
+        match handshake.expect {
             Expect::Connection => {}
-            Expect::Auth if keeps_out(&line) => return Err(Fault::Auth(printable(&line))),
-            Expect::Auth => second.expect = Expect::Replconf,
+            Expect::Auth if is_auth_rejected(&line) => return Err(Fault::Auth(printable(&line))),
+            Expect::Auth => handshake.expect = Expect::Replconf,
             Expect::Replconf if is_error => return Err(Fault::Psync(printable(&line))),
             Expect::Replconf => {
-                second.expect = Expect::Cut;
+                handshake.expect = Expect::SnapshotOffset;
                 let mut out = Vec::new();
                 command(&[b"SYNC"], &mut out);
                 self.actions.push_back(Action::SendForSnapshot(out));
             }
-            // An empty line keeps the link alive while the primary prepares its answer.
-            Expect::Cut if line.is_empty() => {}
-            Expect::Cut => return self.take_cut(now, &line),
+            // Empty lines are keepalives while the primary prepares its reply.
+            Expect::SnapshotOffset if line.is_empty() => {}
+            Expect::SnapshotOffset => return self.handle_snapshot_offset(now, &line),
         }
         Ok(())
     }
 
-    /// Takes `$ENDOFF:offset id db number`: the snapshot is that of `offset`, and the stream may be asked for.
-    fn take_cut(&mut self, now: Millis, line: &[u8]) -> Result<(), Fault> {
-        let told = line.strip_prefix(b"$ENDOFF:").and_then(|told| {
-            let mut words = told.split(|&byte| byte == b' ');
-            let offset = u64::try_from(integer(words.next()?)?).ok().map(Offset)?;
-            let replid = RunId::parse(words.next()?)?;
-            // The stream names its database itself.
-            words.next()?;
-            Some((replid, offset, words.next()?.to_vec()))
+    /// Handles `$ENDOFF:offset id db number`, which gives the offset of the snapshot. The stream can now be requested.
+    fn handle_snapshot_offset(&mut self, now: Millis, line: &[u8]) -> Result<(), Fault> {
+        let reported = line.strip_prefix(b"$ENDOFF:").and_then(|reported| {
+            let mut args = reported.split(|&byte| byte == b' ');
+            let offset = u64::try_from(integer(args.next()?)?).ok().map(Offset)?;
+            let replid = RunId::parse(args.next()?)?;
+            // Skip the database, because the stream contains its own SELECT.
+            args.next()?;
+            Some((replid, offset, args.next()?.to_vec()))
         });
-        let Some((replid, offset, number)) = told.filter(|(_, offset, _)| *offset < OFFSET_MAX)
+        let Some((replid, offset, number)) = reported.filter(|(_, offset, _)| *offset < OFFSET_MAX)
         else {
             return Err(Fault::Protocol(printable(line)));
         };
-        let Some(beside) = &mut self.beside else { return Ok(()) };
-        let peer = beside.peer;
-        (beside.main, beside.from) = (Main::Named, Some((replid, offset)));
+        let Some(main_channel) = &mut self.main_channel else { return Ok(()) };
+        let peer = main_channel.peer;
+        (main_channel.main, main_channel.from) = (MainChannelState::IdSent, Some((replid, offset)));
         self.begin_full_sync(now, FullSync { replid, offset, peer })?;
         let mut out = Vec::new();
         command(&[b"REPLCONF", b"set-rdb-client-id", &number], &mut out);
@@ -177,23 +184,24 @@ impl Replica {
         Ok(())
     }
 
-    /// Takes bytes of the main channel beside the snapshot.
+    /// Handles bytes from the main channel during a dual-channel sync.
     pub(super) fn step_main(&mut self, now: Millis, input: &mut &[u8]) -> Result<(), Fault> {
-        let Some(beside) = &mut self.beside else { return Ok(()) };
-        if beside.main == Main::Flowing {
-            let room = self.settings.kept_bytes_max;
-            let had_room = self.kept.bytes() < room;
-            self.kept.push(std::mem::take(input));
-            if had_room && self.kept.bytes() >= room {
+        let Some(main_channel) = &mut self.main_channel else { return Ok(()) };
+        if main_channel.main == MainChannelState::Streaming {
+            let capacity = self.settings.buffer_bytes_max;
+            let was_below_limit = self.pending.bytes() < capacity;
+            self.pending.push(std::mem::take(input));
+            if was_below_limit && self.pending.bytes() >= capacity {
                 self.notice("Replication buffer limit reached, stopping buffering.".to_owned());
             }
             return Ok(());
         }
-        let line = beside.line.take(input).map_err(|error| Fault::Protocol(error.to_string()))?;
+        let line =
+            main_channel.line.take(input).map_err(|error| Fault::Protocol(error.to_string()))?;
         let Some(line) = line.filter(|line| !line.is_empty()) else { return Ok(()) };
-        match (beside.main, beside.from) {
-            (Main::Named, Some((replid, from))) if line.first() == Some(&b'+') => {
-                beside.main = Main::Asked;
+        match (main_channel.main, main_channel.from) {
+            (MainChannelState::IdSent, Some((replid, from))) if line.first() == Some(&b'+') => {
+                main_channel.main = MainChannelState::Requested;
                 let (mut out, next) = (Vec::new(), (from + 1).to_string());
                 command(&[b"PSYNC", replid.as_str().as_bytes(), next.as_bytes()], &mut out);
                 self.actions.push_back(Action::Send(out));
@@ -201,8 +209,8 @@ impl Replica {
                     "Trying a partial resynchronization using main channel (request {replid}:{next})."
                 ));
             }
-            (Main::Asked, _) if line.starts_with(b"+CONTINUE") => {
-                beside.main = Main::Flowing;
+            (MainChannelState::Requested, _) if line.starts_with(b"+CONTINUE") => {
+                main_channel.main = MainChannelState::Streaming;
                 let text = "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization, RDB load in \
                             background.";
                 self.notice(text.to_owned());
@@ -216,14 +224,16 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether the stream behind the snapshot comes in already, or will over the same connection.
+    /// Returns whether the stream is already being received, or will follow the snapshot on the same connection.
     pub(super) fn has_stream(&self) -> bool {
-        self.beside.as_ref().is_none_or(|beside| beside.main == Main::Flowing)
+        self.main_channel
+            .as_ref()
+            .is_none_or(|main_channel| main_channel.main == MainChannelState::Streaming)
     }
 
-    /// Snapshot and stream are both there: follows the stream.
+    /// Goes online once the snapshot is loaded and the stream is available.
     pub(super) fn join(&mut self, now: Millis, peer: Option<PeerIdentity>) {
-        let had_two = self.beside.take().is_some();
+        let had_two = self.main_channel.take().is_some();
         if had_two {
             self.actions.push_back(Action::DisconnectForSnapshot);
         }
@@ -232,7 +242,7 @@ impl Replica {
             *eager_acks = EAGER_ACKS;
         }
         self.send_ack(now);
-        // Over one connection little comes behind the snapshot while that is loaded.
-        while !had_two && self.apply_kept(now) {}
+        // With a single connection, little is buffered during the load, so emit it all now.
+        while !had_two && self.apply_pending(now) {}
     }
 }

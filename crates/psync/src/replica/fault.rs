@@ -1,9 +1,9 @@
-//! Why a replica gives its link up. The texts are the log's.
+//! The errors that make a replica close its link. Their messages appear in the log.
 
 use super::printable;
 use base::Offset;
 
-/// Why a link was given up.
+/// The reason why a link was closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("Connection with master lost.")]
@@ -33,23 +33,23 @@ pub(crate) enum Fault {
     Load(String),
     #[error("Failed to apply the MASTER's stream, a full sync is needed: {0}")]
     Apply(String),
-    #[error("The replication offset would exceed its greatest value")]
+    #[error("Cannot continue replication: the replication offset would overflow")]
     OffsetOverflow,
-    #[error("More of the stream arrived than may wait while the snapshot is loaded")]
+    #[error("Replication buffer limit exceeded while loading the snapshot")]
     PendingOverflow,
     #[error(
-        "Refused to replace our data of epoch {ours} by a full sync from a primary of epoch {theirs}"
+        "Refusing a full sync from a primary with an older epoch: local epoch {local}, primary epoch {remote}"
     )]
-    OlderPrimary { ours: u64, theirs: u64 },
-    #[error("Refused to replace our data by a full sync: another server is where our primary was")]
+    OlderPrimary { local: u64, remote: u64 },
+    #[error("Refusing a full sync: a different server now has the address of the primary")]
     ReplacedPrimary,
     #[error(
-        "Refused to replace our data, up to {ours}, by a full sync of a primary that came back with {theirs}"
+        "Refusing a full sync from a primary that has lost data: local offset {local}, primary offset {remote}"
     )]
-    PoorerPrimary { ours: Offset, theirs: Offset },
+    PrimaryLostData { local: Offset, remote: Offset },
 }
 
-/// The fault of a primary that announces no payload but says `line`.
+/// Returns the error for a primary that sent `line` instead of a payload header.
 pub(super) fn refused_transfer(line: &[u8]) -> Fault {
     let text = printable(line);
     match text.strip_prefix('-') {

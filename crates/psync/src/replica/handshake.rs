@@ -1,38 +1,38 @@
-//! The replica's side of the handshake: what is said, in which order, and how answers are taken.
+//! The replica's side of the handshake: the requests, their order and the handling of the replies.
 //!
 //! ```text
-//! PING                                        +PONG, or an error that asks for AUTH
+//! PING                                        +PONG, or an error that requires AUTH
 //! AUTH [user] password                        +OK
 //! REPLCONF listening-port P                   +OK (an error is not critical)
 //! REPLCONF ip-address A                       +OK (likewise)
 //! REPLCONF capa eof capa psync2               +OK (likewise)
-//! REPLCONF version V                          -ERR from stock, +OK from Valkey
-//! REPLCONF redoubt-group-id ...               -ERR from stock, +OK redoubt-... from ours
+//! REPLCONF version V                          -ERR from Redis, +OK from Valkey
+//! REPLCONF redoubt-group-id ...               -ERR from Redis, +OK redoubt-... from Redoubt
 //! PSYNC replid offset                         +FULLRESYNC, +CONTINUE, +DUALCHANNELSYNC, or an error
 //! ```
 //!
-//! The middle ones are sent at once, as stock 7.0 does; each answer is then taken in order. Before
-//! the answer to PSYNC a primary may send newlines to keep the link alive.
+//! The requests between PING and PSYNC are pipelined, as in Redis 7.0, and their replies are handled in order. Before
+//! it replies to PSYNC, a primary may send newlines to keep the link alive.
 
 use super::{Action, Fault, FullSync, Replica, ReplicaSettings, Resume, State};
 use crate::encode::{command, integer};
-use crate::failover::Step;
+use crate::failover::PromotionStatus;
 use crate::identity::PeerIdentity;
 use crate::line::LineBuffer;
 use crate::{Level, OFFSET_MAX};
 use base::{Millis, Offset, RunId};
 use std::collections::VecDeque;
 
-/// The oldest version of Valkey that reads what we read. Valkey sends hashes whose fields expire to nobody who
-/// says less.
+/// The oldest Valkey version that reads the same RDB formats as Redoubt. Valkey does not send hashes with field
+/// expiration to a replica that reports an older version.
 const VERSION: &[u8] = b"9.0.0";
 
-/// How long the order to follow a primary that should not replace our data must stand before it is obeyed
-/// all the same. An order from a sentinel that slept through a failover is taken back within this time, and
-/// a primary that came back without its disk is replaced; an order that stands is meant.
+/// How long full syncs from a suspect primary are refused before one is accepted anyway. Within this time, a REPLICAOF
+/// from a sentinel that missed a failover is reverted, and a primary that restarted without its disk is replaced. A
+/// REPLICAOF that is still in effect after that is treated as intentional.
 pub(super) const REFUSAL_MAX: Millis = Millis(10_000);
 
-/// How much of a peer's line is shown in ours.
+/// The maximum number of bytes of a peer's line that are included in a message.
 const SHOWN_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(super) struct Handshake {
 }
 
 impl Handshake {
-    /// A handshake, and the bytes that open it.
+    /// Returns a new handshake and its first request.
     pub(super) fn start() -> (Handshake, Vec<u8>) {
         let mut hello = Vec::new();
         command(&[b"PING"], &mut hello);
@@ -69,13 +69,13 @@ impl Handshake {
     }
 }
 
-/// A peer's line as it may be shown: cut, and without control bytes.
+/// Returns a peer's line in a form that is safe to log: truncated, with control characters replaced.
 pub(crate) fn printable(line: &[u8]) -> String {
     let shown = line.get(..SHOWN_BYTES_MAX).unwrap_or(line);
     String::from_utf8_lossy(shown).replace(|c: char| c.is_control(), "?")
 }
 
-/// Appends AUTH, if there is a password to be given.
+/// Appends AUTH if a password is configured, and returns whether it did.
 pub(super) fn authenticate(settings: &ReplicaSettings, out: &mut Vec<u8>) -> bool {
     match (&settings.password, &settings.user) {
         (Some(password), Some(user)) => command(&[b"AUTH", user, password], out),
@@ -85,9 +85,10 @@ pub(super) fn authenticate(settings: &ReplicaSettings, out: &mut Vec<u8>) -> boo
     true
 }
 
-/// Whether the answer to our password keeps us out. A primary that asks for none does not: replicas may have it first.
-pub(super) fn keeps_out(line: &[u8]) -> bool {
-    line.first() == Some(&b'-') && !resp::asks_for_none(line)
+/// Returns whether the reply to AUTH is a rejection. An error from a primary that requires no password is not one,
+/// because replicas may be given the password first.
+pub(super) fn is_auth_rejected(line: &[u8]) -> bool {
+    line.first() == Some(&b'-') && !resp::is_no_password_error(line)
 }
 
 impl Replica {
@@ -99,8 +100,8 @@ impl Replica {
         };
         let Some(&expect) = handshake.expected.front() else { return Ok(()) };
         if expect == Expect::Psync {
-            // An empty line keeps the link alive while the primary prepares its answer.
-            return if line.is_empty() { Ok(()) } else { self.take_psync_answer(now, &line) };
+            // Empty lines are keepalives while the primary prepares its reply.
+            return if line.is_empty() { Ok(()) } else { self.handle_psync_reply(now, &line) };
         }
         handshake.expected.pop_front();
         let is_error = line.first() == Some(&b'-');
@@ -109,11 +110,11 @@ impl Replica {
                 self.take_pong(&line)?;
                 self.send_introduction();
             }
-            Expect::Auth if keeps_out(&line) => return Err(Fault::Auth(printable(&line))),
+            Expect::Auth if is_auth_rejected(&line) => return Err(Fault::Auth(printable(&line))),
             Expect::ListeningPort if is_error => self.not_critical("listening-port", &line),
             Expect::IpAddress if is_error => self.not_critical("ip-address", &line),
             Expect::Capa if is_error => self.not_critical("capa", &line),
-            Expect::Redoubt => handshake.peer = PeerIdentity::parse_answer(&line),
+            Expect::Redoubt => handshake.peer = PeerIdentity::parse_reply(&line),
             _ => {}
         }
         self.send_psync_when_introduced();
@@ -121,10 +122,10 @@ impl Replica {
     }
 
     fn take_pong(&mut self, line: &[u8]) -> Result<(), Fault> {
-        // A failed primary that has nobody to hand its role to answers so until a replica asks for everything.
-        let goes_on =
+        // A failed primary without a failover target replies `-FAILED` until a replica requests a full sync.
+        let accepted_prefixes =
             [&b"+"[..], b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-FAILED"];
-        let accepted = goes_on.iter().any(|start| line.starts_with(start));
+        let accepted = accepted_prefixes.iter().any(|start| line.starts_with(start));
         if !accepted {
             return Err(Fault::Ping(printable(line)));
         }
@@ -157,7 +158,7 @@ impl Replica {
         command(&[b"REPLCONF", b"version", VERSION], &mut out);
         expected.push_back(Expect::Version);
         if let Some(identity) = &settings.identity {
-            identity.encode_replconf(&self.sums, &mut out);
+            identity.encode_replconf(&self.checksums, &mut out);
             expected.push_back(Expect::Redoubt);
         }
         self.actions.push_back(Action::Send(out));
@@ -175,43 +176,43 @@ impl Replica {
         let mut out = Vec::new();
         if let Some(Resume { replid, applied }) = self.resume {
             let next = (applied + 1).to_string();
-            let mut words = vec![&b"PSYNC"[..], replid.as_str().as_bytes(), next.as_bytes()];
-            if let Some(times) = &mut self.hands_over {
+            let mut args = vec![&b"PSYNC"[..], replid.as_str().as_bytes(), next.as_bytes()];
+            if let Some(times) = &mut self.promotion_requests {
                 *times = times.saturating_add(1);
-                words.push(b"FAILOVER");
+                args.push(b"FAILOVER");
             }
-            command(&words, &mut out);
+            command(&args, &mut out);
             self.notice(format!("Trying a partial resynchronization (request {replid}:{next})."));
         } else {
             command(&[b"PSYNC", b"?", b"-1"], &mut out);
             self.notice("Partial resynchronization not possible (no cached master)".to_owned());
         }
         self.actions.push_back(Action::Send(out));
-        if self.hands_over.is_some() {
-            self.actions.push_back(Action::HandOver(Step::Asked));
+        if self.promotion_requests.is_some() {
+            self.actions.push_back(Action::Switchover(PromotionStatus::Requested));
         }
     }
 
-    fn take_psync_answer(&mut self, now: Millis, line: &[u8]) -> Result<(), Fault> {
-        let mut words = line.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
-        if let Some(times) = self.hands_over.take() {
-            // It may have taken over when it was asked before, and the answer got lost.
+    fn handle_psync_reply(&mut self, now: Millis, line: &[u8]) -> Result<(), Fault> {
+        let mut args = line.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
+        if let Some(times) = self.promotion_requests.take() {
+            // An earlier request may have promoted the target, and its reply may have been lost.
             let has_before = times > 1 && line.ends_with(b"can't be sent to a master.");
             let takes = has_before || line.starts_with(b"+");
             if takes
                 && !has_before
                 && let State::Handshake(Handshake { peer: Some(peer), .. }) = &mut self.state
             {
-                // It told its epoch as a replica, and has begun the next one since.
+                // The target reported its epoch as a replica, and its promotion started the next one.
                 peer.epoch = peer.epoch.map(|epoch| epoch.saturating_add(1));
             }
-            self.actions.push_back(Action::HandOver(if takes {
-                Step::Taken
+            self.actions.push_back(Action::Switchover(if takes {
+                PromotionStatus::Accepted
             } else {
-                Step::Refused
+                PromotionStatus::Refused
             }));
         }
-        match (words.next(), words.next(), words.next()) {
+        match (args.next(), args.next(), args.next()) {
             (Some(b"+FULLRESYNC"), Some(replid), Some(offset)) => {
                 self.take_full_resync(now, replid, offset, line)
             }
@@ -219,7 +220,7 @@ impl Replica {
             (Some(b"+DUALCHANNELSYNC"), ..) if self.settings.dual_channel => {
                 let State::Handshake(handshake) = &self.state else { return Ok(()) };
                 let peer = handshake.peer;
-                self.open_second(peer);
+                self.open_snapshot_channel(peer);
                 Ok(())
             }
             (Some(b"-NOMASTERLINK" | b"-LOADING" | b"-MASTERDOWN"), ..) => {
@@ -245,54 +246,58 @@ impl Replica {
         self.begin_full_sync(now, FullSync { replid, offset, peer })
     }
 
-    /// Why the data of a primary that tells this of itself, up to `offset` of the history `replid`, should not replace ours.
-    pub(super) fn doubt(
+    /// Returns the reason, if any, why a full sync from `peer` at `offset` of the history `replid` should not replace
+    /// the local data.
+    pub(super) fn reason_to_refuse(
         &self,
         peer: &PeerIdentity,
         replid: RunId,
         offset: Offset,
     ) -> Option<Fault> {
-        // In a group offsets go on counting, whatever the history is called. What another has not had that was promoted since
-        // is lost all the same.
+        // Offsets in a group continue across replication IDs. Writes that a newly promoted primary never received are
+        // lost in any case.
         let held = self.resume.map_or(Offset(0), |resume| resume.applied);
-        // One that is written to may have outgrown us since it was refused, and lacks what it lacked.
+        // New writes may have raised the primary's offset since it was refused, but the lost data is still missing.
         let is_less = offset < held || self.refused_since.is_some();
-        let poorer = Fault::PoorerPrimary { ours: held, theirs: offset };
+        let lost_data = Fault::PrimaryLostData { local: held, remote: offset };
         if let Some(known) = self.followed {
             if known.is_replaced_by(peer) {
                 return Some(Fault::ReplacedPrimary);
             }
             let is_same = known.group.is_some() && known.group == peer.group;
             if is_same && peer.epoch <= known.epoch && is_less {
-                return Some(poorer);
+                return Some(lost_data);
             }
         }
-        if self.is_meant {
+        if self.is_user_request {
             return None;
         }
-        let ours = self.settings.identity?;
-        if ours.is_newer_than(peer) {
-            return Some(Fault::OlderPrimary { ours: ours.epoch, theirs: peer.epoch.unwrap_or(0) });
+        let local = self.settings.identity?;
+        if local.is_newer_than(peer) {
+            return Some(Fault::OlderPrimary {
+                local: local.epoch,
+                remote: peer.epoch.unwrap_or(0),
+            });
         }
-        // Data of ours that belong to no history, since they are damaged, say nothing against it.
+        // Damaged local data has no history, and is no reason to refuse the sync.
         let is_another = self.resume.is_some_and(|resume| resume.replid != replid);
-        if peer.group != Some(ours.group) || !is_another {
+        if peer.group != Some(local.group) || !is_another {
             return None;
         }
-        // What was written to it since its start does not make up for what it has lost. Of an earlier epoch we may hold
-        // what nobody else ever had.
+        // Writes since the primary's restart do not make up for lost data. If the local epoch is older, however, this
+        // node may have writes that no other node ever received.
         match peer.reloaded {
-            Some(theirs) if theirs < held && peer.epoch == Some(ours.epoch) => {
-                Some(Fault::PoorerPrimary { ours: held, theirs })
+            Some(remote) if remote < held && peer.epoch == Some(local.epoch) => {
+                Some(Fault::PrimaryLostData { local: held, remote })
             }
-            _ => peer.is_from_scratch.then_some(poorer),
+            _ => peer.is_from_scratch.then_some(lost_data),
         }
     }
 
     fn take_continue(&mut self, now: Millis, id: Option<&[u8]>, line: &[u8]) -> Result<(), Fault> {
         let State::Handshake(handshake) = &mut self.state else { return Ok(()) };
         let peer = handshake.peer;
-        // To a replica that asked for anything a primary has nothing to continue.
+        // `+CONTINUE` is not a valid reply to a request for a full sync.
         let Some(resume) = &mut self.resume else { return Err(Fault::Psync(printable(line))) };
         if resume.applied >= OFFSET_MAX {
             return Err(Fault::OffsetOverflow);

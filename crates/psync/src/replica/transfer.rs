@@ -1,4 +1,4 @@
-//! A snapshot on its way from the primary: the line that announces it, then its bytes.
+//! Receives a snapshot from the primary: the header line, then the payload.
 
 use super::handshake::REFUSAL_MAX;
 use super::{ACK_PERIOD, Action, Fault, FullSync, Phase, Replica, State, refused_transfer};
@@ -8,17 +8,18 @@ use crate::snapshot::Decoder;
 use base::Millis;
 
 impl Replica {
-    /// Begins to take the snapshot of `sync`, unless its data should not replace ours.
+    /// Starts receiving the snapshot of `sync`, unless it should not replace the local data.
     pub(super) fn begin_full_sync(&mut self, now: Millis, sync: FullSync) -> Result<(), Fault> {
         let FullSync { replid, offset, peer } = sync;
         self.notice(format!("Full resync from master: {replid}:{offset}"));
         if self.holds_data
-            && let Some(fault) = peer.and_then(|peer| self.doubt(&peer, replid, offset))
+            && let Some(fault) = peer.and_then(|peer| self.reason_to_refuse(&peer, replid, offset))
         {
             if now.since(*self.refused_since.get_or_insert(now)) < REFUSAL_MAX {
                 return Err(fault);
             }
-            let text = "The order to follow this primary still stands: its data replaces ours";
+            let text =
+                "The primary has not changed; accepting its full sync and replacing the local data";
             self.actions.push_back(Action::Log(Level::Warning, text.to_owned()));
         }
         self.syncs = self.syncs.saturating_add(1);
@@ -46,7 +47,7 @@ impl Replica {
                              to parser"
                         .to_owned(),
                 });
-                // It is loaded while it comes in.
+                // The snapshot is loaded while it is being received.
                 self.notice("MASTER <-> REPLICA sync: Loading DB in memory".to_owned());
                 let FullSync { replid, offset, .. } = sync;
                 self.actions.push_back(Action::StartSnapshot { replid, offset, length: total });

@@ -1,5 +1,5 @@
-//! Compressed bitmaps of Redis 8.12, which are strings here: a length in bytes, and the bits that are set in
-//! Roaring's portable form of 64 bits. The number of a bit is the offset that SETBIT takes.
+//! Compressed bitmaps from Redis 8.12, which Redoubt loads as strings. They consist of a length in bytes and the set
+//! bits in the portable 64-bit Roaring format. A bit's number is its SETBIT offset.
 //!
 //! ```text
 //! bitmap      buckets: u64   (high half of the numbers: u32   bucket)*
@@ -12,7 +12,7 @@
 //!             above: 1024 words: u64, a bit for each
 //! ```
 //!
-//! All is little-endian. What would be very much larger as a string stays as it is.
+//! All integers are little-endian. A bitmap that would be much larger as a string is retained as an opaque value.
 //!
 //! Source: "Roaring Bitmap: format specification", with its extension to 64 bits; documentation of Redis 8.12.
 
@@ -23,13 +23,13 @@ use values::Opaque;
 
 const WITHOUT_RUNS: u32 = 12346;
 const WITH_RUNS: u16 = 12347;
-/// So many containers with runs and more have offsets.
+/// A bucket with runs has offsets if it has at least this many containers.
 const OFFSETS_MIN: usize = 4;
-/// Containers of more members are bits.
+/// A container with more members than this is stored as a bitset.
 const LISTED_MAX: usize = 4096;
 const CONTAINER_WORDS: usize = 1024;
 
-/// A string of this length is made of any bitmap.
+/// A bitmap up to this length in bytes is always converted to a string.
 const ALWAYS_UNPACKED: u64 = 64 << 10;
 
 impl Loader<'_> {
@@ -63,7 +63,7 @@ fn short(rest: &mut &[u8]) -> Option<u16> {
     array(rest).map(u16::from_le_bytes)
 }
 
-/// Sets the bits `first..=last`, the first of a byte being its highest.
+/// Sets the bits `first..=last`. Bit 0 is the most significant bit of a byte.
 fn set(bits: &mut [u8], first: u64, last: u64) -> Option<()> {
     let byte = |bit: u64| usize::try_from(bit / 8).ok();
     let (begin, end) = (byte(first)?, byte(last)?);
@@ -82,7 +82,7 @@ fn set(bits: &mut [u8], first: u64, last: u64) -> Option<()> {
     Some(())
 }
 
-/// Sets the bits that `packed` lists. `None` if it makes no sense, or lists bits beyond the last.
+/// Sets the bits listed in `packed`. Returns `None` if it is malformed or lists bits that are out of range.
 fn unpack(packed: &[u8], bits: &mut [u8]) -> Option<()> {
     let mut rest = packed;
     let buckets = u64::from_le_bytes(array(&mut rest)?);
@@ -156,7 +156,7 @@ mod tests {
         unpack(packed, &mut bits).map(|()| bits)
     }
 
-    /// Bytes put together after the specification.
+    /// The inputs are constructed from the specification.
     #[test]
     fn every_container_is_read() {
         let head = b"\x01\0\0\0\0\0\0\0\0\0\0\0";
@@ -175,7 +175,7 @@ mod tests {
         let found = unpacked(&bits, 16384).unwrap();
         assert!(found[..8192].iter().all(|&byte| byte == 0));
         assert!(found[8192..].iter().all(|&byte| byte == 0xaa));
-        // None at all, and something behind the end.
+        // An empty bitmap, and one with trailing bytes.
         assert_eq!(unpacked(&[0; 8], 1), Some(vec![0]));
         assert_eq!(unpacked(&[0; 9], 1), None);
     }

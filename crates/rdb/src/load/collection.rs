@@ -1,8 +1,8 @@
-//! What the types with elements share: packs inside strings, counts, and sets.
+//! Loads sets, and the parts that all collection types share: counts and embedded listpacks.
 //!
 //! ```text
-//! 35   earliest: i64   count   (expiry, member)*     expiry: 0 for none, else a length that is the time less
-//!                                                    `earliest` plus 1
+//! 35   earliest: i64   count   (expiry, member)*     expiry: 0 for none, otherwise a length equal to
+//!                                                    time - `earliest` + 1
 //! 34   earliest: i64   listpack of member, time      0 for none
 //! ```
 
@@ -12,29 +12,29 @@ use base::Millis;
 use structures::intset::Intset;
 use structures::listpack::{Item, Listpack, ListpackBuf};
 
-/// A set of more members than this, or of more bytes than the other, is not put into a listpack here.
+/// The maximum number of members for which the loader converts a set to a listpack.
 const PACKED_ELEMENTS_MAX: u64 = 128;
-/// See above.
+/// The maximum size in bytes for which the loader converts a set to a listpack.
 const PACKED_BYTES_MAX: usize = 16 << 10;
 
-/// Bytes of a usual element of a listpack.
+/// The typical size of a listpack element.
 const ELEMENT_BYTES: usize = 12;
 
-/// The last time that can be told.
+/// The latest representable time.
 const LAST_MILLISECOND: u64 = i64::MAX.unsigned_abs();
 
-/// Elements that room is made for on a promise.
-const PROMISED_ELEMENTS_MAX: u64 = 1024;
+/// The maximum number of elements to preallocate based on an untrusted count.
+const PREALLOCATED_ELEMENTS_MAX: u64 = 1024;
 
 impl Loader<'_> {
-    /// A count of elements, and room for so many of them as are believed before they are read.
+    /// Reads an element count, and returns it with a vector of bounded initial capacity.
     pub(super) fn count<T>(&mut self) -> Result<(u64, Vec<T>), LoadError> {
         let count = self.source.length()?;
-        let room = usize::try_from(count.min(PROMISED_ELEMENTS_MAX)).unwrap_or(0);
-        Ok((count, Vec::with_capacity(room)))
+        let capacity = usize::try_from(count.min(PREALLOCATED_ELEMENTS_MAX)).unwrap_or(0);
+        Ok((count, Vec::with_capacity(capacity)))
     }
 
-    /// A count and as many strings.
+    /// Reads a count and that many strings.
     pub(super) fn strings(&mut self) -> Result<Vec<Vec<u8>>, LoadError> {
         let (count, mut strings) = self.count()?;
         for _ in 0..count {
@@ -43,7 +43,8 @@ impl Loader<'_> {
         Ok(strings)
     }
 
-    /// A sound listpack in a string; in place of another one an empty one.
+    /// Reads a listpack stored as a string. If it is invalid, marks the value as unreadable and returns an empty
+    /// listpack.
     pub(super) fn pack(&mut self) -> Result<Vec<u8>, LoadError> {
         let bytes = self.bytes()?;
         if Listpack::validate(&bytes).is_some() {
@@ -53,7 +54,7 @@ impl Loader<'_> {
         Ok(ListpackBuf::new().into_bytes())
     }
 
-    /// A sound listpack in a string, whose elements stand in groups of `size`.
+    /// Reads a listpack whose elements form groups of `size`. `odd` is the error for an incomplete group.
     pub(super) fn pack_of(&mut self, size: usize, odd: &'static str) -> Result<Vec<u8>, LoadError> {
         let bytes = self.pack()?;
         if !Listpack::of(&bytes).len().is_multiple_of(size) {
@@ -62,11 +63,11 @@ impl Loader<'_> {
         Ok(bytes)
     }
 
-    /// A set element by element: as a listpack while it is small.
+    /// Reads a set member by member, into a listpack if it is small.
     fn members(&mut self) -> Result<LoadedValue, LoadError> {
         let count = self.source.length()?;
-        let about = usize::try_from(count.min(PACKED_ELEMENTS_MAX)).unwrap_or(0) * ELEMENT_BYTES;
-        let (mut pack, mut packed) = (ListpackBuf::with_capacity(about), 0);
+        let estimate = usize::try_from(count.min(PACKED_ELEMENTS_MAX)).unwrap_or(0) * ELEMENT_BYTES;
+        let (mut pack, mut packed) = (ListpackBuf::with_capacity(estimate), 0);
         while packed < count && count <= PACKED_ELEMENTS_MAX {
             if pack.as_bytes().len() > PACKED_BYTES_MAX {
                 break;
@@ -99,7 +100,7 @@ impl Loader<'_> {
             }
             value_type::SET_LISTPACK_EX => {
                 self.source.array::<8>()?;
-                let pack = self.pack_of(2, "a member without a time")?;
+                let pack = self.pack_of(2, "a member without an expiry time")?;
                 let (mut elements, mut members) = (Listpack::of(&pack).iter(), Vec::new());
                 while let (Some(member), Some(time)) = (elements.next(), elements.next()) {
                     members.push((member.to_vec(), self.packed_time(time)));
@@ -116,18 +117,19 @@ impl Loader<'_> {
         })
     }
 
-    /// When a member or field ends, told from `earliest` on. Nothing ends later than any command could say.
+    /// Reads the expiry time of a member or field, stored relative to `earliest`. Caps it at the latest time that a
+    /// command can express.
     pub(super) fn time_since(&mut self, earliest: u64) -> Result<Option<Millis>, LoadError> {
         let past = self.source.length()?;
         let at = past.checked_sub(1).map(|past| earliest.saturating_add(past));
         Ok(at.map(|at| Millis(at.min(LAST_MILLISECOND))))
     }
 
-    /// The same, as an element of a listpack.
+    /// Converts a listpack element to an expiry time.
     pub(super) fn packed_time(&mut self, time: Item<'_>) -> Option<Millis> {
         let time = time.as_int().and_then(|time| u64::try_from(time).ok());
         if time.is_none() {
-            self.unreadable("a time that is none");
+            self.unreadable("an invalid expiry time");
         }
         time.filter(|&time| time != 0).map(Millis)
     }

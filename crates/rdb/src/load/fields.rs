@@ -1,8 +1,8 @@
-//! The fields about a snapshot that a server acts on, collected from its items.
+//! Collects the auxiliary fields of a snapshot that a server uses.
 //!
-//! Unknown fields are ignored, and so is a known one whose value makes no sense: a snapshot with a
-//! strange field is still a snapshot. The history is taken only if both its name and its position
-//! are there, as half of it would let a replica go on from a wrong place.
+//! Unknown fields and known fields with invalid values are ignored, because they do not invalidate the snapshot. The
+//! replication position is used only if both the ID and the offset are present; otherwise a replica could resume at the
+//! wrong position.
 
 use super::{Item, Loader};
 use crate::save::Replication;
@@ -10,23 +10,23 @@ use base::{Millis, Offset, RunId};
 use std::io;
 use values::string::parse_i64;
 
-/// The field by which a node of a cluster says that its clients have several databases.
+/// The auxiliary field that marks a snapshot from a cluster node with multiple databases.
 pub const CLUSTER_DATABASES: &[u8] = b"redoubt-cluster-databases";
 
-/// What the fields read so far say.
+/// The auxiliary fields read so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
-    /// The version of the format; zero if the fields did not come from [`Fields::of_head`].
+    /// The RDB version, or 0 if the fields did not come from [`Fields::of_head`].
     pub format: u16,
-    /// The version of the writer.
+    /// The version of the server that wrote the snapshot.
     pub redis_version: Option<String>,
-    /// Unix time of the cut.
+    /// The Unix time of the snapshot point.
     pub created: Option<Millis>,
-    /// Bytes of memory that the writer used.
+    /// The memory usage of that server, in bytes.
     pub used_memory: Option<u64>,
-    /// Whether the snapshot is the beginning of an append-only file.
+    /// Whether the snapshot is the base of an AOF.
     pub aof_base: bool,
-    /// Whether its writer is a node of a cluster with several databases.
+    /// Whether that server is a cluster node with multiple databases.
     pub has_cluster_databases: bool,
     stream_db: u32,
     id: Option<RunId>,
@@ -34,14 +34,14 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Takes note of one [`Item::Aux`](super::Item::Aux).
+    /// Records one [`Item::Aux`](super::Item::Aux).
     pub fn note(&mut self, key: &[u8], value: &[u8]) {
         let number = || parse_i64(value).and_then(|number| u64::try_from(number).ok());
         match key {
             b"redis-ver" => self.redis_version = String::from_utf8(value.to_vec()).ok(),
             b"ctime" => self.created = number().map(|seconds| Millis(seconds.saturating_mul(1000))),
             b"used-mem" => self.used_memory = number(),
-            // Until 7.0 the field had another name.
+            // Before Redis 7.0, the field was called `aof-preamble`.
             b"aof-base" | b"aof-preamble" => self.aof_base = number() == Some(1),
             b"repl-stream-db" => {
                 self.stream_db = number().and_then(|db| u32::try_from(db).ok()).unwrap_or(0);
@@ -53,8 +53,8 @@ impl Fields {
         }
     }
 
-    /// Reads what a snapshot says of itself, and whether it has keys. One that cannot be read so far
-    /// says less; whoever loads it is told why. O(fields).
+    /// Reads the leading fields of a snapshot, and returns them and whether it has keys. On an error, returns the
+    /// fields read so far; loading the snapshot reports the error. O(fields).
     pub fn of_head(input: impl io::Read) -> (Fields, bool) {
         let mut loader = Loader::new(input).verify_checksum(false);
         let mut fields = Fields::default();
@@ -70,7 +70,7 @@ impl Fields {
         (fields, has_keys)
     }
 
-    /// Where the stream goes on, if the writer said.
+    /// Returns the replication position, if the snapshot records one.
     pub fn replication(&self) -> Option<Replication> {
         Some(Replication { stream_db: self.stream_db, id: self.id?, offset: self.offset? })
     }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_noted() {
+    fn written_fields_are_read_back() {
         let id = RunId::parse(b"02b6f7b5f112b171221ca6c8d00164c18d5949db").unwrap();
         for offset in [0, 123_456, i64::MAX.unsigned_abs()] {
             let replication = Some(Replication { stream_db: 3, id, offset: Offset(offset) });
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_history_is_none() {
+    fn incomplete_replication_position_is_ignored() {
         let rows: [&[(&str, &str)]; 4] = [
             &[("repl-id", "02b6f7b5f112b171221ca6c8d00164c18d5949db")],
             &[("repl-offset", "5")],

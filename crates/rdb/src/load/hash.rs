@@ -1,32 +1,32 @@
-//! Hashes: fields with values, and with times of expiry in the forms of Redis 7.4 and Valkey 9.
+//! Loads hashes, including those with field expiry in the encodings of Redis 7.4 and Valkey 9.
 //!
 //! ```text
-//! 24   earliest: i64   count   (expiry, field, value)*     expiry: 0 for none, else a length that is
-//!                                                          the time less `earliest` plus 1
-//! 22   count   (expiry, field, value)*                     before 7.4 was done: the time itself
+//! 24   earliest: i64   count   (expiry, field, value)*     expiry: 0 for none, otherwise a length equal to
+//!                                                          time - `earliest` + 1
+//! 22   count   (expiry, field, value)*                     7.4 release candidates: absolute time
 //! 25   earliest: i64   listpack of field, value, time      0 for none
-//! 23   listpack of field, value, time                      before 7.4 was done
-//! 22   count   (field, value, time: i64)*                  in files of Valkey 9; -1 for none
+//! 23   listpack of field, value, time                      7.4 release candidates
+//! 22   count   (field, value, time: i64)*                  in Valkey 9 files; -1 for none
 //! ```
 //!
-//! Those of 29 to 32 are drawn in `template.rs`.
+//! See `template.rs` for types 29 to 32.
 
 use super::{LoadError, LoadedValue, Loader, unix_millis};
 use crate::format::value_type;
 use base::Millis;
 use structures::listpack::Listpack;
 
-/// What is wrong with an odd number of elements.
+/// The error for an odd number of elements.
 const ODD: &str = "a field without a value";
 
 /// A field of a hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HashField {
-    /// Its name.
+    /// The field name.
     pub field: Vec<u8>,
-    /// Its value.
+    /// The field value.
     pub value: Vec<u8>,
-    /// When it expires, in Unix time. A time in the past is not acted on here.
+    /// The expiry time, in Unix milliseconds. The loader does not drop expired fields.
     pub expire_at: Option<Millis>,
 }
 
@@ -56,7 +56,7 @@ impl Loader<'_> {
         Ok(LoadedValue::Hash(match kind {
             value_type::HASH => self.plain_fields()?,
             value_type::VALKEY_HASH if self.is_valkey() => self.timed_fields()?,
-            // Its times are absolute, which is 1 more than from the first millisecond on.
+            // The times are absolute, which is equivalent to `earliest` = 1.
             value_type::HASH_METADATA_EARLY => self.expiring_fields(1)?,
             value_type::HASH_METADATA => {
                 let earliest = u64::from_le_bytes(self.source.array()?);
@@ -80,7 +80,7 @@ impl Loader<'_> {
         Ok(fields)
     }
 
-    /// Fields with times that are told from `earliest` on.
+    /// Reads fields whose expiry times are relative to `earliest`.
     fn expiring_fields(&mut self, earliest: u64) -> Result<Vec<HashField>, LoadError> {
         let (count, mut fields) = self.count()?;
         for _ in 0..count {
@@ -91,7 +91,7 @@ impl Loader<'_> {
         Ok(fields)
     }
 
-    /// Fields with eight bytes of time behind them.
+    /// Reads fields that are each followed by an 8-byte expiry time.
     fn timed_fields(&mut self) -> Result<Vec<HashField>, LoadError> {
         let (count, mut fields) = self.count()?;
         for _ in 0..count {
@@ -103,7 +103,7 @@ impl Loader<'_> {
     }
 
     fn tripled(&mut self) -> Result<Vec<HashField>, LoadError> {
-        let bytes = self.pack_of(3, "a field without a value or a time")?;
+        let bytes = self.pack_of(3, "a field without a value or an expiry time")?;
         let (mut elements, mut fields) = (Listpack::of(&bytes).iter(), Vec::new());
         while let (Some(field), Some(value), Some(time)) =
             (elements.next(), elements.next(), elements.next())

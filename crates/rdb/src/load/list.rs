@@ -1,4 +1,4 @@
-//! Lists: element by element, as one ziplist, as ziplists, or as listpacks and long elements.
+//! Loads lists stored as individual elements, one ziplist, several ziplists, or listpacks and long elements.
 
 use super::{LoadError, LoadedNode, LoadedValue, Loader};
 use crate::format::{node, value_type};

@@ -1,22 +1,22 @@
-//! When members of a key end: pairs of fields behind its record, as `KeyDB` writes them. The first names
-//! a member, the second says when it ends. A field that belongs to no pair says nothing.
+//! Member expiry in the `KeyDB` format: pairs of auxiliary fields after a key's record. The first field names a member,
+//! and the second gives its expiry time. An unpaired field is ignored.
 
 use crate::format::{MEMBER_EXPIRY_KEY, MEMBER_EXPIRY_WHEN};
 use base::Millis;
 
-/// The pair that is being read.
+/// The parser state for one pair of fields.
 #[derive(Debug, Default)]
 pub struct MemberExpiry {
     member: Option<Vec<u8>>,
 }
 
 impl MemberExpiry {
-    /// Whether fields of this name speak of members.
-    pub fn is_said_by(name: &[u8]) -> bool {
+    /// Returns whether an auxiliary field with this name describes member expiry.
+    pub fn is_expiry_field(name: &[u8]) -> bool {
         name == MEMBER_EXPIRY_KEY || name == MEMBER_EXPIRY_WHEN
     }
 
-    /// Takes the next field. Gives the member and when it ends, if that makes a pair whole.
+    /// Consumes the next field. Returns the member and its expiry time if the field completes a pair.
     pub fn take(&mut self, name: &[u8], value: Vec<u8>) -> Option<(Vec<u8>, Millis)> {
         let member = self.member.take();
         if name == MEMBER_EXPIRY_KEY {
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pairs_say_when_members_end() {
+    fn field_pairs_specify_member_expiry() {
         let (key, when) = ("keydb-subexpire-key", "keydb-subexpire-when");
         for (fields, expected) in [
             (&[(key, "m"), (when, "5")][..], Some(5)),

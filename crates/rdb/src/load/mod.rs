@@ -1,9 +1,9 @@
-//! Reading a snapshot: a puller of items over any `io::Read`.
+//! Reads a snapshot with a pull parser over any `io::Read`.
 //!
-//! The loader asks its input for more bytes only when it needs one, so a socket that carries a
-//! snapshot and then something else may be given to it; what was read too far is handed back by
-//! [`Loader::into_rest`]. Items come in the order of the file; each key carries its attributes. That
-//! no item follows is said only after the checksum was compared.
+//! The loader reads from its input only when it needs another byte, so the input can be a socket that carries other
+//! data after the snapshot. [`Loader::into_rest`] returns any bytes read past the end. Items are returned in file
+//! order, and each key includes its attributes. The end of the snapshot is reported only after the checksum has been
+//! verified.
 
 mod bitmap;
 mod collection;
@@ -37,51 +37,51 @@ use structures::lzf::LzfError;
 use template::Templates;
 use values::Opaque;
 
-/// The longest string accepted unless told otherwise: what an entry holds. Whoever wrote the snapshot may have
-/// had any `proto-max-bulk-len`.
+/// The maximum string length, which is the most that an entry can store. The server that wrote the snapshot may have
+/// used any `proto-max-bulk-len`.
 pub const STRING_LEN_MAX: u64 = structures::KEY_BYTES_MAX as u64;
 
-/// One thing a snapshot says.
+/// One item of a snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
-    /// A field about the snapshot: `redis-ver`, `repl-id`, ... Unknown ones are to be ignored.
+    /// An auxiliary field, such as `redis-ver` or `repl-id`. Callers must ignore unknown fields.
     Aux {
         /// The name.
         key: Vec<u8>,
         /// The value; numbers are decimal.
         value: Vec<u8>,
     },
-    /// The db of the following keys.
+    /// Selects the database of the following keys.
     SelectDb(u32),
-    /// How large the db is going to be. A hint that may be wrong.
+    /// The expected size of the database. This is a hint and may be wrong.
     ResizeDb {
-        /// Keys.
+        /// The number of keys.
         keys: u64,
-        /// Keys with an expiry.
+        /// The number of keys with an expiry.
         expires: u64,
     },
-    /// How large a slot is going to be. A hint that may be wrong.
+    /// The expected size of a slot. This is a hint and may be wrong.
     SlotInfo {
         /// The number of the slot.
         slot: u64,
-        /// Keys.
+        /// The number of keys.
         keys: u64,
-        /// Keys with an expiry.
+        /// The number of keys with an expiry.
         expires: u64,
     },
     /// The code of a function library.
     Function(Vec<u8>),
-    /// The state of a slot import (Valkey 9), passed over.
+    /// The state of a slot import (Valkey 9), which was skipped.
     SlotImportSkipped,
-    /// Names of fields that hashes share (Redis 8.10), which the loader keeps in mind.
+    /// Field names that hashes share (Redis 8.10). The loader stores them.
     HashTemplate,
-    /// What a module keeps outside the keyspace, if it is to be kept.
+    /// Module auxiliary data, if it is retained.
     ModuleData(ModuleData),
-    /// Data of a module, passed over.
+    /// Module data that was skipped.
     ModuleSkipped {
-        /// The nine letters that name the module's type.
+        /// The 9-character name of the module type.
         module: String,
-        /// The key whose value it was; none for data outside the keyspace.
+        /// The key whose value was skipped, or `None` for auxiliary data.
         key: Option<Vec<u8>>,
     },
     /// A key.
@@ -95,81 +95,81 @@ pub struct LoadedKey {
     pub key: Vec<u8>,
     /// The value.
     pub value: LoadedValue,
-    /// Expiry and marks of use. An expiry in the past is not acted on here.
+    /// The expiry and access data. The loader does not drop expired keys.
     pub attributes: Attributes,
 }
 
-/// A part of a list as the file had it.
+/// A list node as stored in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoadedNode {
-    /// Elements in a listpack, which is sound.
+    /// Elements in a validated listpack.
     Packed(Vec<u8>),
-    /// Elements one by one.
+    /// Individual elements.
     Elements(Vec<Vec<u8>>),
 }
 
-/// A value as the file had it. Packs are sound as packs; what is in them was not looked at.
+/// A value as stored in the file. The structure of listpacks and intsets is validated, but their contents are not.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LoadedValue {
     /// A string of bytes.
     String(Vec<u8>),
     /// A string that is the decimal form of this integer.
     Int(i64),
-    /// The parts of a list in order.
+    /// The nodes of a list, in order.
     List(Vec<LoadedNode>),
-    /// The members of a set in the file's order; that none is twice is not checked here.
+    /// The members of a set in file order. Duplicates are not detected.
     Set(Vec<Vec<u8>>),
     /// The members of a set in a listpack.
     SetPack(Vec<u8>),
-    /// The members of a set in an intset: ascending, each once.
+    /// The members of a set in an intset, ascending and unique.
     Intset(Vec<u8>),
-    /// The members of a set some of which expire.
+    /// The members of a set with member expiry.
     ExpiringSet(Vec<(Vec<u8>, Option<Millis>)>),
-    /// Members and scores, none of which is a NaN; duplicates are not checked for.
+    /// Members and scores, none of which is NaN. Duplicates are not detected.
     SortedSet(Vec<(Vec<u8>, f64)>),
-    /// Members and scores by turns in a listpack of an even number of elements.
+    /// Alternating members and scores in a listpack with an even number of elements.
     SortedSetPack(Vec<u8>),
-    /// The fields of a hash; duplicates are not checked for.
+    /// The fields of a hash. Duplicates are not detected.
     Hash(Vec<HashField>),
-    /// Fields and values by turns in a listpack of an even number of elements.
+    /// Alternating fields and values in a listpack with an even number of elements.
     HashPack(Vec<u8>),
-    /// A stream, whose blocks are listpacks of any content.
+    /// A stream. The contents of its listpack blocks are not validated.
     Stream(Box<StreamImage>),
-    /// What nobody here understands, if it is to be kept.
+    /// A value of an unsupported type, retained as raw bytes.
     Opaque(Opaque),
-    /// A value that ends where it should but makes no sense, for this reason.
+    /// A value that is correctly delimited but corrupt, with the reason.
     Unreadable(&'static str),
 }
 
-/// Why a snapshot is refused. `offset` is the byte it was noticed at.
+/// An error from loading a snapshot. `offset` is the byte at which it was detected.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The input failed.
+    /// Reading the input failed.
     #[error("cannot read the snapshot at offset {offset}: {source}")]
     Io {
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
-        /// The input's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The input ended before the snapshot did.
-    #[error("the snapshot ends early, at offset {offset}")]
+    #[error("the snapshot is truncated at offset {offset}")]
     UnexpectedEnd {
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
     },
-    /// The input does not begin as a snapshot does.
-    #[error("this is no snapshot: it begins with {0:?}")]
+    /// The input does not start with an RDB magic string.
+    #[error("not an RDB snapshot: the input starts with {0:?}")]
     BadMagic(String),
-    /// The version is newer, or is none.
-    #[error("cannot handle snapshots of version {0}")]
+    /// The version is too new or invalid.
+    #[error("unsupported RDB version {0}")]
     UnsupportedVersion(String),
-    /// A type of value, or an opcode, that is not known.
+    /// An unknown value type or opcode.
     #[error("value type {kind} at offset {offset} is not supported")]
     UnsupportedType {
         /// The number of the type.
         kind: u8,
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
     },
     /// Valid data that Redoubt can neither use nor write back.
@@ -186,35 +186,35 @@ pub enum LoadError {
     /// A string longer than the limit.
     #[error("a string of {len} bytes at offset {offset} is longer than the limit of {max}")]
     TooLong {
-        /// Its length.
+        /// The length of the string.
         len: u64,
         /// The limit.
         max: u64,
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
     },
-    /// A packed string that cannot be unpacked.
+    /// A compressed string cannot be decompressed.
     #[error("{source} at offset {offset}")]
     Packed {
-        /// What is wrong with it.
+        /// The decompression error.
         source: LzfError,
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
     },
-    /// Bytes that mean nothing.
+    /// The input is malformed.
     #[error("{what} at offset {offset}")]
     Malformed {
-        /// What is wrong.
+        /// A description of the problem.
         what: &'static str,
-        /// Where.
+        /// The byte offset in the snapshot.
         offset: u64,
     },
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     #[error("RDB CRC error: wrong checksum, expected {expected:016x}, got {computed:016x}")]
     Checksum {
-        /// The one in the file.
+        /// The checksum stored in the file.
         expected: u64,
-        /// The one of the bytes read.
+        /// The checksum of the bytes read.
         computed: u64,
     },
 }
@@ -228,12 +228,12 @@ pub struct Loader<'r> {
     keeps_modules: bool,
     version: u16,
     state: State,
-    /// The beginning of a record that is read by itself, and the offset of that.
+    /// The already consumed start of a large record, which is read separately, and its offset.
     large: Option<(Vec<u8>, u64)>,
     /// Names of fields that hashes share.
     templates: Templates,
-    place: Place,
-    /// What is wrong with the value that is being read.
+    section: Section,
+    /// The first error found in the current value.
     unreadable: Option<&'static str>,
 }
 
@@ -241,35 +241,35 @@ pub struct Loader<'r> {
 enum State {
     Header,
     Records,
-    /// Records that were cut out: they end where the bytes do.
-    Cut,
+    /// Raw records split from a snapshot. They end with the input.
+    RawRecords,
     Finished,
     Failed,
 }
 
-/// What is being read.
+/// The part of the snapshot that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    /// What stands in front of the keys.
+enum Section {
+    /// The records before the first key.
     Head,
-    /// Keys, and what is said of them.
+    /// Keys and their metadata.
     Keys,
-    /// A value, whose strings may make no sense.
+    /// A value, in which a corrupt string is not fatal.
     Value,
 }
 
 impl<'r> Loader<'r> {
-    /// A loader of `input`. Nothing is read yet.
+    /// Creates a loader for `input` without reading from it.
     pub fn new(input: impl io::Read + 'r) -> Loader<'r> {
         Loader { verify: true, ..Loader::of_source(Source::new(input), 0, State::Header) }
     }
 
-    /// A loader of one value as DUMP gives it: `len` bytes written by `version`.
+    /// Creates a loader for one DUMP value of `len` bytes in RDB version `version`.
     pub(crate) fn of_value(input: impl io::Read + 'r, len: usize, version: u16) -> Loader<'r> {
         Loader::of_source(Source::with_buffer(input, len), version, State::Records)
     }
 
-    /// A loader of what `version` wrote, without a checksum.
+    /// Creates a loader for data in RDB version `version` that has no checksum.
     fn of_source(source: Source<'r>, version: u16, state: State) -> Loader<'r> {
         Loader {
             source,
@@ -280,49 +280,49 @@ impl<'r> Loader<'r> {
             state,
             large: None,
             templates: Templates::default(),
-            place: Place::Head,
+            section: Section::Head,
             unreadable: None,
         }
     }
 
-    /// With true, data of modules is kept as it is instead of passed over.
+    /// Sets whether module data is retained as raw bytes instead of skipped.
     pub fn keep_modules(mut self, keep: bool) -> Loader<'r> {
         self.keeps_modules = keep;
         self
     }
 
-    /// With false, the checksum is read but not compared (`rdbchecksum no`).
+    /// Sets whether the checksum is verified (`rdbchecksum`). It is read either way.
     pub fn verify_checksum(mut self, verify: bool) -> Loader<'r> {
         self.verify = verify;
         self
     }
 
-    /// Whether the snapshot, which has been read to its end, has a checksum.
+    /// Returns whether the snapshot has a checksum. Valid once it has been read to its end.
     pub fn has_checksum(&self) -> bool {
         self.has_checksum
     }
 
-    /// The version in the header; zero before the first item.
+    /// Returns the version in the header, or 0 before the first item.
     pub fn version(&self) -> u16 {
         self.version
     }
 
-    /// The bytes of the snapshot read so far.
+    /// Returns the number of snapshot bytes consumed so far.
     pub fn offset(&self) -> u64 {
         self.source.offset()
     }
 
-    /// The next item; `None` when the snapshot is complete and its checksum right.
+    /// Returns the next item, or `None` once the snapshot is complete and its checksum matches.
     ///
     /// # Errors
-    /// [`LoadError`]. After one, further calls say `None` never: the same kind of error stays.
+    /// Returns [`LoadError`]. After an error, all later calls also fail and never return `None`.
     pub fn next_item(&mut self) -> Result<Option<Item>, LoadError> {
         let result = match self.state {
             State::Header => self.header().and_then(|()| self.item()),
-            State::Cut if self.source.is_drained() => Ok(None),
-            State::Records | State::Cut => self.item(),
+            State::RawRecords if self.source.is_drained() => Ok(None),
+            State::Records | State::RawRecords => self.item(),
             State::Finished => Ok(None),
-            State::Failed => Err(self.source.malformed("reading went on after an error")),
+            State::Failed => Err(self.source.malformed("read attempted after an earlier error")),
         };
         if result.is_err() {
             self.state = State::Failed;
@@ -330,7 +330,7 @@ impl<'r> Loader<'r> {
         result
     }
 
-    /// The input, and the bytes that were read from it but are behind the end of the snapshot.
+    /// Returns the input, and the bytes that were read from it past the end of the snapshot.
     pub fn into_rest(self) -> (Box<dyn io::Read + 'r>, Vec<u8>) {
         self.source.into_rest()
     }
@@ -362,8 +362,9 @@ impl<'r> Loader<'r> {
             opcode::AUX => Item::Aux { key: self.bytes()?, value: self.bytes()? },
             opcode::SELECT_DB => {
                 let db = self.source.length()?;
-                let db = u32::try_from(db).map_err(|_| self.source.malformed("db out of range"))?;
-                self.place = Place::Keys;
+                let db = u32::try_from(db)
+                    .map_err(|_| self.source.malformed("database number out of range"))?;
+                self.section = Section::Keys;
                 Item::SelectDb(db)
             }
             opcode::RESIZE_DB => {
@@ -400,7 +401,7 @@ impl<'r> Loader<'r> {
         if self.version >= format::VERSION_CHECKSUM_MIN {
             let computed = self.source.checksum();
             let expected = u64::from_le_bytes(self.source.array()?);
-            // Zero says that the writer left the checksum out.
+            // Zero means that the writer omitted the checksum.
             self.has_checksum = expected != 0;
             if self.verify && expected != 0 && expected != computed {
                 return Err(LoadError::Checksum { expected, computed });
@@ -411,7 +412,7 @@ impl<'r> Loader<'r> {
     }
 }
 
-/// A time in a file: stock reads -1 as none; before 1970 is as past as 1970.
+/// Converts a stored time. As in Redis, -1 means no expiry. Other times before 1970 become 0.
 fn unix_millis(at: i64) -> Option<Millis> {
     (at != -1).then(|| Millis(u64::try_from(at).unwrap_or(0)))
 }

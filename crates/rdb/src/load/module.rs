@@ -1,5 +1,4 @@
-//! Data of modules: self-describing, and so passed over, or kept as it is, when the module is not
-//! there.
+//! Module data. It is self-describing, so it can be skipped or retained as raw bytes without the module.
 //!
 //! ```text
 //! aux      MODULE_AUX, id, UINT, when, parts
@@ -7,23 +6,23 @@
 //! parts    (code, content)* 0     code and id are lengths
 //! ```
 //!
-//! Values of type 6, which the release candidates of 4.0 wrote, do not say how long they are.
+//! Values of type 6, from the release candidates of Redis 4.0, have no recognizable end.
 
 use super::{Item, LoadError, LoadedKey, LoadedValue, Loader};
 use crate::format::{Attributes, opcode};
 use values::opaque::{Opaque, module_type_name};
 
-/// When data is to be loaded: in front of the keys. Otherwise it is behind them.
+/// The `when` value for data that precedes the keys. Any other value means that it follows them.
 const BEFORE_KEYS: u64 = 1;
 
-/// What a module keeps outside the keyspace, as the snapshot had it.
+/// Module auxiliary data, as stored in the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModuleData {
     /// The name of the module's type.
     pub module: String,
-    /// It belongs in front of the keys, not behind them.
+    /// Whether the data precedes the keys.
     pub is_before_keys: bool,
-    /// The record.
+    /// The raw record.
     pub bytes: Vec<u8>,
 }
 
@@ -43,7 +42,9 @@ impl Loader<'_> {
         }
         let module = module_type_name(self.source.length()?);
         if self.source.length()? != part::UNSIGNED {
-            return Err(self.source.malformed("module data that does not say when it is loaded"));
+            return Err(self
+                .source
+                .malformed("module auxiliary data without a valid 'when' field"));
         }
         let is_before_keys = self.source.length()? == BEFORE_KEYS;
         self.skip_parts()?;
@@ -65,7 +66,7 @@ impl Loader<'_> {
         Ok(Item::ModuleSkipped { module, key: Some(key) })
     }
 
-    /// Reads a value, to be kept.
+    /// Reads a module value and retains it as raw bytes.
     pub(super) fn module_value(&mut self) -> Result<LoadedValue, LoadError> {
         self.source.capture(Vec::new());
         let type_id = self.source.length()?;
@@ -83,7 +84,7 @@ impl Loader<'_> {
                 part::FLOAT => self.source.skip(4)?,
                 part::DOUBLE => self.source.skip(8)?,
                 part::STRING => self.skip_string()?,
-                _ => return Err(self.source.malformed("an unknown part of a module's data")),
+                _ => return Err(self.source.malformed("an unknown opcode in module data")),
             }
         }
     }

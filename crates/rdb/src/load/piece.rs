@@ -1,33 +1,34 @@
-//! Reading a snapshot in pieces, for several threads: whoever reads the input only cuts it where
-//! records end, and others make keys of what was cut out.
+//! Splits a snapshot into chunks for parallel loading. The reader thread only finds record boundaries, and other
+//! threads decode the keys.
 //!
-//! Invariant: the pieces of a snapshot, their keys read one after the other, are the items that
-//! [`Loader::next_item`] would give; an error of a cut or of a piece has the offset it would have.
+//! Invariant: decoding the chunks in order yields the same items as [`Loader::next_item`], and an error from splitting
+//! or decoding has the same offset.
 
 use super::source::Source;
 use super::span::Span;
 use super::template::Templates;
-use super::{Item, LoadError, Loader, Place, State};
+use super::{Item, LoadError, Loader, Section, State};
 use crate::format::opcode;
 use std::sync::Arc;
 
-/// Bytes of fields behind a record that are cut out with it. Behind them the key is not known any more.
-const SAID_BYTES_MAX: usize = 64 << 20;
+/// The maximum size of the auxiliary fields that stay in the same chunk as their record. Later fields lose their
+/// association with the key.
+const TRAILING_FIELDS_BYTES_MAX: usize = 64 << 20;
 
-/// One piece of a snapshot.
+/// One chunk of a snapshot.
 #[derive(Debug)]
 pub enum Piece {
-    /// Records of keys, all of one db, each with the fields behind it.
+    /// Key records of one database, each with its trailing auxiliary fields.
     Keys(RawKeys),
-    /// Anything else; a key if it is large.
+    /// Any other item, or a large key.
     Item(Item),
 }
 
-/// Whole records of keys as they are in the file; the last may be cut off by an error.
+/// Complete key records as stored in the file. After an error, the last one may be truncated.
 #[derive(Debug)]
 pub struct RawKeys {
     bytes: Vec<u8>,
-    /// Records, the last of which may be cut off.
+    /// The number of records. The last one may be truncated.
     count: u64,
     offset: u64,
     version: u16,
@@ -36,36 +37,36 @@ pub struct RawKeys {
 }
 
 impl RawKeys {
-    /// Records without header and end, written by `version`.
+    /// Wraps records in RDB version `version` that have no header or trailer.
     pub(crate) fn of_payload(bytes: Vec<u8>, version: u16) -> RawKeys {
         let templates = Templates::default();
         RawKeys { bytes, count: 0, offset: 0, version, keeps_modules: false, templates }
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// A loader of the keys: modules' values and keys, and `None` at the end.
+    /// Returns a loader that yields the keys and module values, and then `None`.
     pub fn into_loader(self) -> Loader<'static> {
         let source = Source::of_bytes(self.bytes, self.offset);
         Loader {
             keeps_modules: self.keeps_modules,
             templates: self.templates,
-            place: Place::Keys,
-            ..Loader::of_source(source, self.version, State::Cut)
+            section: Section::Keys,
+            ..Loader::of_source(source, self.version, State::RawRecords)
         }
     }
 }
 
 impl Loader<'_> {
-    /// The next piece, of records of about `bytes_max` bytes; `None` when the snapshot is complete and
-    /// its checksum right. A large value is not cut out but read here.
+    /// Returns the next chunk of about `bytes_max` bytes, or `None` once the snapshot is complete and its checksum
+    /// matches. A large value is decoded directly instead of being copied into a chunk.
     ///
     /// # Errors
-    /// The keys in front of the place where cutting failed, perhaps with a part of the one it failed in:
-    /// that may show an error that comes before. Then as [`Loader::next_item`].
+    /// Returns the same errors as [`Loader::next_item`], together with the keys before the failure and possibly part of
+    /// the failing record. Decoding those may reveal an earlier error.
     pub fn next_piece(
         &mut self,
         bytes_max: usize,
@@ -86,7 +87,7 @@ impl Loader<'_> {
         let offset = self.source.offset();
         self.source.capture(Vec::new());
         let mut count = 0;
-        let cut = self.cut(bytes_max, &mut count);
+        let split = self.split(bytes_max, &mut count);
         let mut bytes = self.source.captured();
         let raw = |bytes, loader: &Loader<'_>| RawKeys {
             bytes,
@@ -96,14 +97,14 @@ impl Loader<'_> {
             keeps_modules: loader.keeps_modules,
             templates: Arc::clone(&loader.templates),
         };
-        match cut {
+        match split {
             Err(error) => {
                 let keys = raw(bytes, self);
                 Err(self.failed(Some(keys), error))
             }
-            Ok(Some(begun)) => {
-                let prefix = bytes.split_off(begun.min(bytes.len()));
-                self.large = Some((prefix, offset + begun as u64));
+            Ok(Some(start)) => {
+                let prefix = bytes.split_off(start.min(bytes.len()));
+                self.large = Some((prefix, offset + start as u64));
                 if bytes.is_empty() {
                     self.next_piece(bytes_max)
                 } else {
@@ -117,27 +118,27 @@ impl Loader<'_> {
         }
     }
 
-    /// Walks over records of keys and counts them. Gives where the last begins if it is large.
-    fn cut(&mut self, bytes_max: usize, count: &mut u64) -> Result<Option<usize>, LoadError> {
+    /// Skips over key records and counts them. If the last one is large, returns its start.
+    fn split(&mut self, bytes_max: usize, count: &mut u64) -> Result<Option<usize>, LoadError> {
         while self.source.captured_len() < bytes_max {
             let first = self.source.peek()?;
             if !self.is_key(first) {
                 break;
             }
-            self.place = Place::Keys;
-            let begun = self.source.captured_len();
+            self.section = Section::Keys;
+            let start = self.source.captured_len();
             if self.walk_record()? == Span::Large {
-                return Ok(Some(begun));
+                return Ok(Some(start));
             }
             *count += 1;
-            self.walk_said_behind()?;
+            self.walk_trailing_fields()?;
         }
         Ok(None)
     }
 
-    /// Walks over the fields behind a record: what they say is said of its key.
-    fn walk_said_behind(&mut self) -> Result<(), LoadError> {
-        let end = self.source.captured_len() + SAID_BYTES_MAX;
+    /// Skips over the auxiliary fields after a record, which belong to its key.
+    fn walk_trailing_fields(&mut self) -> Result<(), LoadError> {
+        let end = self.source.captured_len() + TRAILING_FIELDS_BYTES_MAX;
         while self.source.captured_len() < end && self.source.peek()? == opcode::AUX {
             self.source.byte()?;
             self.skip_string()?;
@@ -146,13 +147,13 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Reads the record that begins with `prefix`.
+    /// Reads the record that starts with `prefix`.
     fn large_item(&mut self, prefix: Vec<u8>, offset: u64) -> Result<Option<Item>, LoadError> {
         let source = Source::with_prefix(prefix, offset, &mut self.source);
         let mut loader = Loader {
             keeps_modules: self.keeps_modules,
             templates: Arc::clone(&self.templates),
-            place: Place::Keys,
+            section: Section::Keys,
             ..Loader::of_source(source, self.version, State::Records)
         };
         let item = loader.next_item();

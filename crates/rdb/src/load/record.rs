@@ -1,11 +1,11 @@
-//! Records of keys: what is said of a key in front of it, its type, its name and its value.
+//! Loads key records: the attributes, the type, the key name and the value.
 //!
-//! A value whose bytes end where they should but make no sense costs that key alone: whoever notices calls
-//! [`Loader::unreadable`] and reads on, and the value becomes [`LoadedValue::Unreadable`]. Only what leaves
-//! open where the next record begins is an error.
+//! A value that is correctly delimited but corrupt affects only its own key. The decoder calls [`Loader::unreadable`]
+//! and continues, and the value becomes [`LoadedValue::Unreadable`]. Corruption is an error only if the start of the
+//! next record cannot be determined.
 
 use super::span::Reach;
-use super::{Item, LoadError, LoadedKey, LoadedValue, Loader, Place, unix_millis};
+use super::{Item, LoadError, LoadedKey, LoadedValue, Loader, Section, unix_millis};
 use crate::format::{self, Attributes, opcode, value_type};
 use values::Opaque;
 
@@ -13,17 +13,17 @@ use values::Opaque;
 const KEY_META_ALLOW_IGNORE: u32 = 1;
 
 impl Loader<'_> {
-    /// Whether Valkey's own numbers count.
+    /// Returns whether Valkey's opcodes and type numbers apply.
     pub(super) fn is_valkey(&self) -> bool {
         self.version >= format::VERSION_VALKEY_MIN
     }
 
-    /// Whether more is said of keys than expiry and use, and whether hashes may have templates.
+    /// Returns whether the version supports key metadata and hash templates.
     pub(super) fn has_key_meta(&self) -> bool {
         self.version >= format::VERSION_KEY_META_MIN && !self.is_valkey()
     }
 
-    /// Whether a record that begins with `first` is one of a key.
+    /// Returns whether a record that starts with `first` is a key record.
     pub(super) fn is_key(&self, first: u8) -> bool {
         let is_meta = matches!(first, opcode::NO_EVICTION | opcode::KEY_META);
         self.is_value(first)
@@ -33,20 +33,20 @@ impl Loader<'_> {
             || (is_meta && self.has_key_meta())
     }
 
-    /// Whether `kind` is a type of value whose end can be told.
+    /// Returns whether `kind` is a value type whose end the loader can find.
     pub(super) fn is_value(&self, kind: u8) -> bool {
         use value_type as t;
         match kind {
             t::STRING..=t::ZSET_2 | t::HASH_ZIPMAP..=t::STREAM_3 => true,
             t::VALKEY_HASH..=t::VALKEY_PATH_HASH if self.is_valkey() => true,
-            // What nobody here understands is written back with any header.
+            // Opaque values are written back under any header.
             t::ARRAY | t::BITMAP | t::GCRA | t::CRON => true,
             t::HASH_METADATA_EARLY..=t::GCRA => !self.is_valkey(),
             _ => false,
         }
     }
 
-    /// Reads type and value of a payload, and what may stand in front of them.
+    /// Reads the type and value of a payload, and any metadata before them.
     pub(crate) fn typed_value(&mut self) -> Result<LoadedValue, LoadError> {
         loop {
             let offset = self.source.offset();
@@ -60,9 +60,9 @@ impl Loader<'_> {
         }
     }
 
-    /// Reads attributes, type, key and value; `kind` is the first byte of that, read at `offset`.
+    /// Reads attributes, type, key and value. `kind` is the first byte of the record, read at `offset`.
     pub(super) fn key(&mut self, mut kind: u8, mut offset: u64) -> Result<Item, LoadError> {
-        self.place = Place::Keys;
+        self.section = Section::Keys;
         let mut attributes = Attributes::default();
         loop {
             match kind {
@@ -100,9 +100,9 @@ impl Loader<'_> {
     /// Reads a value of the type `kind`.
     fn value(&mut self, kind: u8) -> Result<LoadedValue, LoadError> {
         self.unreadable = None;
-        self.place = Place::Value;
+        self.section = Section::Value;
         let value = self.readable_value(kind);
-        self.place = Place::Keys;
+        self.section = Section::Keys;
         let value = value?;
         Ok(self.unreadable.take().map_or(value, LoadedValue::Unreadable))
     }
@@ -139,7 +139,7 @@ impl Loader<'_> {
         LoadError::Unretainable { what, offset: self.source.offset() }
     }
 
-    /// Keeps a value as it is.
+    /// Retains a value as raw bytes.
     fn opaque_value(&mut self, kind: u8) -> Result<LoadedValue, LoadError> {
         self.source.capture(Vec::new());
         let walked = self.walk_value(kind, Reach::All);
@@ -147,8 +147,8 @@ impl Loader<'_> {
         walked.map(|_| LoadedValue::Opaque(Opaque::of_type(kind, bytes)))
     }
 
-    /// Notes that the value that is being read makes no sense. What is given stands in its place until its
-    /// end.
+    /// Marks the current value as corrupt. Returns a placeholder, so that the caller can read on to the end of the
+    /// value.
     pub(super) fn unreadable(&mut self, what: &'static str) -> LoadedValue {
         self.unreadable.get_or_insert(what);
         LoadedValue::Unreadable(what)
@@ -169,10 +169,10 @@ impl Loader<'_> {
     }
 }
 
-/// What is said of a type that is not read.
+/// Returns the error for an unsupported type.
 pub(super) fn unsupported(kind: u8, offset: u64) -> LoadError {
     if kind == value_type::MODULE_EARLY {
-        let what = "a module's value in the form of Redis 4.0's release candidates, which only the \
+        let what = "a module value from a Redis 4.0 release candidate, which only the \
                     module can read";
         return LoadError::Malformed { what, offset };
     }

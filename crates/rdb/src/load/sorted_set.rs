@@ -1,14 +1,14 @@
-//! Sorted sets: scores in decimal, as doubles, or both halves in one pack.
+//! Loads sorted sets with decimal scores, with binary scores, or as one listpack or ziplist.
 
 use super::{LoadError, LoadedValue, Loader};
 use crate::format::value_type;
 
-/// Lengths that stand for scores which have no digits.
+/// The length bytes that encode NaN and the infinities.
 const NAN: u8 = 253;
 const INFINITY: u8 = 254;
 const NEGATIVE_INFINITY: u8 = 255;
 
-/// What is wrong with an odd number of elements.
+/// The error for an odd number of elements.
 const ODD: &str = "a member without a score";
 
 impl Loader<'_> {
@@ -33,7 +33,7 @@ impl Loader<'_> {
             if let Some(score) = score.filter(|score| !score.is_nan()) {
                 members.push((member, score));
             } else {
-                self.unreadable("a score that is no number");
+                self.unreadable("a score that is not a number");
             }
         }
         Ok(LoadedValue::SortedSet(members))

@@ -1,38 +1,38 @@
-//! The bytes under a loader: buffered, counted and summed up.
+//! The loader's input, with buffering, offset tracking and checksumming.
 //!
-//! `buffer[start..end]` is read but not consumed; `buffer[..start]` is consumed, and of that
-//! `buffer[..summed]` is in the checksum. So the checksum is taken in large pieces, and still stops
-//! exactly at the byte that is consumed. While there is a capture, what is consumed is also kept:
-//! `captured` and then `buffer[mark..start]`.
+//! `buffer[start..end]` is read but not consumed. `buffer[..start]` is consumed, and its prefix `buffer[..summed]` is
+//! included in the checksum. The checksum is thus updated in large blocks, but can still stop exactly at the last
+//! consumed byte. During a capture, the consumed bytes are also retained, in `captured` followed by
+//! `buffer[mark..start]`.
 
 use super::LoadError;
 use crate::checksum::Checksum;
 use crate::format::length as marks;
 use std::{fmt, io};
 
-/// The bytes asked for at once, and the first allocation of a long string.
+/// The size of one read, and the initial allocation for a long string.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// What stands where a string begins.
+/// The prefix of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {
     /// The number of bytes that follow.
     Plain(u64),
-    /// Another form of string; which one.
+    /// The ID of a special string encoding.
     Special(u8),
 }
 
 pub(super) struct Source<'r> {
-    /// Asked for large pieces, so that what it is costs nothing to find out.
+    /// Read in large blocks, so the dynamic dispatch costs almost nothing.
     input: Box<dyn io::Read + 'r>,
     buffer: Vec<u8>,
-    /// The bytes asked for at once, if the buffer is not larger anyway.
-    room: usize,
+    /// The size of one read, unless the buffer is already larger.
+    read_size: usize,
     start: usize,
     end: usize,
-    summed: usize,
+    checksummed: usize,
     before: u64,
-    /// `None` if nobody will ask for it.
+    /// `None` if no checksum is needed.
     checksum: Option<Checksum>,
     captured: Vec<u8>,
     mark: Option<usize>,
@@ -45,7 +45,7 @@ impl fmt::Debug for Source<'_> {
 }
 
 impl<'r> Source<'r> {
-    /// A source of `bytes` alone, the first of which is at `offset` of something larger.
+    /// Creates a source for `bytes`, which start at `offset` in a larger input.
     pub(super) fn of_bytes(bytes: Vec<u8>, offset: u64) -> Source<'r> {
         Source::with_prefix(bytes, offset, io::empty())
     }
@@ -54,15 +54,15 @@ impl<'r> Source<'r> {
         Source::with_buffer(input, BUFFER_BYTES)
     }
 
-    /// A source that reads at most `len` bytes at once.
+    /// Creates a source that reads at most `len` bytes at a time.
     pub(super) fn with_buffer(input: impl io::Read + 'r, len: usize) -> Source<'r> {
         Source {
             input: Box::new(input),
             buffer: Vec::new(),
-            room: len.clamp(1, BUFFER_BYTES),
+            read_size: len.clamp(1, BUFFER_BYTES),
             start: 0,
             end: 0,
-            summed: 0,
+            checksummed: 0,
             before: 0,
             checksum: Some(Checksum::new()),
             captured: Vec::new(),
@@ -70,8 +70,7 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// A source of `prefix`, the first byte of which is at `offset`, and then `input`; without a
-    /// checksum.
+    /// Creates a source for `prefix`, which starts at `offset`, followed by `input`. It computes no checksum.
     pub(super) fn with_prefix(
         prefix: Vec<u8>,
         offset: u64,
@@ -82,8 +81,8 @@ impl<'r> Source<'r> {
             start: 0,
             end: prefix.len(),
             buffer: prefix,
-            room: BUFFER_BYTES,
-            summed: 0,
+            read_size: BUFFER_BYTES,
+            checksummed: 0,
             before: offset,
             checksum: None,
             captured: Vec::new(),
@@ -91,29 +90,29 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// The number of bytes consumed.
+    /// Returns the number of bytes consumed.
     pub(super) fn offset(&self) -> u64 {
         self.before + self.start as u64
     }
 
-    /// The checksum of the bytes consumed.
+    /// Returns the checksum of the bytes consumed.
     pub(super) fn checksum(&mut self) -> u64 {
-        self.sum_up();
+        self.update_checksum();
         self.checksum.as_ref().map_or(0, Checksum::value)
     }
 
-    /// Keeps what is consumed from here on, behind what `kept` holds already.
+    /// Starts capturing consumed bytes by appending them to `kept`.
     pub(super) fn capture(&mut self, kept: Vec<u8>) {
         self.captured = kept;
         self.mark = Some(self.start);
     }
 
-    /// The bytes kept so far.
+    /// Returns the number of bytes captured so far.
     pub(super) fn captured_len(&self) -> usize {
         self.captured.len() + self.mark.map_or(0, |mark| self.start.saturating_sub(mark))
     }
 
-    /// Ends the capture and gives what was kept.
+    /// Ends the capture and returns the captured bytes.
     pub(super) fn captured(&mut self) -> Vec<u8> {
         self.keep();
         self.mark = None;
@@ -128,22 +127,22 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// Whether all that was read is consumed.
+    /// Returns whether all buffered bytes have been consumed.
     pub(super) fn is_drained(&self) -> bool {
         self.start == self.end
     }
 
-    /// How many bytes are read but not consumed.
+    /// Returns the number of buffered bytes that have not been consumed.
     pub(super) fn unread_len(&self) -> usize {
         self.end - self.start
     }
 
-    /// Takes back the consumption of the last `len` bytes, which are still in the buffer.
+    /// Unconsumes the last `len` bytes, which must still be in the buffer.
     pub(super) fn unread(&mut self, len: usize) {
-        self.start = self.start.saturating_sub(len).max(self.summed);
+        self.start = self.start.saturating_sub(len).max(self.checksummed);
     }
 
-    /// The next byte, which stays unconsumed.
+    /// Returns the next byte without consuming it.
     pub(super) fn peek(&mut self) -> Result<u8, LoadError> {
         let byte = self.available()?.first().copied();
         byte.ok_or(LoadError::UnexpectedEnd { offset: self.offset() })
@@ -189,7 +188,7 @@ impl<'r> Source<'r> {
         Ok(array)
     }
 
-    /// Reads `len` bytes. What is allocated grows with what has arrived, whatever `len` promises.
+    /// Reads `len` bytes. The allocation grows with the bytes actually read, regardless of `len`.
     pub(super) fn bytes(&mut self, len: usize) -> Result<Vec<u8>, LoadError> {
         let mut bytes = Vec::with_capacity(len.min(BUFFER_BYTES));
         while bytes.len() < len {
@@ -203,7 +202,7 @@ impl<'r> Source<'r> {
         Ok(bytes)
     }
 
-    /// Gives the next `len` bytes to `take`, in place if they lie in the buffer.
+    /// Passes the next `len` bytes to `take`, without copying if they are in the buffer.
     pub(super) fn with_bytes<T>(
         &mut self,
         len: usize,
@@ -217,7 +216,7 @@ impl<'r> Source<'r> {
         self.bytes(len).map(|bytes| take(&bytes))
     }
 
-    /// Passes over `len` bytes.
+    /// Skips `len` bytes.
     #[inline]
     pub(super) fn skip(&mut self, len: u64) -> Result<(), LoadError> {
         if let Ok(len) = usize::try_from(len)
@@ -233,7 +232,7 @@ impl<'r> Source<'r> {
         Ok(())
     }
 
-    /// A length where no other form is allowed.
+    /// Reads a length, and rejects special string encodings.
     pub(super) fn length(&mut self) -> Result<u64, LoadError> {
         match self.length_or_special()? {
             Length::Plain(length) => Ok(length),
@@ -253,11 +252,11 @@ impl<'r> Source<'r> {
             marks::BITS_32 => Length::Plain(u64::from(u32::from_be_bytes(self.array()?))),
             marks::BITS_64 => Length::Plain(u64::from_be_bytes(self.array()?)),
             marks::SPECIAL.. => Length::Special(first ^ marks::SPECIAL),
-            _ => return Err(self.malformed("an unknown form of length")),
+            _ => return Err(self.malformed("an unknown length encoding")),
         })
     }
 
-    /// Consumes between one and `max` bytes that are contiguous; `max` is not zero.
+    /// Consumes between 1 and `max` contiguous bytes. `max` must not be 0.
     fn piece(&mut self, max: usize) -> Result<&[u8], LoadError> {
         let len = self.available()?.len().min(max);
         let begin = self.start;
@@ -265,7 +264,7 @@ impl<'r> Source<'r> {
         Ok(self.buffer.get(begin..self.start).unwrap_or_default())
     }
 
-    /// The bytes that are read but not consumed; at least one.
+    /// Returns the unconsumed bytes, reading at least one if there are none.
     fn available(&mut self) -> Result<&[u8], LoadError> {
         if self.start == self.end {
             self.fill()?;
@@ -273,15 +272,15 @@ impl<'r> Source<'r> {
         Ok(self.buffer.get(self.start..self.end).unwrap_or_default())
     }
 
-    /// Reads at least one byte into the buffer, all of which is consumed.
+    /// Reads at least one byte into the buffer, which must be fully consumed.
     fn fill(&mut self) -> Result<(), LoadError> {
-        self.sum_up();
+        self.update_checksum();
         self.keep();
         self.before += self.end as u64;
-        (self.start, self.end, self.summed) = (0, 0, 0);
+        (self.start, self.end, self.checksummed) = (0, 0, 0);
         self.mark = self.mark.map(|_| 0);
-        if self.buffer.len() < self.room {
-            self.buffer = vec![0; self.room];
+        if self.buffer.len() < self.read_size {
+            self.buffer = vec![0; self.read_size];
         }
         loop {
             match self.input.read(&mut self.buffer) {
@@ -296,17 +295,17 @@ impl<'r> Source<'r> {
         }
     }
 
-    fn sum_up(&mut self) {
+    fn update_checksum(&mut self) {
         if let Some(checksum) = &mut self.checksum
-            && let Some(bytes) = self.buffer.get(self.summed..self.start)
+            && let Some(bytes) = self.buffer.get(self.checksummed..self.start)
         {
             checksum.update(bytes);
         }
-        self.summed = self.start;
+        self.checksummed = self.start;
     }
 }
 
-/// What is consumed by somebody who reads it from here.
+/// Reading through this implementation consumes bytes from the source.
 impl io::Read for Source<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if out.is_empty() {
@@ -315,8 +314,8 @@ impl io::Read for Source<'_> {
         match self.piece(out.len()) {
             Ok(piece) => {
                 let len = piece.len();
-                if let Some(place) = out.get_mut(..len) {
-                    place.copy_from_slice(piece);
+                if let Some(target) = out.get_mut(..len) {
+                    target.copy_from_slice(piece);
                 }
                 Ok(len)
             }

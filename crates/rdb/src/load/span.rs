@@ -1,36 +1,36 @@
-//! How far a record reaches: walking over a key and its value without making anything of them.
+//! Finds the end of a record by skipping over its key and value without decoding them.
 //!
-//! What is walked is what the readers of the types read, less all judgement of the content: a record
-//! that is walked to its end may still hold a value that makes no sense.
+//! This consumes the same bytes as the decoders but does not validate the contents, so a skipped record may still
+//! contain a corrupt value.
 
 use super::source::Length;
 use super::{LoadError, Loader};
 use crate::format::{opcode, special, value_type};
 
-/// A string longer than this is not walked over, and no collection of more elements than the other.
+/// The length above which a string counts as large.
 const WALKED_BYTES_MAX: u64 = 1 << 20;
-/// See above.
+/// The number of elements above which a collection counts as large.
 const WALKED_ELEMENTS_MAX: u64 = 1 << 16;
 
-/// Where a walk over a record has come to.
+/// The position at which skipping stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Span {
-    /// To its end.
-    Whole,
-    /// To the first length of its value, which is large.
+    /// At the end of the record.
+    Complete,
+    /// After the first length of a large value.
     Large,
 }
 
-/// Whether a walk stops at large values.
+/// Whether skipping stops at large values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// It does.
+    /// Stop at a large value.
     Small,
-    /// It goes to the end.
+    /// Always continue to the end.
     All,
 }
 
-/// The strings and other things that make up one element.
+/// One component of an element.
 #[derive(Clone, Copy)]
 enum Part {
     String,
@@ -42,7 +42,7 @@ enum Part {
 use Part::{Bytes, Decimal, Length as Number, String as Text};
 
 impl Loader<'_> {
-    /// Walks over attributes, type, key and value.
+    /// Skips attributes, type, key and value.
     pub(super) fn walk_record(&mut self) -> Result<Span, LoadError> {
         loop {
             let offset = self.source.offset();
@@ -56,7 +56,7 @@ impl Loader<'_> {
                 value_type::MODULE => {
                     self.skip_string()?;
                     self.source.length()?;
-                    return self.skip_parts().map(|()| Span::Whole);
+                    return self.skip_parts().map(|()| Span::Complete);
                 }
                 kind if self.is_value(kind) => {
                     self.skip_string()?;
@@ -67,7 +67,7 @@ impl Loader<'_> {
         }
     }
 
-    /// Walks over a value of the type `kind`.
+    /// Skips a value of type `kind`.
     pub(super) fn walk_value(&mut self, kind: u8, reach: Reach) -> Result<Span, LoadError> {
         use value_type as t;
         let is_valkey = self.is_valkey();
@@ -102,17 +102,17 @@ impl Loader<'_> {
             }
             t::HASH_TEMPLATE => {
                 let names = self.names()?.len();
-                self.walk_times(names as u64, &[Text]).map(|()| Span::Whole)
+                self.walk_times(names as u64, &[Text]).map(|()| Span::Complete)
             }
             t::HASH_TEMPLATE_REF => {
                 let names = self.template()?.len();
-                self.walk_times(names as u64, &[Text]).map(|()| Span::Whole)
+                self.walk_times(names as u64, &[Text]).map(|()| Span::Complete)
             }
             t::BITMAP => {
                 self.source.length()?;
                 self.walk_string(Reach::All)
             }
-            t::GCRA => self.source.length().map(|_| Span::Whole),
+            t::GCRA => self.source.length().map(|_| Span::Complete),
             t::CRON => {
                 self.walk_times(1, &[Text, Bytes(16)])?;
                 self.walk_elements(&[Text], Reach::All)?;
@@ -122,7 +122,7 @@ impl Loader<'_> {
         }
     }
 
-    /// A string that is the whole value.
+    /// Skips a string that is the entire value.
     fn walk_string(&mut self, reach: Reach) -> Result<Span, LoadError> {
         let (len, taken) = match self.source.length_or_special()? {
             Length::Plain(len) => (len, len),
@@ -130,15 +130,15 @@ impl Loader<'_> {
             Length::Special(special::INT16) => (2, 2),
             Length::Special(special::INT32) => (4, 4),
             Length::Special(special::LZF) => {
-                let packed_len = self.source.length()?;
-                (packed_len, self.source.length()?.max(packed_len))
+                let compressed_len = self.source.length()?;
+                (compressed_len, self.source.length()?.max(compressed_len))
             }
-            Length::Special(_) => return Err(self.source.malformed("an unknown form of string")),
+            Length::Special(_) => return Err(self.source.malformed("an unknown string encoding")),
         };
         if taken > WALKED_BYTES_MAX && reach == Reach::Small {
             return Ok(Span::Large);
         }
-        self.source.skip(len).map(|()| Span::Whole)
+        self.source.skip(len).map(|()| Span::Complete)
     }
 
     fn walk_elements(&mut self, parts: &[Part], reach: Reach) -> Result<Span, LoadError> {
@@ -146,7 +146,7 @@ impl Loader<'_> {
         if count > WALKED_ELEMENTS_MAX && reach == Reach::Small {
             return Ok(Span::Large);
         }
-        self.walk_times(count, parts).map(|()| Span::Whole)
+        self.walk_times(count, parts).map(|()| Span::Complete)
     }
 
     fn walk_times(&mut self, count: u64, parts: &[Part]) -> Result<(), LoadError> {
@@ -170,14 +170,14 @@ impl Loader<'_> {
         }
     }
 
-    /// The hashes of a hash, each behind its path.
+    /// Skips a path hash: a sequence of paths, each followed by a hash.
     fn walk_path_hash(&mut self) -> Result<Span, LoadError> {
         let paths = self.source.length()?;
         for _ in 0..paths {
             self.skip_string()?;
             self.walk_elements(&[Text, Text], Reach::All)?;
         }
-        Ok(Span::Whole)
+        Ok(Span::Complete)
     }
 
     /// ```text
@@ -193,10 +193,10 @@ impl Loader<'_> {
             match self.source.length()? {
                 0 | 3 => self.skip_string()?,
                 1 | 2 => self.source.skip(8)?,
-                _ => return Err(self.source.malformed("an unknown form of array element")),
+                _ => return Err(self.source.malformed("an unknown array element encoding")),
             }
         }
-        Ok(Span::Whole)
+        Ok(Span::Complete)
     }
 
     fn walk_stream(&mut self, kind: u8, reach: Reach) -> Result<Span, LoadError> {
@@ -223,10 +223,10 @@ impl Loader<'_> {
         if kind >= value_type::STREAM_4 {
             self.skip_producers()?;
         }
-        Ok(Span::Whole)
+        Ok(Span::Complete)
     }
 
-    /// Passes over what a stream's producers have sent. Gives how many producers there are.
+    /// Skips the idempotent producer state of a stream, and returns the number of producers.
     ///
     /// ```text
     /// kept_s  kept_max   producers (name  messages (name ms seq)*)*   added  refused

@@ -1,4 +1,4 @@
-//! Streams: blocks of entries, counters, groups with what is pending, consumers.
+//! Loads streams: blocks of entries, counters, consumer groups with their pending entries, and consumers.
 //!
 //! ```text
 //! blocks   (id as 16 bytes big-endian in a string, listpack)*
@@ -7,18 +7,18 @@
 //! groups   (name  last_ms last_seq  [from type 19 on: entries_read]
 //!           pending    (id: 16 bytes  delivered: i64  deliveries)*
 //!           consumers  (name  seen: i64  [from type 21 on: active: i64]  pending (id: 16 bytes)*)*
-//!           from type 27 on   given_back (id: 16 bytes)*)*
-//! from type 26 on   what its producers have sent, drawn in `span.rs`
+//!           from type 27 on   released (id: 16 bytes)*)*
+//! from type 26 on   producer state, see `span.rs`
 //! ```
 //!
-//! Numbers without a type are lengths; each list begins with its count.
+//! Numbers without a type use the length encoding. Each list starts with its count.
 
 use super::{LoadError, LoadedValue, Loader};
 use crate::format::value_type;
 use crate::stream::{StreamConsumer, StreamGroup, StreamId, StreamImage, StreamPending};
 use base::Millis;
 
-/// What stands for "not known" where entries read are counted.
+/// The value of `entries_read` that means unknown.
 const ENTRIES_READ_UNKNOWN: u64 = u64::MAX;
 
 impl Loader<'_> {
@@ -80,9 +80,9 @@ impl Loader<'_> {
             consumers.push(self.consumer(kind)?);
         }
         if kind >= value_type::STREAM_5 {
-            // They are those among the pending ones that no consumer has.
-            let given_back = self.source.length()?;
-            (0..given_back).try_for_each(|_| self.source.skip(16))?;
+            // The released entries are the pending entries that no consumer owns, so the list is redundant.
+            let released = self.source.length()?;
+            (0..released).try_for_each(|_| self.source.skip(16))?;
         }
         Ok(StreamGroup { name, last_id, entries_read, pending, consumers })
     }
@@ -90,7 +90,7 @@ impl Loader<'_> {
     fn consumer(&mut self, kind: u8) -> Result<StreamConsumer, LoadError> {
         let (name, seen_at) = (self.bytes()?, self.time()?);
         let active_at = match kind {
-            // Older servers had one time for both.
+            // Older versions store one time for both.
             value_type::STREAM | value_type::STREAM_2 => Some(seen_at),
             _ => super::unix_millis(i64::from_le_bytes(self.source.array()?)),
         };
@@ -111,7 +111,7 @@ impl Loader<'_> {
     }
 }
 
-/// The id in 16 bytes.
+/// Decodes a 16-byte stream ID.
 fn id_of(bytes: [u8; 16]) -> StreamId {
     let both = u128::from_be_bytes(bytes);
     (

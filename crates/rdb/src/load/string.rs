@@ -1,26 +1,26 @@
-//! Strings: as they are, as integers, or packed.
+//! Loads strings that are raw, integer-encoded or compressed.
 
 use super::source::Length;
-use super::{LoadError, LoadedValue, Loader, Place};
+use super::{LoadError, LoadedValue, Loader, Section};
 use crate::format::special;
 use structures::listpack::ListpackBuf;
 use structures::lzf;
 use values::string::{IntegerText, StringForm};
 
 impl Loader<'_> {
-    /// Reads a string as a value: what is the canonical form of an integer becomes one.
+    /// Reads a string value. The canonical form of an integer is returned as an integer.
     pub(super) fn string(&mut self) -> Result<LoadedValue, LoadError> {
         Ok(match self.form()? {
-            Form::Int(value) => LoadedValue::Int(value),
-            Form::Bytes(bytes) => value_of(bytes),
+            DecodedString::Int(value) => LoadedValue::Int(value),
+            DecodedString::Bytes(bytes) => value_of(bytes),
         })
     }
 
     /// Reads a string as bytes.
     pub(super) fn bytes(&mut self) -> Result<Vec<u8>, LoadError> {
         Ok(match self.form()? {
-            Form::Int(value) => IntegerText::new().of(value).to_vec(),
-            Form::Bytes(bytes) => bytes,
+            DecodedString::Int(value) => IntegerText::new().of(value).to_vec(),
+            DecodedString::Bytes(bytes) => bytes,
         })
     }
 
@@ -34,13 +34,13 @@ impl Loader<'_> {
             Length::Special(special) => self.special(special)?,
         };
         match form {
-            Form::Int(value) => pack.push_back_int(value),
-            Form::Bytes(bytes) => pack.push_back(&bytes),
+            DecodedString::Int(value) => pack.push_back_int(value),
+            DecodedString::Bytes(bytes) => pack.push_back(&bytes),
         }
         Ok(())
     }
 
-    /// Passes over a string. Allocates nothing.
+    /// Skips a string without allocating.
     pub(super) fn skip_string(&mut self) -> Result<(), LoadError> {
         let len = match self.source.length_or_special()? {
             Length::Plain(len) => len,
@@ -48,47 +48,47 @@ impl Loader<'_> {
             Length::Special(special::INT16) => 2,
             Length::Special(special::INT32) => 4,
             Length::Special(special::LZF) => {
-                let packed_len = self.source.length()?;
+                let compressed_len = self.source.length()?;
                 self.source.length()?;
-                packed_len
+                compressed_len
             }
-            Length::Special(_) => return Err(self.source.malformed("an unknown form of string")),
+            Length::Special(_) => return Err(self.source.malformed("an unknown string encoding")),
         };
         self.source.skip(len)
     }
 
-    fn form(&mut self) -> Result<Form, LoadError> {
+    fn form(&mut self) -> Result<DecodedString, LoadError> {
         match self.source.length_or_special()? {
             Length::Plain(len) => {
                 let len = self.checked(len)?;
-                self.source.bytes(len).map(Form::Bytes)
+                self.source.bytes(len).map(DecodedString::Bytes)
             }
             Length::Special(special) => self.special(special),
         }
     }
 
-    fn special(&mut self, form: u8) -> Result<Form, LoadError> {
+    fn special(&mut self, form: u8) -> Result<DecodedString, LoadError> {
         let source = &mut self.source;
         Ok(match form {
-            special::INT8 => Form::Int(i64::from(source.byte()?.cast_signed())),
-            special::INT16 => Form::Int(i64::from(i16::from_le_bytes(source.array()?))),
-            special::INT32 => Form::Int(i64::from(i32::from_le_bytes(source.array()?))),
-            special::LZF => Form::Bytes(self.packed()?),
-            _ => return Err(source.malformed("an unknown form of string")),
+            special::INT8 => DecodedString::Int(i64::from(source.byte()?.cast_signed())),
+            special::INT16 => DecodedString::Int(i64::from(i16::from_le_bytes(source.array()?))),
+            special::INT32 => DecodedString::Int(i64::from(i32::from_le_bytes(source.array()?))),
+            special::LZF => DecodedString::Bytes(self.compressed()?),
+            _ => return Err(source.malformed("an unknown string encoding")),
         })
     }
 
-    fn packed(&mut self) -> Result<Vec<u8>, LoadError> {
-        let (packed_len, len) = (self.source.length()?, self.source.length()?);
-        let (packed_len, len) = (self.checked(packed_len)?, self.checked(len)?);
+    fn compressed(&mut self) -> Result<Vec<u8>, LoadError> {
+        let (compressed_len, len) = (self.source.length()?, self.source.length()?);
+        let (compressed_len, len) = (self.checked(compressed_len)?, self.checked(len)?);
         let offset = self.source.offset();
-        let packed = self.source.bytes(packed_len)?;
-        match lzf::decompress(&packed, len) {
-            Err(_) if self.place == Place::Value => {
-                self.unreadable("a packed string that cannot be unpacked");
+        let compressed = self.source.bytes(compressed_len)?;
+        match lzf::decompress(&compressed, len) {
+            Err(_) if self.section == Section::Value => {
+                self.unreadable("an invalid LZF-compressed string");
                 Ok(Vec::new())
             }
-            unpacked => unpacked.map_err(|source| LoadError::Packed { source, offset }),
+            decompressed => decompressed.map_err(|source| LoadError::Packed { source, offset }),
         }
     }
 
@@ -102,7 +102,7 @@ impl Loader<'_> {
     }
 }
 
-/// The value of a string.
+/// Converts a string to a value, as an integer if possible.
 pub(super) fn value_of(bytes: Vec<u8>) -> LoadedValue {
     match values::encode(&bytes) {
         StringForm::Int(value) => LoadedValue::Int(value),
@@ -110,7 +110,7 @@ pub(super) fn value_of(bytes: Vec<u8>) -> LoadedValue {
     }
 }
 
-enum Form {
+enum DecodedString {
     Int(i64),
     Bytes(Vec<u8>),
 }

@@ -1,10 +1,10 @@
-//! Hashes of Redis 8.10 and later that share the names of their fields: a template has the names, a hash
+//! Loads hashes that share their field names (Redis 8.10 and later). A template contains the names, and a hash contains
 //! the values in the same order.
 //!
 //! ```text
-//! template record   id  count  name*                  in front of all keys
+//! template record   id  count  name*                  before all keys
 //! names             0 listpack   or   1 count name*
-//! 29   names   listpack of an id, which says nothing, and the values
+//! 29   names   listpack of an unused id and the values
 //! 30   listpack of the template's id and the values
 //! 31   names   value*
 //! 32   id   value*
@@ -12,7 +12,7 @@
 //!
 //! Source: "RDB File Format" of the rdb library for Go; documentation of Redis 8.10 on hash templates.
 
-use super::{HashField, LoadError, LoadedValue, Loader, Place};
+use super::{HashField, LoadError, LoadedValue, Loader, Section};
 use std::collections::HashMap;
 use std::sync::Arc;
 use structures::listpack::{Item, Listpack};
@@ -23,38 +23,38 @@ pub(super) type Names = Arc<[Vec<u8>]>;
 /// The templates of a snapshot by their ids.
 pub(super) type Templates = Arc<HashMap<u64, Names>>;
 
-/// Names that stand in a listpack.
+/// The names are stored in a listpack.
 const PACKED: u64 = 0;
-/// Names that stand one by one.
+/// The names are stored as individual strings.
 const LISTED: u64 = 1;
 
-/// The most bytes that names which hashes share may have for each of them: every hash gets a copy, which a few
-/// bytes of input must not make huge.
+/// The maximum average length of shared field names. Every hash gets a copy, so a few bytes of input must not cause a
+/// huge allocation.
 const NAME_BYTES_MAX: usize = 256;
 
-const LENGTHS_DIFFER: &str = "a hash with other fields than its template";
+const LENGTHS_DIFFER: &str = "a hash whose fields do not match its template";
 const LONG_NAMES: &str = "a hash whose template has very long names";
 
 impl Loader<'_> {
-    /// Reads a template. All stand in front of the keys.
+    /// Reads a template. All templates precede the keys.
     pub(super) fn take_template(&mut self) -> Result<(), LoadError> {
         let (id, names) = (self.source.length()?, self.strings()?);
-        // Whoever reads keys on another thread has the templates as they are then.
-        match Arc::get_mut(&mut self.templates).filter(|_| self.place == Place::Head) {
+        // Threads that decode keys share the templates, so they cannot change once keys have started.
+        match Arc::get_mut(&mut self.templates).filter(|_| self.section == Section::Head) {
             Some(templates) => drop(templates.insert(id, names.into())),
-            None => return Err(self.source.malformed("a hash template behind keys")),
+            None => return Err(self.source.malformed("a hash template after the first key")),
         }
         Ok(())
     }
 
-    /// The names of the template whose id comes.
+    /// Reads a template ID and returns the template's names.
     pub(super) fn template(&mut self) -> Result<Names, LoadError> {
         let id = self.source.length()?;
         let names = self.templates.get(&id).map(Arc::clone);
-        names.ok_or_else(|| self.source.malformed("a hash of an unknown template"))
+        names.ok_or_else(|| self.source.malformed("a hash with an unknown template"))
     }
 
-    /// Names that come with their hash.
+    /// Reads field names that are stored inline with their hash.
     pub(super) fn names(&mut self) -> Result<Names, LoadError> {
         match self.source.length()? {
             PACKED => {
@@ -65,11 +65,11 @@ impl Loader<'_> {
                 Ok(pack.iter().map(Item::to_vec).collect())
             }
             LISTED => self.strings().map(Into::into),
-            _ => Err(self.source.malformed("an unknown form of field names")),
+            _ => Err(self.source.malformed("an unknown field name encoding")),
         }
     }
 
-    /// Passes over them.
+    /// Skips inline field names.
     pub(super) fn walk_names(&mut self) -> Result<(), LoadError> {
         match self.source.length()? {
             PACKED => self.skip_string(),
@@ -77,11 +77,11 @@ impl Loader<'_> {
                 let count = self.source.length()?;
                 (0..count).try_for_each(|_| self.skip_string())
             }
-            _ => Err(self.source.malformed("an unknown form of field names")),
+            _ => Err(self.source.malformed("an unknown field name encoding")),
         }
     }
 
-    /// A hash with `names` whose values come one by one.
+    /// Reads a hash with `names` whose values are individual strings.
     pub(super) fn listed_values(&mut self, names: &Names) -> Result<LoadedValue, LoadError> {
         let mut values = Vec::new();
         for _ in names.iter() {
@@ -90,7 +90,7 @@ impl Loader<'_> {
         Ok(self.hash_of(Some(names), values))
     }
 
-    /// A hash whose values come in a listpack, with `names` or those of the template it begins with.
+    /// Reads a hash whose values are in a listpack. Without `names`, uses the template whose ID is the first element.
     pub(super) fn packed_values(&mut self, names: Option<Names>) -> Result<LoadedValue, LoadError> {
         let pack = self.pack()?;
         let mut elements = Listpack::of(&pack).iter();
@@ -104,7 +104,7 @@ impl Loader<'_> {
         let Some(names) = names.filter(|names| names.len() == values.len()) else {
             return self.unreadable(LENGTHS_DIFFER);
         };
-        // Those that came with this hash are held by nobody else.
+        // Inline names have no other reference.
         let are_shared = Arc::strong_count(names) > 1;
         if are_shared && names.iter().map(Vec::len).sum::<usize>() > names.len() * NAME_BYTES_MAX {
             return self.unreadable(LONG_NAMES);

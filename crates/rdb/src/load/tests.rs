@@ -1,4 +1,4 @@
-//! Files made by stock, damaged files, and what is written read back.
+//! Tests files written by Redis, corrupt files, and round trips.
 
 use super::*;
 use crate::golden::{self, unhex};
@@ -6,7 +6,7 @@ use crate::save::{Options, StringRef, Writer};
 use proptest::prelude::*;
 use values::StringForm;
 
-/// The items of a snapshot without its fields, or the error that ends them.
+/// Returns the items of a snapshot except auxiliary fields, or the first error.
 fn items(bytes: &[u8]) -> Result<Vec<Item>, LoadError> {
     let mut loader = Loader::new(bytes);
     let mut items = Vec::new();
@@ -32,13 +32,13 @@ fn int(key: &str, value: i64) -> Item {
     key_with(key, LoadedValue::Int(value), Attributes::default())
 }
 
-/// A snapshot of the given version and records, without checksum where there could be one.
+/// Builds a snapshot from a header and records, with a zero checksum.
 fn snapshot(header: &[u8], records: &[u8]) -> Vec<u8> {
     [header, records, b"\xff", &[0; 8]].concat()
 }
 
 #[test]
-fn strings_of_stock() {
+fn reads_redis_strings() {
     let nine =
         "aabaacaadaaeaafaagaahaaiaajaakaalaamaanaaoaapaaqaaraasaataauaavaawaaxaayaazabaacaadaaeaaf";
     let expires =
@@ -62,7 +62,7 @@ fn strings_of_stock() {
 }
 
 #[test]
-fn fields_of_stock() {
+fn reads_redis_auxiliary_fields() {
     let bytes = unhex(golden::STRINGS);
     let mut loader = Loader::new(&bytes[..]);
     let mut fields = Vec::new();
@@ -84,7 +84,7 @@ fn fields_of_stock() {
 }
 
 #[test]
-fn marks_and_functions_of_stock() {
+fn reads_redis_access_data_and_functions() {
     let used = Attributes { lfu_frequency: Some(5), ..Attributes::default() };
     let code = "#!lua name=l\nredis.register_function(\"f\",function() return 1 end)";
     let expected = vec![
@@ -94,14 +94,14 @@ fn marks_and_functions_of_stock() {
         key_with("x", LoadedValue::String(b"y".to_vec()), used),
     ];
     assert_eq!(items(&unhex(golden::FUNCTION)).unwrap(), expected);
-    // Stock had just changed its policy: the idle time is what it made of an LFU mark.
+    // Redis had just changed its eviction policy, so this idle time is a reinterpreted LFU counter.
     let idle = Attributes { lru_idle_s: Some(0x006c_c87d), ..Attributes::default() };
     let last = items(&unhex(golden::IDLE)).unwrap().pop().unwrap();
     assert_eq!(last, key_with("x", LoadedValue::String(b"y".to_vec()), idle));
 }
 
 #[test]
-fn a_type_not_known_is_named_with_its_place() {
+fn unknown_type_is_reported_with_its_offset() {
     match items(&snapshot(b"REDIS0009", b"\x25\x01k\x00")) {
         Err(LoadError::UnsupportedType { kind: 37, offset: 9 }) => {}
         other => panic!("{other:?}"),
@@ -135,13 +135,13 @@ fn every_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn a_wrong_checksum_may_be_let_pass() {
+fn checksum_verification_can_be_disabled() {
     let mut bytes = unhex(golden::STRINGS);
     *bytes.last_mut().unwrap() ^= 1;
     assert!(matches!(items(&bytes), Err(LoadError::Checksum { .. })));
     let mut loader = Loader::new(&bytes[..]).verify_checksum(false);
     while loader.next_item().unwrap().is_some() {}
-    // Eight zeros say that there is none.
+    // Eight zero bytes mean that there is no checksum.
     let len = bytes.len();
     drop(loader);
     bytes[len - 8..].fill(0);
@@ -173,7 +173,7 @@ fn headers() {
 
 #[test]
 fn old_files_have_seconds_and_no_checksum() {
-    // Version 3 of stock 2.4: SELECTDB 0, an expiry of 1671963072 s, a string.
+    // RDB version 3 from Redis 2.4: SELECTDB 0, an expiry of 1671963072 s, a string.
     let bytes = b"REDIS0003\xfe\x00\xfd\xc0\x21\xa8\x63\x00\x01k\x01v\xff";
     let expires =
         Attributes { expire_at: Some(Millis(1_671_963_072_000)), ..Attributes::default() };
@@ -182,7 +182,7 @@ fn old_files_have_seconds_and_no_checksum() {
 }
 
 #[test]
-fn odd_expiries_follow_stock() {
+fn unusual_expiry_times_match_redis() {
     let rows = [(-1i64, None), (-5, Some(Millis(0))), (0, Some(Millis(0))), (7, Some(Millis(7)))];
     for (at, expected) in rows {
         let record = [&b"\xfc"[..], &at.to_le_bytes(), b"\x00\x01k\x01v"].concat();
@@ -194,7 +194,7 @@ fn odd_expiries_follow_stock() {
 }
 
 #[test]
-fn what_is_newer_than_stock_7_is_read_or_passed_over() {
+fn records_newer_than_redis_7_are_read_or_skipped() {
     let rows: &[(&[u8], &[u8], Item)] = &[
         (b"REDIS0012", b"\xf4\x41\x00\x02\x01", Item::SlotInfo { slot: 256, keys: 2, expires: 1 }),
         (b"VALKEY080", b"\xf3\x03job\x02\x00\x05\x07\x09", Item::SlotImportSkipped),
@@ -215,22 +215,22 @@ fn what_is_newer_than_stock_7_is_read_or_passed_over() {
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn malformed_records_are_rejected() {
     let rows: &[&[u8]] = &[
         b"\xfe\xc0\x01",                                  // an integer string as a length
-        b"\xfe\x81\x00\x00\x00\x01\x00\x00\x00\x00",      // a db above 32 bits
-        b"\x00\x82\x00",                                  // a form of length that does not exist
-        b"\x00\xc4\x00",                                  // a form of string that does not exist
-        b"\x00\xc3\x02\x05\x00a\x01v",                    // a packed key, but another length
-        b"\x00\xc3\x02\x05\x20\x00\x01v",                 // a packed key, copying from nowhere
+        b"\xfe\x81\x00\x00\x00\x01\x00\x00\x00\x00",      // a database above 32 bits
+        b"\x00\x82\x00",                                  // an unknown length encoding
+        b"\x00\xc4\x00",                                  // an unknown string encoding
+        b"\x00\xc3\x02\x05\x00a\x01v",                    // compressed key, wrong length
+        b"\x00\xc3\x02\x05\x20\x00\x01v",                 // compressed key, bad back reference
         b"\x00\x01k\x81\0\0\0\x01\0\0\0\0",               // 4 GB
-        b"\x00\x01k\x81\xff\xff\xff\xff\xff\xff\xff\xff", // all the memory there is
+        b"\x00\x01k\x81\xff\xff\xff\xff\xff\xff\xff\xff", // the maximum length
         b"\x00\x01k\xc3\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff\x00a",
-        b"\xf7\x01\x03\x00\x00",         // module data without its time
-        b"\x06\x01k\x01",                // a module's value that does not say how long it is
-        b"\x07\x01k\x01\x06",            // an unknown part of module data
-        b"\xf6\x00",                     // the early form of functions
-        b"\xf3\x00\x00",                 // an opcode of Valkey in a file of Redis
+        b"\xf7\x01\x03\x00\x00",         // module data without `when`
+        b"\x06\x01k\x01",                // a module value without a recognizable end
+        b"\x07\x01k\x01\x06",            // an unknown opcode in module data
+        b"\xf6\x00",                     // the pre-release function format
+        b"\xf3\x00\x00",                 // a Valkey opcode in a Redis file
         b"\xfc\0\0\0\0\0\0\0\0\xfe\x00", // an expiry before an opcode
         b"\x08",
     ];
@@ -250,7 +250,7 @@ fn nonsense_is_refused() {
 }
 
 #[test]
-fn errors_stay() {
+fn errors_are_sticky() {
     let bytes = snapshot(b"REDIS0010", b"\x08");
     let mut loader = Loader::new(&bytes[..]);
     assert!(loader.next_item().is_err());
@@ -258,7 +258,7 @@ fn errors_stay() {
 }
 
 #[test]
-fn what_follows_the_snapshot_is_left() {
+fn bytes_after_the_snapshot_are_preserved() {
     let mut bytes = unhex(golden::STRINGS);
     bytes.extend_from_slice(b"*1\r\n$4\r\nPING\r\n");
     let mut loader = Loader::new(&bytes[..]);
@@ -269,10 +269,10 @@ fn what_follows_the_snapshot_is_left() {
     assert_eq!(buffered, b"*1\r\n$4\r\nPING\r\n");
 }
 
-/// Gives one byte at a time, with interruptions between them, and fails when asked behind the end.
-struct Dribble<'a>(&'a [u8], bool);
+/// Returns one byte at a time, with `Interrupted` errors in between, and fails when read past the end.
+struct OneByteReader<'a>(&'a [u8], bool);
 
-impl io::Read for Dribble<'_> {
+impl io::Read for OneByteReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.1 = !self.1;
         if self.1 {
@@ -287,11 +287,11 @@ impl io::Read for Dribble<'_> {
 }
 
 #[test]
-fn no_byte_is_asked_for_that_is_not_needed() {
+fn never_reads_more_than_needed() {
     let bytes = unhex(golden::STRINGS);
-    let mut loader = Loader::new(Dribble(&bytes, false));
+    let mut loader = Loader::new(OneByteReader(&bytes, false));
     while loader.next_item().unwrap().is_some() {}
-    let mut loader = Loader::new(Dribble(&bytes[..40], false));
+    let mut loader = Loader::new(OneByteReader(&bytes[..40], false));
     let error = loop {
         if let Err(error) = loader.next_item() {
             break error;
@@ -325,7 +325,7 @@ fn any_attributes() -> impl Strategy<Value = Attributes> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(
+    fn strings_round_trip(
         keys in prop::collection::vec((any_value(), any_value(), any_attributes()), 0..12),
         db: u32,
         compression: bool,
@@ -353,7 +353,7 @@ proptest! {
 }
 
 #[test]
-fn data_of_modules_is_kept_if_it_is_to_be() {
+fn module_data_is_retained_if_enabled() {
     let value = b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\xc3\x02\x05\x00a\x00";
     let aux = b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x01\x05\x03abc\x00";
     let records = [&aux[..], b"\xfc\x07\0\0\0\0\0\0\0\x07\x03doc", value].concat();
@@ -371,10 +371,10 @@ fn data_of_modules_is_kept_if_it_is_to_be() {
     assert_eq!(loader.next_item().unwrap(), None);
 }
 
-/// Times of fields are signed in every form but these two, which could say more than any command can: such a
-/// field ends with the last millisecond that there is.
+/// Field expiry times are signed in all encodings but these two, which can exceed the range of any command. Such times
+/// are capped at the latest millisecond.
 #[test]
-fn a_field_ends_at_a_signed_millisecond() {
+fn field_expiry_is_capped_at_the_signed_maximum() {
     let late = b"\x81\x80\0\0\0\0\0\0\0";
     let early_form = |time: &[u8]| [b"\x16\x01h\x01", time, b"\x01f\x01v"].concat();
     let form = |earliest: i64, time: &[u8]| {
@@ -409,15 +409,15 @@ fn strings_may_be_as_long_as_an_entry_holds() {
     }
 }
 
-/// Values that end where they should but make no sense cost themselves alone.
+/// A correctly delimited but corrupt value affects only its own key.
 #[test]
-fn an_odd_value_leaves_its_neighbours() {
+fn corrupt_value_does_not_affect_its_neighbors() {
     let rows: &[(u8, &[u8], &str)] = &[
-        (0, b"\xc3\x02\x05\x00a", "a packed string that cannot be unpacked"),
-        (2, b"\x02\x01a\xc3\x02\x05\x20\x00", "a packed string that cannot be unpacked"),
-        (3, b"\x01\x01m\xfd", "a score that is no number"),
-        (3, b"\x01\x01m\x01x", "a score that is no number"),
-        (5, b"\x01\x01m\x00\x00\x00\x00\x00\x00\xf8\x7f", "a score that is no number"),
+        (0, b"\xc3\x02\x05\x00a", "an invalid LZF-compressed string"),
+        (2, b"\x02\x01a\xc3\x02\x05\x20\x00", "an invalid LZF-compressed string"),
+        (3, b"\x01\x01m\xfd", "a score that is not a number"),
+        (3, b"\x01\x01m\x01x", "a score that is not a number"),
+        (5, b"\x01\x01m\x00\x00\x00\x00\x00\x00\xf8\x7f", "a score that is not a number"),
         (9, b"\x01x", "zipmap integrity check failed"),
         (10, b"\x01x", "ziplist integrity check failed"),
         (11, b"\x0a\x02\0\0\0\x02\0\0\0\x01\0", "intset integrity check failed"),
@@ -436,7 +436,7 @@ fn an_odd_value_leaves_its_neighbours() {
     }
 }
 
-/// Each hash of a template gets a copy of its names, which a few bytes of input must not make huge.
+/// Each hash gets a copy of its template's names, so a few bytes of input must not cause a huge allocation.
 #[test]
 fn only_names_that_hashes_share_have_a_limit() {
     let name = [&b"\x41\x2c"[..], &[b'n'; 300]].concat();

@@ -1,16 +1,16 @@
-//! Ziplists and zipmaps, the packs of servers before 7.0 and 2.6. Read, never written.
+//! Reads ziplists (before Redis 7.0) and zipmaps (before Redis 2.6). They are never written.
 //!
 //! ```text
 //! ziplist   bytes: u32  last: u32  entries: u16 (0xffff: count them)  entry*  0xff
 //! entry     back (1 byte, or 0xfe and u32)  head  body
-//! head      00llllll, 01llllll llllllll, 10000000 u32 big-endian: so many bytes
+//! head      00llllll, 01llllll llllllll, 10000000 u32 big-endian: length of the body
 //!           0xc0 i16, 0xd0 i32, 0xe0 i64, 0xf0 i24, 0xfe i8 little-endian; 0xf1 to 0xfd: 0 to 12
 //! zipmap    fields: u8 (0xfe or 0xff: count them)
 //!           (length field length unused: u8 value unused bytes)*  0xff
 //! length    1 byte below 0xfe, or 0xfe and u32 little-endian
 //! ```
 //!
-//! What comes out is a listpack of the same elements, hardly longer than what was read.
+//! Both are converted to a listpack with the same elements, which is at most slightly larger than the input.
 
 use super::{LoadError, Loader};
 use structures::listpack::ListpackBuf;
@@ -21,12 +21,12 @@ const LONG: u8 = 0xfe;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
 impl Loader<'_> {
-    /// The elements of a ziplist in a string, as a listpack; an empty one if they make no sense.
+    /// Reads a ziplist and converts it to a listpack, which is empty if the ziplist is corrupt.
     pub(super) fn ziplist(&mut self) -> Result<Vec<u8>, LoadError> {
         self.ziplist_of(1, "")
     }
 
-    /// The same of a ziplist whose elements come in pairs.
+    /// Like `ziplist`, for a ziplist whose elements form pairs.
     pub(super) fn ziplist_of_pairs(&mut self, odd: &'static str) -> Result<Vec<u8>, LoadError> {
         self.ziplist_of(2, odd)
     }
@@ -43,7 +43,7 @@ impl Loader<'_> {
         Ok(pack.into_bytes())
     }
 
-    /// The fields and values of a zipmap in a string, as a listpack; an empty one if they make no sense.
+    /// Reads a zipmap and converts it to a listpack, which is empty if the zipmap is corrupt.
     pub(super) fn zipmap(&mut self) -> Result<Vec<u8>, LoadError> {
         let bytes = self.bytes()?;
         let pack = zipmap(&bytes).unwrap_or_else(|| {
@@ -64,7 +64,7 @@ fn array<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     take(rest, N)?.first_chunk().copied()
 }
 
-/// The elements, and how many they are.
+/// Returns the elements of a ziplist and their number.
 fn ziplist(bytes: &[u8]) -> Option<(ListpackBuf, usize)> {
     let total = u32::from_le_bytes(*bytes.first_chunk()?);
     let count = u16::from_le_bytes(*bytes.get(8..)?.first_chunk()?);

@@ -1,5 +1,5 @@
-//! Values of every type, each in the oldest form that stock 7.0 loads; hashes whose fields expire in
-//! that of Redis 7.4 or of Valkey 9.
+//! Encodes values of every type in the oldest encoding that Redis 7.0 loads. Hashes with field expiry use the encoding
+//! of Redis 7.4 or Valkey 9.
 
 use super::{Encoder, StringRef, push_length};
 use crate::format::{
@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::fmt;
 use structures::listpack::{Item, ListpackBuf};
 
-/// Elements one after the other.
+/// An iterator over elements.
 type Elements<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
 /// A value to be saved.
@@ -22,28 +22,28 @@ pub enum SavedValue<'a> {
     List(Vec<ListNode<'a>>),
     /// A set as an intset.
     Intset(&'a [u8]),
-    /// A set: how many members, and they.
+    /// A set: the number of members, and the members.
     Set(usize, Elements<'a, Item<'a>>),
     /// A sorted set as a listpack of members and scores.
     SortedSetPack(&'a [u8]),
-    /// A sorted set: how many members, and they with their scores. Stock loads them fastest from the
-    /// greatest down.
+    /// A sorted set: the number of members, and the members with their scores. Redis loads them fastest in descending
+    /// order.
     SortedSet(usize, Elements<'a, (Item<'a>, f64)>),
     /// A hash as a listpack of fields and values.
     HashPack(&'a [u8]),
-    /// A hash: how many fields, and they with their values.
+    /// A hash: the number of fields, and the fields with their values.
     Hash(usize, Elements<'a, (Item<'a>, Item<'a>)>),
-    /// A hash some of whose fields expire, as a pack.
+    /// A hash with field expiry, saved as a listpack.
     ExpiringPack(Vec<SavedField<'a>>),
-    /// A hash some of whose fields expire.
+    /// A hash with field expiry.
     ExpiringHash(Vec<SavedField<'a>>),
     /// A stream.
     Stream(Cow<'a, StreamImage>),
-    /// What nobody here understands, as it came: the number of its type, and how it is saved.
+    /// A value of an unsupported type: its type number and its raw bytes.
     Opaque(u8, &'a [u8]),
 }
 
-/// A part of a list.
+/// A node of a list.
 #[derive(Clone, Debug)]
 pub enum ListNode<'a> {
     /// Elements in a listpack.
@@ -55,11 +55,11 @@ pub enum ListNode<'a> {
 /// A field of a hash.
 #[derive(Clone, Copy, Debug)]
 pub struct SavedField<'a> {
-    /// Its name.
+    /// The field name.
     pub field: Item<'a>,
-    /// Its value.
+    /// The field value.
     pub value: Item<'a>,
-    /// When it expires, in Unix time.
+    /// The expiry time, in Unix milliseconds.
     pub expire_at: Option<Millis>,
 }
 
@@ -70,7 +70,7 @@ impl fmt::Debug for SavedValue<'_> {
 }
 
 impl SavedValue<'_> {
-    /// The number of the type that it is written as.
+    /// Returns the RDB type number of the value.
     pub fn kind(&self, dialect: Dialect) -> u8 {
         match self {
             SavedValue::ExpiringPack(_) | SavedValue::ExpiringHash(_)
@@ -95,12 +95,12 @@ impl SavedValue<'_> {
 }
 
 impl Encoder {
-    /// Appends what `KeyDB` puts behind a key for each member that expires: two fields, which those who
-    /// do not know them pass over.
+    /// Appends the two auxiliary fields that `KeyDB` writes after a key for each expiring member. Other servers ignore
+    /// them.
     pub fn encode_member_expiry(&mut self, out: &mut Vec<u8>, member: &[u8], at: Millis) {
-        let mut room = itoa::Buffer::new();
+        let mut digits = itoa::Buffer::new();
         for (name, value) in
-            [(MEMBER_EXPIRY_KEY, member), (MEMBER_EXPIRY_WHEN, room.format(at.0).as_bytes())]
+            [(MEMBER_EXPIRY_KEY, member), (MEMBER_EXPIRY_WHEN, digits.format(at.0).as_bytes())]
         {
             out.push(opcode::AUX);
             self.push_bytes(out, name);
@@ -108,7 +108,7 @@ impl Encoder {
         }
     }
 
-    /// Appends one whole record: attributes, type, key and value.
+    /// Appends one complete record: attributes, type, key and value.
     pub fn encode_key(
         &mut self,
         out: &mut Vec<u8>,
@@ -120,7 +120,7 @@ impl Encoder {
         self.push_value(out, value);
     }
 
-    /// Appends what follows the key.
+    /// Appends the value, which follows the key.
     pub(crate) fn push_value(&mut self, out: &mut Vec<u8>, value: SavedValue<'_>) {
         match value {
             SavedValue::String(string) => self.push_string(out, string),
@@ -168,15 +168,15 @@ impl Encoder {
         }
     }
 
-    /// Triples, those that expire first being first and those that never do last.
+    /// Appends a listpack of triples in order of expiry, with non-expiring fields last.
     fn push_expiring_pack(&mut self, out: &mut Vec<u8>, mut fields: Vec<SavedField<'_>>) {
         out.extend_from_slice(&earliest(&fields).to_le_bytes());
         fields.sort_by_key(|field| field.expire_at.unwrap_or(Millis(u64::MAX)));
         let mut pack = ListpackBuf::new();
-        let mut room = itoa::Buffer::new();
+        let mut digits = itoa::Buffer::new();
         for SavedField { field, value, expire_at } in fields {
-            pack.push_back(field.bytes(&mut room));
-            pack.push_back(value.bytes(&mut room));
+            pack.push_back(field.bytes(&mut digits));
+            pack.push_back(value.bytes(&mut digits));
             pack.push_back_int(expire_at.map_or(0, |Millis(at)| at.try_into().unwrap_or(i64::MAX)));
         }
         self.push_bytes(out, pack.as_bytes());
@@ -201,13 +201,13 @@ impl Encoder {
     }
 }
 
-/// When something happens, as a signed number: -1 if never.
+/// Appends a time as a signed integer, or -1 if there is none.
 pub(super) fn push_time_if_any(out: &mut Vec<u8>, at: Option<Millis>) {
     let at = at.map_or(-1, |Millis(at)| i64::try_from(at).unwrap_or(i64::MAX));
     out.extend_from_slice(&at.to_le_bytes());
 }
 
-/// The time at which the first of `fields` expires.
+/// Returns the earliest expiry time in `fields`.
 fn earliest(fields: &[SavedField<'_>]) -> u64 {
     fields.iter().filter_map(|field| field.expire_at).min().map_or(0, |Millis(at)| at)
 }

@@ -1,69 +1,69 @@
-//! Records whose long strings are packed later, by a thread that nobody waits for.
+//! Records whose long strings are compressed later, on a background thread.
 //!
-//! A record is encoded under a lock, and packing takes a hundred times as long as copying. So an encoder may
-//! leave long strings as they are and note where they stand ([`Encoder::drafting`]); whoever writes the
-//! records packs those strings on the way ([`Draft::write`]). What comes out is what a packing encoder makes.
+//! A record is encoded under a lock, and compression takes about 100 times as long as copying. An encoder can therefore
+//! leave long strings uncompressed and record their positions ([`Encoder::drafting`]). They are compressed when the
+//! records are written ([`Draft::write`]), and the output is the same as with immediate compression.
 //!
-//! A string that itself comes in pieces ([`LongText`]) is packed piece by piece: what LZF makes of one piece
-//! refers to nothing in front of it, so that the pieces may stand one behind the other.
+//! A string that arrives in chunks ([`LongText`]) is compressed chunk by chunk. The LZF output for a chunk has no back
+//! references to earlier chunks, so the outputs can be concatenated.
 
-use super::{Encoder, Packing, push_length};
+use super::{Compression, Encoder, push_length};
 use crate::format::{length, special};
 use std::io;
 use structures::lzf::Compressor;
 
-/// Bytes that are written at once.
+/// The number of bytes written at a time.
 const PART_BYTES: usize = 64 << 10;
 
-/// So many bytes of a long text say whether it is worth packing.
+/// The size of the sample that determines whether a long string is worth compressing.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// What packing must save of the sample: a sixteenth.
+/// Compression must save at least 1/16 of the sample.
 const SAMPLE_GAIN: usize = 16;
 
-/// Whole records.
+/// Complete records whose long strings are not compressed yet.
 #[derive(Debug, Default)]
 pub struct Draft {
-    /// The records; loaders read them as they are.
+    /// The records, which are already valid RDB.
     pub bytes: Vec<u8>,
-    /// For each long string the bytes between it and the end of the one before it, as lengths.
+    /// For each long string, its distance from the end of the previous one, in the length encoding.
     gaps: Vec<u8>,
-    /// Where the last long string ends.
+    /// The end of the last long string.
     noted: usize,
 }
 
 impl Draft {
-    /// Records and gaps as [`Draft::gaps`] gave them.
+    /// Reassembles a draft from its records and the result of [`Draft::gaps`].
     pub fn of_parts(bytes: Vec<u8>, gaps: Vec<u8>) -> Draft {
         Draft { bytes, gaps, noted: 0 }
     }
 
-    /// Where the long strings stand, in bytes that are to be kept with the records.
+    /// Returns the encoded positions of the long strings, which must be stored with the records.
     pub fn gaps(&self) -> &[u8] {
         &self.gaps
     }
 
-    /// The bytes that it takes.
+    /// Returns the size in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len() + self.gaps.len()
     }
 
-    /// Whether there is nothing.
+    /// Returns whether the draft has no records.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Forgets all but the memory.
+    /// Clears the draft and retains its capacity.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.gaps.clear();
         self.noted = 0;
     }
 
-    /// Adds what `encode` writes.
+    /// Appends the output of `encode`.
     pub fn add(&mut self, encoder: &mut Encoder, encode: impl FnOnce(&mut Encoder, &mut Vec<u8>)) {
         encode(encoder, &mut self.bytes);
-        if let Packing::Later(noted) = &mut encoder.packing {
+        if let Compression::Deferred(noted) = &mut encoder.packing {
             for (begin, end) in noted.drain(..) {
                 push_length(&mut self.gaps, begin.saturating_sub(self.noted) as u64);
                 self.noted = end;
@@ -71,10 +71,10 @@ impl Draft {
         }
     }
 
-    /// Gives the records to `write`, their long strings packed by `encoder`.
+    /// Passes the records to `write`, compressing their long strings with `encoder`.
     ///
     /// # Errors
-    /// Those of `write`.
+    /// Returns any error from `write`.
     pub fn write(
         &self,
         encoder: &mut Encoder,
@@ -82,12 +82,12 @@ impl Draft {
     ) -> io::Result<()> {
         let (mut rest, mut gaps, mut out) = (&self.bytes[..], &self.gaps[..], Vec::new());
         while let Some(gap) = take_length(&mut gaps) {
-            let (plain, behind) = rest.split_at(gap.min(rest.len()));
-            rest = behind;
+            let (plain, after) = rest.split_at(gap.min(rest.len()));
+            rest = after;
             out.extend_from_slice(plain);
             let len = take_length(&mut rest).unwrap_or(0);
-            let (text, behind) = rest.split_at(len.min(rest.len()));
-            rest = behind;
+            let (text, after) = rest.split_at(len.min(rest.len()));
+            rest = after;
             encoder.push_bytes(&mut out, text);
             if out.len() >= PART_BYTES {
                 write(&out)?;
@@ -101,7 +101,7 @@ impl Draft {
     }
 }
 
-/// The length at the beginning of `bytes`, which is then behind them. `None` at their end.
+/// Decodes a length from the start of `bytes` and advances past it. Returns `None` at the end.
 fn take_length(bytes: &mut &[u8]) -> Option<usize> {
     let (&first, rest) = bytes.split_first()?;
     let (len, rest) = match first {
@@ -123,11 +123,11 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
     usize::try_from(len).ok()
 }
 
-/// A string above [`SAMPLE_BYTES`] that comes in pieces. It is packed if its beginning says that this is worth
-/// it; then nothing comes out before its end, for how long it has become stands in front.
+/// A string longer than [`SAMPLE_BYTES`] that arrives in chunks. It is compressed if its start compresses well. In that
+/// case there is no output until the last chunk, because the compressed length comes first.
 #[derive(Debug)]
 pub struct LongText {
-    /// Bytes in all, and those that are still to come.
+    /// The total length, and the number of bytes still to come.
     len: usize,
     left: usize,
     form: TextForm,
@@ -135,28 +135,28 @@ pub struct LongText {
 
 #[derive(Debug)]
 enum TextForm {
-    /// What has come is not yet enough to decide.
-    Open(Vec<u8>),
+    /// Not enough data has arrived to decide on compression.
+    Sampling(Vec<u8>),
     Plain,
     Packed(Vec<u8>, Box<Compressor>),
 }
 
 impl LongText {
-    /// A string of `len` bytes, to be packed if `compression` says so.
+    /// Starts a string of `len` bytes, which may be compressed if `compression` is set.
     pub fn new(len: usize, compression: bool) -> LongText {
-        let form = if compression { TextForm::Open(Vec::new()) } else { TextForm::Plain };
+        let form = if compression { TextForm::Sampling(Vec::new()) } else { TextForm::Plain };
         LongText { len, left: len, form }
     }
 
-    /// The bytes that are kept back.
+    /// Returns the number of buffered bytes.
     pub fn held(&self) -> usize {
         match &self.form {
-            TextForm::Open(bytes) | TextForm::Packed(bytes, _) => bytes.len(),
+            TextForm::Sampling(bytes) | TextForm::Packed(bytes, _) => bytes.len(),
             TextForm::Plain => 0,
         }
     }
 
-    /// Takes the next piece, and appends to `out` what can be written.
+    /// Adds the next chunk, and appends any finished output to `out`.
     pub fn push(&mut self, piece: &[u8], out: &mut Vec<u8>) {
         if piece.is_empty() {
             return;
@@ -167,16 +167,18 @@ impl LongText {
         self.left = self.left.saturating_sub(piece.len());
         match &mut self.form {
             TextForm::Plain => out.extend_from_slice(piece),
-            TextForm::Packed(packed, compressor) => pack(compressor, piece, packed),
-            TextForm::Open(sample) => {
+            TextForm::Packed(compressed, compressor) => {
+                compress_chunk(compressor, piece, compressed);
+            }
+            TextForm::Sampling(sample) => {
                 sample.extend_from_slice(piece);
                 if sample.len() < SAMPLE_BYTES && self.left > 0 {
                     return;
                 }
-                let (mut compressor, mut packed) = (Box::new(Compressor::new()), Vec::new());
-                pack(&mut compressor, sample, &mut packed);
-                if packed.len() <= sample.len() - sample.len() / SAMPLE_GAIN {
-                    self.form = TextForm::Packed(packed, compressor);
+                let (mut compressor, mut compressed) = (Box::new(Compressor::new()), Vec::new());
+                compress_chunk(&mut compressor, sample, &mut compressed);
+                if compressed.len() <= sample.len() - sample.len() / SAMPLE_GAIN {
+                    self.form = TextForm::Packed(compressed, compressor);
                 } else {
                     push_length(out, self.len as u64);
                     out.append(sample);
@@ -184,20 +186,20 @@ impl LongText {
                 }
             }
         }
-        if let TextForm::Packed(packed, _) = &mut self.form
+        if let TextForm::Packed(compressed, _) = &mut self.form
             && self.left == 0
         {
             out.push(length::SPECIAL | special::LZF);
-            push_length(out, packed.len() as u64);
+            push_length(out, compressed.len() as u64);
             push_length(out, self.len as u64);
-            out.append(packed);
+            out.append(compressed);
         }
     }
 }
 
-fn pack(compressor: &mut Compressor, piece: &[u8], packed: &mut Vec<u8>) {
-    // Without a limit something always comes of it.
-    let _len = compressor.compress(piece, usize::MAX, packed);
+fn compress_chunk(compressor: &mut Compressor, piece: &[u8], compressed: &mut Vec<u8>) {
+    // Without a size limit, compression always succeeds.
+    let _len = compressor.compress(piece, usize::MAX, compressed);
 }
 
 #[cfg(test)]
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_later_is_what_is_packed_at_once() {
+    fn deferred_compression_matches_immediate_compression() {
         let long = |number: usize| format!("the same again {number} ").repeat(10 + number * 40);
         let texts: Vec<String> = (0..40).map(|number| long(number % 20)).collect();
         let encode = |encoder: &mut Encoder, out: &mut Vec<u8>, number: usize| {
@@ -244,14 +246,14 @@ mod tests {
         assert!(at_once.len() < draft.bytes.len() / 5);
         let again = Draft::of_parts(draft.bytes.clone(), draft.gaps().to_vec());
         assert_eq!(written(&again), at_once);
-        // Nobody who does not compress notes anything.
+        // With compression disabled, no positions are recorded.
         draft.clear();
         draft.add(&mut Encoder::drafting(false), |encoder, out| encode(encoder, out, 0));
         assert!(draft.gaps().is_empty() && written(&draft) == draft.bytes);
     }
 
     #[test]
-    fn a_text_in_pieces_is_packed_if_that_is_worth_it() {
+    fn chunked_string_is_compressed_if_worthwhile() {
         let noise: Vec<u8> = {
             let mut random = base::random::Random::from_seed(4);
             (0..40_000).flat_map(|_| random.next_u64().to_le_bytes()).collect()

@@ -1,22 +1,22 @@
-//! Records that are put together from parts: a head that says how many there are, the parts, and for
-//! streams an end. The forms are those of the values as a whole.
+//! Encodes records incrementally: a header with the number of parts, the parts, and a trailer for streams. The
+//! encodings are the same as for complete values.
 
 use super::collection::{push_count, push_time_if_any};
 use super::{Encoder, ListNode, push_length};
 use crate::format::{Attributes, Dialect, node, value_type};
 use base::Millis;
 use values::Kind;
-use values::fragment::{Fragment, Outline};
+use values::fragment::{CollectionHeader, Fragment};
 
 impl Encoder {
-    /// Appends the head of a value whose fragments follow ([`Encoder::push_fragment`]), as many members as
-    /// `outline` says in any order; of a string a [`super::LongText`] follows. Of a hash whose fields expire,
-    /// none may end before the outline's time.
+    /// Appends the header of a value. It must be followed by the number of members in `outline`, in any order
+    /// ([`Encoder::push_fragment`]), or by a [`super::LongText`] for a string. In a hash with field expiry, no field
+    /// may expire before the time in `outline`.
     pub fn begin_fragments(
         &mut self,
         out: &mut Vec<u8>,
         key: &[u8],
-        outline: Outline,
+        outline: CollectionHeader,
         attributes: &Attributes,
     ) {
         let kind = match (outline.kind, outline.soonest) {
@@ -36,11 +36,16 @@ impl Encoder {
         }
     }
 
-    /// Appends a fragment. When members of a set or sorted set end is said behind the record
+    /// Appends a fragment. The expiry times of set and sorted set members follow the record
     /// ([`Encoder::encode_member_expiry`]).
-    pub fn push_fragment(&mut self, out: &mut Vec<u8>, fragment: Fragment<'_>, outline: Outline) {
+    pub fn push_fragment(
+        &mut self,
+        out: &mut Vec<u8>,
+        fragment: Fragment<'_>,
+        outline: CollectionHeader,
+    ) {
         match fragment {
-            // What a string is made of has a form as a whole.
+            // String chunks are encoded together by `LongText`.
             Fragment::Chunk(..) => {}
             Fragment::Member(member, _) => self.push_bytes(out, member),
             Fragment::Scored(member, score, _) => {
@@ -61,7 +66,7 @@ impl Encoder {
         }
     }
 
-    /// Appends the head of a list whose nodes follow ([`Encoder::push_node`]).
+    /// Appends the header of a list whose nodes follow ([`Encoder::push_node`]).
     pub fn begin_list(
         &mut self,
         out: &mut Vec<u8>,
@@ -83,7 +88,7 @@ impl Encoder {
         self.push_bytes(out, bytes);
     }
 
-    /// Appends the head of a stream whose blocks follow ([`Encoder::push_block`]), then its end.
+    /// Appends the header of a stream. Its blocks ([`Encoder::push_block`]) and its trailer follow.
     pub fn begin_stream(
         &mut self,
         out: &mut Vec<u8>,
@@ -95,8 +100,7 @@ impl Encoder {
         push_count(out, blocks);
     }
 
-    /// Appends the head of a value that nobody here understands, of the type `kind`; what it is saved as
-    /// follows.
+    /// Appends the header of an opaque value of type `kind`. Its raw bytes follow.
     pub fn begin_opaque(
         &mut self,
         out: &mut Vec<u8>,
@@ -114,13 +118,13 @@ mod tests {
     use crate::save::{SavedField, SavedValue};
     use structures::listpack::Item;
 
-    fn outline(kind: Kind, soonest: Option<u64>) -> Outline {
-        Outline { kind, len: 2, soonest: soonest.map(Millis) }
+    fn outline(kind: Kind, soonest: Option<u64>) -> CollectionHeader {
+        CollectionHeader { kind, len: 2, soonest: soonest.map(Millis) }
     }
 
-    /// What is put together is what is written as a whole.
+    /// Incremental encoding produces the same bytes as encoding the complete value.
     #[test]
-    fn parts_make_the_whole() {
+    fn fragments_match_the_complete_encoding() {
         let attributes = Attributes { expire_at: Some(Millis(77)), ..Attributes::default() };
         let (a, b) = (Item::Bytes(b"a"), Item::Int(12));
         let at = Some(Millis(500));
@@ -128,7 +132,7 @@ mod tests {
             SavedField { field: a, value: b, expire_at: at },
             SavedField { field: b, value: a, expire_at: None },
         ];
-        let rows = || -> [(SavedValue<'_>, Outline, [Fragment<'_>; 2]); 4] {
+        let rows = || -> [(SavedValue<'_>, CollectionHeader, [Fragment<'_>; 2]); 4] {
             [
                 (
                     SavedValue::SortedSet(2, Box::new([(b, 2.5), (a, -1.0)].into_iter())),
@@ -155,7 +159,7 @@ mod tests {
         let rows =
             [Dialect::Redis, Dialect::Valkey].map(|dialect| rows().map(|row| (dialect, row)));
         for (dialect, (value, outline, fragments)) in rows.into_iter().flatten() {
-            let mut encoder = Encoder::new(true).speaking(dialect);
+            let mut encoder = Encoder::new(true).with_dialect(dialect);
             let (mut whole, mut parts) = (Vec::new(), Vec::new());
             encoder.encode_key(&mut whole, b"key", value, &attributes);
             encoder.begin_fragments(&mut parts, b"key", outline, &attributes);

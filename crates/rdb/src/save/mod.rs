@@ -1,8 +1,7 @@
-//! Writing a snapshot: header, fields, dbs, records, end.
+//! Writes a snapshot: header, auxiliary fields, databases, records and trailer.
 //!
-//! The work is split so that it can be spread over threads. An [`Encoder`] turns a key and its value
-//! into the bytes of a record, appended to any `Vec`; the one [`Writer`] only copies records out and
-//! sums them up. The version written is the oldest that can hold the data.
+//! The work can be spread over threads. An [`Encoder`] appends the record of a key and its value to any `Vec`, and the
+//! single [`Writer`] only copies and checksums records. The version written is the oldest that can hold the data.
 
 pub mod collection;
 mod draft;
@@ -19,17 +18,16 @@ pub use collection::{ListNode, SavedField, SavedValue};
 pub use draft::{Draft, LongText};
 pub use string::StringRef;
 
-/// How a snapshot is written.
+/// Options for writing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Whose form it has.
+    /// The RDB dialect.
     pub dialect: Dialect,
-    /// Pack strings of more than 20 bytes where that makes them shorter (`rdbcompression`).
+    /// Compress strings of more than 20 bytes if that makes them shorter (`rdbcompression`).
     pub compression: bool,
     /// End with a checksum instead of zeros (`rdbchecksum`).
     pub checksum: bool,
-    /// Sync a file while it is written, so that the end has little left to wait for
-    /// (`rdb-save-incremental-fsync`).
+    /// Sync the file while it is written, so that the final sync is short (`rdb-save-incremental-fsync`).
     pub incremental_sync: bool,
 }
 
@@ -44,71 +42,72 @@ impl Default for Options {
     }
 }
 
-/// Where in the history of the replicated stream a snapshot was cut.
+/// The position of a snapshot in the replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// The db that the stream has selected.
+    /// The database selected in the stream.
     pub stream_db: u32,
-    /// The name of the history.
+    /// The replication ID.
     pub id: RunId,
     /// The first byte of the stream that is not in the snapshot.
     pub offset: Offset,
 }
 
-/// The fields about the snapshot itself that stock writes and reads.
+/// The auxiliary fields that Redis writes and reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Info<'a> {
-    /// A version that clients of stock understand, such as `7.2.4`.
+    /// A version that Redis clients understand, such as `7.2.4`.
     pub redis_version: &'a str,
-    /// Unix time of the cut.
+    /// The Unix time of the snapshot point.
     pub created: Millis,
     /// Bytes of memory in use.
     pub used_memory: u64,
-    /// Where the stream goes on, if the server has one.
+    /// The replication position, if the server has one.
     pub replication: Option<Replication>,
-    /// Whether the snapshot is the beginning of an append-only file.
+    /// Whether the snapshot is the base of an AOF.
     pub aof_base: bool,
 }
 
-/// Makes records.
+/// Encodes records.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    packing: Packing,
+    packing: Compression,
     dialect: Dialect,
 }
 
-/// What is done with long strings.
+/// The compression mode for long strings.
 #[derive(Debug, Default)]
-enum Packing {
-    /// They stay as they are.
+enum Compression {
+    /// Strings are not compressed.
     #[default]
     Never,
-    /// They are packed where that makes them shorter.
-    Now,
-    /// Another encoder packs them: these are the places at which they begin and end.
-    Later(Vec<(usize, usize)>),
+    /// Strings are compressed if that makes them shorter.
+    Immediate,
+    /// Another encoder compresses the strings later. Contains their start and end positions.
+    Deferred(Vec<(usize, usize)>),
 }
 
 impl Encoder {
-    /// An encoder that packs long strings if `compression` says so.
+    /// Creates an encoder that compresses long strings if `compression` is set.
     pub fn new(compression: bool) -> Encoder {
-        let packing = if compression { Packing::Now } else { Packing::Never };
+        let packing = if compression { Compression::Immediate } else { Compression::Never };
         Encoder { packing, dialect: Dialect::default() }
     }
 
-    /// An encoder of drafts, whose long strings are to be packed if `compression` says so.
+    /// Creates an encoder for drafts, whose long strings are compressed later if `compression` is set.
     pub fn drafting(compression: bool) -> Encoder {
-        let packing = if compression { Packing::Later(Vec::new()) } else { Packing::Never };
+        let packing =
+            if compression { Compression::Deferred(Vec::new()) } else { Compression::Never };
         Encoder { packing, dialect: Dialect::default() }
     }
 
-    /// Whose form it writes.
+    /// Returns the RDB dialect that the encoder writes.
     pub fn dialect(&self) -> Dialect {
         self.dialect
     }
 
-    /// The same for those who read `dialect`.
-    pub fn speaking(self, dialect: Dialect) -> Encoder {
+    /// Sets the RDB dialect.
+    pub fn with_dialect(self, dialect: Dialect) -> Encoder {
         Encoder { dialect, ..self }
     }
 
@@ -146,8 +145,8 @@ pub(crate) fn push_length(out: &mut Vec<u8>, len: u64) {
     }
 }
 
-/// Puts a snapshot together. Ends with [`Writer::finish`]; dropped before, it leaves a beginning that
-/// no loader accepts.
+/// Assembles a snapshot. Call [`Writer::finish`] at the end; otherwise the output is incomplete and no loader accepts
+/// it.
 #[derive(Debug)]
 pub struct Writer<W> {
     out: W,
@@ -158,14 +157,14 @@ pub struct Writer<W> {
 }
 
 impl<W: io::Write> Writer<W> {
-    /// Writes the header. Give a buffered `out`: small things are written one by one.
+    /// Writes the header. `out` should be buffered, because there are many small writes.
     ///
     /// # Errors
-    /// Those of `out`, here and below.
+    /// Returns any error from `out`.
     pub fn begin(out: W, options: Options) -> io::Result<Writer<W>> {
         let mut writer = Writer {
             out,
-            encoder: Encoder::new(options.compression).speaking(options.dialect),
+            encoder: Encoder::new(options.compression).with_dialect(options.dialect),
             record: Vec::new(),
             checksum: options.checksum.then(Checksum::new),
             written: 0,
@@ -179,15 +178,15 @@ impl<W: io::Write> Writer<W> {
         Ok(writer)
     }
 
-    /// The bytes written so far.
+    /// Returns the number of bytes written so far.
     pub fn written(&self) -> u64 {
         self.written
     }
 
-    /// Writes the fields of `info` in stock's order.
+    /// Writes the fields of `info` in the same order as Redis.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn info(&mut self, info: &Info<'_>) -> io::Result<()> {
         self.aux(b"redis-ver", StringRef::Bytes(info.redis_version.as_bytes()))?;
         self.aux(b"redis-bits", StringRef::Int(64))?;
@@ -201,10 +200,10 @@ impl<W: io::Write> Writer<W> {
         self.aux(b"aof-base", integer(u64::from(info.aof_base)))
     }
 
-    /// Writes one field.
+    /// Writes one auxiliary field.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn aux(&mut self, key: &[u8], value: StringRef<'_>) -> io::Result<()> {
         self.record(|encoder, record| {
             record.push(opcode::AUX);
@@ -213,11 +212,10 @@ impl<W: io::Write> Writer<W> {
         })
     }
 
-    /// Says that the following records belong to `db`, which has about `keys` keys, `expires` of them
-    /// with an expiry.
+    /// Selects database `db` for the following records. It has about `keys` keys, of which `expires` have an expiry.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn select(&mut self, db: u32, keys: u64, expires: u64) -> io::Result<()> {
         self.record(|_, record| {
             record.push(opcode::SELECT_DB);
@@ -228,10 +226,10 @@ impl<W: io::Write> Writer<W> {
         })
     }
 
-    /// Writes one function library, `code` as FUNCTION LOAD takes it. Exists from version 10 on.
+    /// Writes one function library, with `code` as for FUNCTION LOAD. Requires RDB version 10 or later.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn function(&mut self, code: &[u8]) -> io::Result<()> {
         self.record(|encoder, record| {
             record.push(opcode::FUNCTION);
@@ -239,10 +237,10 @@ impl<W: io::Write> Writer<W> {
         })
     }
 
-    /// Writes one string with its key.
+    /// Writes one string key.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn string(
         &mut self,
         key: &[u8],
@@ -252,10 +250,10 @@ impl<W: io::Write> Writer<W> {
         self.record(|encoder, record| encoder.encode_string_key(record, key, value, attributes))
     }
 
-    /// Writes records made by an [`Encoder`], any number of whole ones.
+    /// Writes any number of complete records produced by an [`Encoder`].
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn records(&mut self, encoded: &[u8]) -> io::Result<()> {
         self.out.write_all(encoded)?;
         if let Some(checksum) = &mut self.checksum {
@@ -265,18 +263,18 @@ impl<W: io::Write> Writer<W> {
         Ok(())
     }
 
-    /// Hands what is buffered on, for a receiver that waits.
+    /// Flushes the output, for a receiver that is waiting.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
 
-    /// Writes the end and the checksum, and flushes.
+    /// Writes the end marker and the checksum, and flushes.
     ///
     /// # Errors
-    /// Those of the output.
+    /// Returns any error from the output.
     pub fn finish(mut self) -> io::Result<W> {
         self.records(&[opcode::END])?;
         let sum = self.checksum.take().map_or(0, |checksum| checksum.value());

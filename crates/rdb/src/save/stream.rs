@@ -1,5 +1,4 @@
-//! Streams as stock 7.0 writes them (type 19), for Valkey as it does itself (type 21); `load/stream.rs` draws the
-//! form.
+//! Encodes streams as type 19 for Redis 7.0, or as type 21 for Valkey. See `load/stream.rs` for the layout.
 
 use super::collection::{push_count, push_time_if_any};
 use super::{Encoder, push_length};
@@ -22,7 +21,7 @@ impl Encoder {
         self.push_bytes(out, pack);
     }
 
-    /// Appends what follows the blocks of `stream`: counters and groups.
+    /// Appends the counters and consumer groups that follow the blocks of `stream`.
     pub fn end_stream(&mut self, out: &mut Vec<u8>, stream: &StreamImage) {
         push_length(out, stream.len);
         for id in [stream.last_id, stream.first_id, stream.max_deleted_id] {

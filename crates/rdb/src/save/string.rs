@@ -1,29 +1,30 @@
-//! Strings as values, keys and fields: as integers, packed, or as they are.
+//! Encodes the strings of values, keys and fields as integers, compressed, or raw.
 //!
-//! A string of at most 11 bytes that is the canonical form of an integer of 32 bits becomes that
-//! integer in 2, 3 or 5 bytes. One above 20 bytes is packed if that saves at least 4 bytes.
+//! A string of at most 11 bytes that is the canonical form of a 32-bit integer is encoded as that integer in 2, 3 or 5
+//! bytes. A string above 20 bytes is compressed if that saves at least 4 bytes.
 //!
-//! Source: files written by stock 7.0.15.
+//! Source: files written by Redis 7.0.15.
 
-use super::{Encoder, Packing, push_length};
+use super::{Compression, Encoder, push_length};
 use crate::format::{Attributes, length, special, value_type};
 use std::cell::RefCell;
 use structures::lzf::Compressor;
 use values::string::{IntegerText, parse_i64};
 
 thread_local! {
-    /// An encoder may be made for one small value, which is not worth a compressor's memory.
+    /// Shared per thread, because an encoder may be created for one small value, which does not justify a compressor's
+    /// memory.
     static COMPRESSOR: RefCell<Compressor> = RefCell::default();
 }
 
 /// The length of `-2147483648`.
 const PACKED_INTEGER_LEN_MAX: usize = 11;
 
-/// The length up to which strings are not packed.
-const UNPACKED_LEN_MAX: usize = 20;
+/// The length up to which strings are not compressed.
+const UNCOMPRESSED_LEN_MAX: usize = 20;
 
-/// What packing must save to be used.
-const PACKING_GAIN_MIN: usize = 4;
+/// The minimum number of bytes that compression must save.
+const COMPRESSION_GAIN_MIN: usize = 4;
 
 /// A string as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub enum StringRef<'a> {
 }
 
 impl Encoder {
-    /// Appends one whole record: attributes, type, key and value.
+    /// Appends one complete record: attributes, type, key and value.
     pub fn encode_string_key(
         &mut self,
         out: &mut Vec<u8>,
@@ -61,32 +62,32 @@ impl Encoder {
         {
             return;
         }
-        if bytes.len() <= UNPACKED_LEN_MAX || !self.push_packed(out, bytes) {
+        if bytes.len() <= UNCOMPRESSED_LEN_MAX || !self.push_compressed(out, bytes) {
             let begin = out.len();
             push_plain(out, bytes);
-            if let Packing::Later(noted) = &mut self.packing
-                && bytes.len() > UNPACKED_LEN_MAX
+            if let Compression::Deferred(noted) = &mut self.packing
+                && bytes.len() > UNCOMPRESSED_LEN_MAX
             {
                 noted.push((begin, out.len()));
             }
         }
     }
 
-    /// Appends the packed form if it is worth it. The packed length precedes the packed bytes and is
-    /// not known before them, so they are made in place and moved behind it.
-    fn push_packed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
-        if !matches!(self.packing, Packing::Now) {
+    /// Appends the compressed form if it is sufficiently smaller. The compressed length comes first but is known only
+    /// afterwards, so the data is compressed in place and then moved after the lengths.
+    fn push_compressed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
+        if !matches!(self.packing, Compression::Immediate) {
             return false;
         }
-        let (begin, most) = (out.len(), bytes.len() - PACKING_GAIN_MIN);
-        let packed_len =
+        let (begin, most) = (out.len(), bytes.len() - COMPRESSION_GAIN_MIN);
+        let compressed_len =
             COMPRESSOR.with_borrow_mut(|compressor| compressor.compress(bytes, most, out));
-        let Some(packed_len) = packed_len else { return false };
-        let packed_end = out.len();
+        let Some(compressed_len) = compressed_len else { return false };
+        let compressed_end = out.len();
         out.push(length::SPECIAL | special::LZF);
-        push_length(out, packed_len as u64);
+        push_length(out, compressed_len as u64);
         push_length(out, bytes.len() as u64);
-        let lengths = out.len() - packed_end;
+        let lengths = out.len() - compressed_end;
         if let Some(record) = out.get_mut(begin..) {
             record.rotate_right(lengths);
         }
@@ -99,7 +100,7 @@ fn push_plain(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends an integer of up to 32 bits; false if it is longer.
+/// Appends an integer of up to 32 bits. Returns false if it is larger.
 fn push_integer(out: &mut Vec<u8>, value: i64) -> bool {
     if let Ok(value) = i8::try_from(value) {
         out.extend_from_slice(&[length::SPECIAL | special::INT8, value.cast_unsigned()]);

@@ -1,4 +1,4 @@
-//! The bytes of what is written, row by row, and an output that fails.
+//! Table-driven tests of the encoded bytes, and tests with a failing output.
 
 use super::*;
 use crate::golden::{self, unhex};
@@ -11,9 +11,9 @@ fn encoded(key: &[u8], value: StringRef<'_>, attributes: &Attributes) -> Vec<u8>
     out
 }
 
-/// Every row is a record of a file that stock wrote.
+/// Every row is a record from a file written by Redis.
 #[test]
-fn records_are_stocks() {
+fn records_match_redis() {
     let file = unhex(golden::STRINGS);
     let none = Attributes::default();
     let expires = Attributes { expire_at: Some(Millis(4_102_444_800_123)), ..none };
@@ -28,7 +28,7 @@ fn records_are_stocks() {
         ("123", StringRef::Bytes(b"k"), none, "00c07b016b"),
         ("e", StringRef::Bytes(b""), none, "00016500"),
         ("f", StringRef::Bytes(b"hello"), expires, "fc7bd8c32cbb0300000001660568656c6c6f"),
-        // Stock's packer keeps one more byte out of the copy at either end; both forms are valid.
+        // The Redis compressor emits one more literal at each end of the match; both forms are valid.
         ("z", StringRef::Bytes(long.as_bytes()), none, "00017ac305405a0061e05000"),
     ];
     for (key, value, attributes, expected) in rows {
@@ -39,7 +39,7 @@ fn records_are_stocks() {
 }
 
 #[test]
-fn marks_precede_the_type() {
+fn access_data_precedes_the_type() {
     let attributes = Attributes {
         lru_idle_s: Some(0x006c_c87d),
         lfu_frequency: Some(5),
@@ -93,7 +93,7 @@ fn lengths_take_the_fewest_bytes() {
 }
 
 #[test]
-fn only_long_strings_that_shrink_are_packed() {
+fn only_long_strings_that_shrink_are_compressed() {
     let packed = |text: &str, compression| {
         let mut out = Vec::new();
         Encoder::new(compression).push_bytes(&mut out, text.as_bytes());
@@ -122,7 +122,7 @@ fn write_idle_file<W: io::Write>(out: W, checksum: bool) -> io::Result<W> {
 }
 
 #[test]
-fn a_whole_file_is_stocks() {
+fn complete_file_matches_redis() {
     assert_eq!(write_idle_file(Vec::new(), true).unwrap(), unhex(golden::IDLE));
     let mut unsummed = unhex(golden::IDLE);
     let len = unsummed.len();
@@ -131,7 +131,7 @@ fn a_whole_file_is_stocks() {
 }
 
 #[test]
-fn replication_fields_are_stocks() {
+fn replication_fields_match_redis() {
     let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
     let replication = Replication { stream_db: 3, id: RunId::zero(), offset: Offset(70000) };
     writer
@@ -146,7 +146,7 @@ fn replication_fields_are_stocks() {
     let bytes = writer.finish().unwrap();
     let mut expected = b"\xfa\x0erepl-stream-db\xc0\x03\xfa\x07repl-id\xc3".to_vec();
     let at = bytes.windows(16).position(|sixteen| sixteen == &expected[..16]).unwrap();
-    // Forty equal digits are packed.
+    // The 40 identical digits are compressed.
     assert_eq!(&bytes[at..at + expected.len()], expected);
     expected = b"\xfa\x0brepl-offset\xc2\x70\x11\x01\x00\xfa\x08aof-base\xc0\x01\xff".to_vec();
     assert!(bytes.windows(expected.len()).any(|part| part == expected));
@@ -171,9 +171,9 @@ fn records_made_elsewhere_count_in_the_checksum() {
     assert_eq!(direct.finish().unwrap(), handed.finish().unwrap());
 }
 
-/// Stock 7.0 does not know when consumers were last active, and reads no form that tells it.
+/// Redis 7.0 does not track when consumers were last active, and cannot read the type that records it.
 #[test]
-fn valkey_is_told_when_consumers_were_active() {
+fn valkey_dialect_records_consumer_activity() {
     let consumer = |name: &[u8], active_at| StreamConsumer {
         name: name.to_vec(),
         seen_at: Millis(9),
@@ -186,7 +186,7 @@ fn valkey_is_told_when_consumers_were_active() {
     for (dialect, expected) in
         [(Dialect::Redis, [Some(Millis(9)); 2]), (Dialect::Valkey, [Some(Millis(7)), None])]
     {
-        let mut encoder = Encoder::new(true).speaking(dialect);
+        let mut encoder = Encoder::new(true).with_dialect(dialect);
         let payload = payload::dump(&mut encoder, SavedValue::Stream(Cow::Borrowed(&stream)));
         let Ok(LoadedValue::Stream(read)) = payload::restore(&payload, true, false) else {
             panic!("not a stream");
@@ -196,7 +196,7 @@ fn valkey_is_told_when_consumers_were_active() {
     }
 }
 
-/// A disk with room for so many bytes.
+/// A disk with the given number of free bytes.
 struct Disk(usize);
 
 impl io::Write for Disk {
@@ -215,11 +215,11 @@ impl io::Write for Disk {
 }
 
 #[test]
-fn a_full_disk_is_told_wherever_it_fills() {
+fn full_disk_is_reported_at_any_offset() {
     let len = unhex(golden::IDLE).len();
-    for room in 0..len {
-        let error = write_idle_file(Disk(room), true).err().unwrap();
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{room}");
+    for free_bytes in 0..len {
+        let error = write_idle_file(Disk(free_bytes), true).err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{free_bytes}");
     }
     write_idle_file(Disk(len), true).unwrap();
 }

@@ -1,10 +1,10 @@
-//! The parts that files and values are put together of.
+//! Building blocks for test files and values.
 
 use structures::intset::IntsetBuf;
 use structures::listpack::ListpackBuf;
 
-/// `body` with version and checksum behind it, as DUMP gives it.
-pub fn sealed(mut body: Vec<u8>, version: u16) -> Vec<u8> {
+/// Appends the version and checksum to `body`, as DUMP does.
+pub fn with_footer(mut body: Vec<u8>, version: u16) -> Vec<u8> {
     body.extend_from_slice(&version.to_le_bytes());
     let mut sum = rdb::checksum::Checksum::new();
     sum.update(&body);
@@ -12,7 +12,7 @@ pub fn sealed(mut body: Vec<u8>, version: u16) -> Vec<u8> {
     body
 }
 
-/// A snapshot of `records` in db 0, in the form of `version`.
+/// Builds a snapshot of `records` in database 0, in RDB version `version`.
 pub fn file(version: u16, records: &[u8]) -> Vec<u8> {
     let mut bytes = match version {
         80.. => format!("VALKEY{version:03}").into_bytes(),
@@ -35,7 +35,7 @@ pub fn file(version: u16, records: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A length in its shortest form.
+/// Encodes a length in its shortest form.
 pub fn length(len: usize) -> Vec<u8> {
     match u32::try_from(len).unwrap() {
         short @ 0..64 => vec![u8::try_from(short).unwrap()],
@@ -44,29 +44,29 @@ pub fn length(len: usize) -> Vec<u8> {
     }
 }
 
-/// A string as it is.
+/// Encodes a raw string.
 pub fn text(bytes: &[u8]) -> Vec<u8> {
     [&length(bytes.len()), bytes].concat()
 }
 
-/// A count and as many strings.
+/// Encodes a count and that many strings.
 pub fn strings(words: &[&[u8]]) -> Vec<u8> {
     counted(words.len(), words.iter().map(|word| text(word)))
 }
 
-/// Parts behind their count.
+/// Encodes a count followed by `parts`.
 pub fn counted(count: usize, parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut bytes = length(count);
     bytes.extend(parts.into_iter().flatten());
     bytes
 }
 
-/// An entry of a ziplist: its head and body.
+/// Encodes an integer ziplist entry from its header and body.
 pub fn zip_int(head: u8, body: &[u8]) -> Vec<u8> {
     [&[head], body].concat()
 }
 
-/// The same of a text.
+/// Encodes a string ziplist entry.
 pub fn zip_text(bytes: &[u8]) -> Vec<u8> {
     let head = match u32::try_from(bytes.len()).unwrap() {
         short @ 0..64 => vec![u8::try_from(short).unwrap()],
@@ -76,7 +76,7 @@ pub fn zip_text(bytes: &[u8]) -> Vec<u8> {
     [&head, bytes].concat()
 }
 
-/// A ziplist of such entries.
+/// Builds a ziplist from encoded entries.
 pub fn ziplist(entries: &[Vec<u8>]) -> Vec<u8> {
     let (mut body, mut before, mut last) = (Vec::new(), 0, 10);
     for entry in entries {
@@ -95,12 +95,12 @@ pub fn ziplist(entries: &[Vec<u8>]) -> Vec<u8> {
     [&total.to_le_bytes()[..], &last.to_le_bytes(), &count.to_le_bytes(), &body, &[0xff]].concat()
 }
 
-/// A ziplist of texts.
+/// Builds a ziplist of strings.
 pub fn zip_words(words: &[&[u8]]) -> Vec<u8> {
     ziplist(&words.iter().map(|word| zip_text(word)).collect::<Vec<_>>())
 }
 
-/// A listpack, in which integers are such.
+/// Builds a listpack, in which numeric strings are encoded as integers.
 pub fn listpack(words: &[&str]) -> Vec<u8> {
     let mut pack = ListpackBuf::new();
     for word in words {
@@ -109,7 +109,7 @@ pub fn listpack(words: &[&str]) -> Vec<u8> {
     pack.into_bytes()
 }
 
-/// An intset.
+/// Builds an intset.
 pub fn intset(members: &[i64]) -> Vec<u8> {
     let mut set = IntsetBuf::new();
     for member in members {

@@ -1,42 +1,42 @@
-//! Values as servers from Redis 2.2 to 8.12 and Valkey 9 write them, made here from the published format,
-//! with commands and what stock answers to them once the value is loaded.
+//! Values as Redis 2.2 to 8.12 and Valkey 9 write them, constructed from the published format. Each comes with
+//! commands, and the replies that Redis returns after loading the value.
 //!
-//! Included by the tests of several crates. The numbers are those of "Redis RDB version history" and of
-//! the servers' documentation; what stock 7.0.15 can load (versions up to 10) was shown to it. Those of version
-//! 15 and later were shown to no server: they follow descriptions of the format. Whole files that servers wrote
-//! are in `servers.rs`.
+//! The tests of several crates include this module. The constants come from "Redis RDB version history" and the
+//! servers' documentation. Samples up to RDB version 10 were verified with Redis 7.0.15. Samples of version 15 and
+//! later were not verified with any server and follow descriptions of the format. `servers.rs` has complete files that
+//! servers wrote.
 
 #![allow(dead_code, reason = "not every test uses everything")]
 
 mod bytes;
 
 use bytes::{counted, intset, listpack, strings, zip_int, zip_text, zip_words, ziplist};
-pub use bytes::{file, length, sealed, text};
+pub use bytes::{file, length, text, with_footer};
 
-/// The milliseconds at which fields of the samples expire, in the year 2100.
+/// The expiry time of the samples' fields, in Unix milliseconds (in the year 2100).
 pub const EXPIRES_AT_MS: u64 = 4_102_444_800_000;
 
-/// A value in some server's form.
+/// A value in the encoding of some server version.
 pub struct Sample {
-    /// What it is.
+    /// A description of the sample.
     pub name: &'static str,
-    /// The oldest version of the file that may hold it; 80 and above are Valkey's.
+    /// The oldest RDB version that can contain the value. Versions from 80 belong to Valkey.
     pub version: u16,
-    /// The number of its type.
+    /// The RDB type number.
     pub kind: u8,
     /// The bytes of the value.
     pub value: Vec<u8>,
-    /// Commands on the key `k`, and the words of their replies.
+    /// Commands on the key `k`, and their expected replies as space-separated text.
     pub checks: &'static [(&'static str, &'static str)],
 }
 
 impl Sample {
-    /// What DUMP would give.
+    /// Returns the value as a DUMP payload.
     pub fn payload(&self) -> Vec<u8> {
-        sealed([&[self.kind], &self.value[..]].concat(), self.version)
+        with_footer([&[self.kind], &self.value[..]].concat(), self.version)
     }
 
-    /// A snapshot of this value alone, at the key `k` of db 0.
+    /// Returns a snapshot that contains only this value, as key `k` in database 0.
     pub fn file(&self) -> Vec<u8> {
         let record = [&[self.kind], &text(b"k")[..], &self.value].concat();
         file(self.version, &record)
@@ -53,7 +53,7 @@ fn sample(
     Sample { name, version, kind, value, checks }
 }
 
-/// All samples.
+/// Returns all samples.
 pub fn samples() -> Vec<Sample> {
     [texts(), lists(), sets(), sorted_sets(), hashes(), expiring_hashes(), streams(), newest()]
         .into_iter()
@@ -61,11 +61,11 @@ pub fn samples() -> Vec<Sample> {
         .collect()
 }
 
-/// A sorted set of bits in Roaring's form: those of the numbers 0, 9 and 15.
+/// A Roaring bitmap with bits 0, 9 and 15 set.
 const BITS: &[u8] =
     b"\x01\0\0\0\0\0\0\0\0\0\0\0\x3a\x30\0\0\x01\0\0\0\0\0\x02\0\x10\0\0\0\0\0\x09\0\x0f\0";
 
-/// Types of Redis 8.8 to 8.12, after descriptions of the format.
+/// Returns samples of the types in Redis 8.8 to 8.12, based on descriptions of the format.
 fn newest() -> Vec<Sample> {
     const FIELDS: &[(&str, &str)] =
         &[("hlen k", "2"), ("hmget k age name", "42 bob"), ("object encoding k", "listpack")];
@@ -135,7 +135,7 @@ fn texts() -> Vec<Sample> {
         sample("integer of 8 bits", 1, 0, vec![0xc0, 0x85], &[("get k", "-123")]),
         sample("integer of 16 bits", 1, 0, vec![0xc1, 0x39, 0x30], &[("get k", "12345")]),
         sample("integer of 32 bits", 1, 0, vec![0xc2, 0, 0, 0, 0x80], &[("get k", "-2147483648")]),
-        // One letter, and 89 of what is one back.
+        // One literal byte, then a back reference of length 89 at distance 1.
         sample(
             "packed text",
             1,
@@ -313,7 +313,7 @@ fn hashes() -> Vec<Sample> {
     const FIELDS: &[(&str, &str)] =
         &[("hlen k", "2"), ("hget k name", "value"), ("hget k 1", "22")];
     let words: [&[u8]; 4] = [b"name", b"value", b"1", b"22"];
-    // The value of the first field has two bytes of room behind it.
+    // The value of the first field is followed by two unused bytes.
     let zipmap = b"\x02\x04name\x05\x02value..\x01\x31\x02\x0022\xff";
     vec![
         sample("hash", 1, 4, counted(2, words.map(text)), FIELDS),
@@ -376,7 +376,7 @@ fn streams() -> Vec<Sample> {
         ),
     ];
     let id = |ms: u64, seq: u64| [ms.to_be_bytes(), seq.to_be_bytes()].concat();
-    // Two entries of one shape, 1-1 and 2-0, the second with a value of its own.
+    // Two entries with the same fields, 1-1 and 2-0, and different values.
     let block =
         listpack(&["2", "0", "1", "a", "0", "2", "0", "0", "x", "4", "2", "1", "-1", "y", "4"]);
     let begin = [&[1][..], &text(&id(1, 1)), &text(&block), &[2, 2, 0]].concat();
@@ -387,13 +387,13 @@ fn streams() -> Vec<Sample> {
         [&[1][..], &text(b"g"), &[1, 1], read, &[1], &pending, &consumer(active)].concat()
     };
     let counters = [1, 1, 0, 0, 2];
-    // What is kept for 100 s, 100 messages at most: producer p has sent m, which became 1-1.
+    // Deduplication for 100 s and at most 100 messages: producer p has sent m, which became 1-1.
     let producers =
         [&[0x40, 100, 0x40, 100, 1][..], &text(b"p"), &[1], &text(b"m"), &[1, 1, 1, 0]].concat();
-    // 2-0 was given back by whoever had it.
-    let given_back = [&id(2, 0)[..], &[0; 8], &[1]].concat();
+    // Entry 2-0 was released by its consumer.
+    let released = [&id(2, 0)[..], &[0; 8], &[1]].concat();
     let two =
-        [&[1][..], &text(b"g"), &[2, 0, 2, 2], &pending, &given_back, &consumer(&seen)].concat();
+        [&[1][..], &text(b"g"), &[2, 0, 2, 2], &pending, &released, &consumer(&seen)].concat();
     let returned = [&begin[..], &counters, &two, &[1], &id(2, 0), &[0x40, 100, 0x40, 100, 0, 0, 0]];
     vec![
         sample("stream of 5.0", 9, 15, [&begin[..], &group(&[], &[])].concat(), ALL),
@@ -416,9 +416,9 @@ fn streams() -> Vec<Sample> {
     ]
 }
 
-/// Damages `bytes` from `from` on in one to four places, in ways that matter to a reader.
+/// Corrupts `bytes` at 1 to 4 positions from offset `from`, in ways that affect a reader.
 pub fn mutate(bytes: &mut Vec<u8>, from: usize, random: &mut base::random::Random) {
-    // The bytes that matter most: lengths, opcodes, forms of strings, heads of packed elements.
+    // The most significant byte values: lengths, opcodes, string encodings and listpack element headers.
     const MARKS: [u8; 18] = [
         0, 1, 2, 0x3f, 0x40, 0x7f, 0x80, 0x81, 0xc0, 0xc2, 0xc3, 0xe0, 0xf0, 0xf3, 0xf7, 0xfa,
         0xfe, 0xff,
@@ -435,7 +435,7 @@ pub fn mutate(bytes: &mut Vec<u8>, from: usize, random: &mut base::random::Rando
             2 => bytes[place] = MARKS[below(MARKS.len())],
             3 => bytes.insert(place, MARKS[below(MARKS.len())]),
             4 => drop(bytes.remove(place)),
-            // One element made like another: lengths stay right.
+            // Copy one byte over another, which preserves the lengths.
             5 => bytes[place] = bytes[from + below(bytes.len() - from)],
             _ => {
                 let piece_at = from + below(bytes.len() - from);
@@ -447,9 +447,9 @@ pub fn mutate(bytes: &mut Vec<u8>, from: usize, random: &mut base::random::Rando
     }
 }
 
-/// How many times something is done that `usual` times suffice for; longer runs set `PROPTEST_CASES`.
+/// Scales the iteration count `usual` for longer runs, which set `PROPTEST_CASES`.
 pub fn times(usual: u64) -> u64 {
-    /// Cases of a property in a usual run.
+    /// The number of property test cases in a normal run.
     const USUAL_CASES: u64 = 1000;
     let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     usual * cases.map_or(1, |cases: u64| (cases / USUAL_CASES).max(1))

@@ -1,47 +1,47 @@
-//! Snapshots that servers wrote, each of the version in its name, after they were told [`TOLD`]. What a client then
-//! reads stands here, by hand.
+//! Snapshots written by the server versions in their names after executing [`SETUP_COMMANDS`], and the replies that a client is
+//! expected to get from the loaded data.
 //!
-//! Versions between these write nothing else; Valkey 7.2 writes what Redis 7.2 does. The files of
-//! `redoubt-45a0b29` are what a later version must always open: its snapshot, and the base and the increment of its
-//! append-only file.
+//! Versions in between write no other encodings, and Valkey 7.2 writes the same as Redis 7.2. Later versions of Redoubt
+//! must always be able to open the files of `redoubt-45a0b29`: its snapshot, and the base and incremental file of its
+//! AOF.
 
 #![allow(dead_code, reason = "not every test uses everything")]
 
-/// Commands and the words of their replies.
-pub type Held = &'static [(&'static str, &'static str)];
+/// Commands and their expected replies as space-separated text.
+pub type Checks = &'static [(&'static str, &'static str)];
 
-/// A server's name, its snapshot in hexadecimal digits, and what that holds.
-pub type Snapshot = (&'static str, &'static str, &'static [Held]);
+/// A server's name, its snapshot in hexadecimal, and the checks for its contents.
+pub type Snapshot = (&'static str, &'static str, &'static [Checks]);
 
 /// The snapshots.
 pub const SNAPSHOTS: [Snapshot; 12] = [
-    ("redis-5.0.6", include_str!("servers/redis-5.0.6.hex"), &[HELD, MORE]),
-    ("redis-6.2.6", include_str!("servers/redis-6.2.6.hex"), &[HELD, MORE]),
-    ("redis-7.0.15", include_str!("servers/redis-7.0.15.hex"), &[HELD, MORE]),
-    ("redis-7.2.11", include_str!("servers/redis-7.2.11.hex"), &[HELD, MORE]),
-    ("redis-7.4.7", include_str!("servers/redis-7.4.7.hex"), &[HELD, MORE, FIELDS]),
-    ("redis-8.2.3", include_str!("servers/redis-8.2.3.hex"), &[HELD, MORE, FIELDS]),
-    ("redis-8.6.2", include_str!("servers/redis-8.6.2.hex"), &[HELD, MORE, FIELDS, PRODUCED]),
+    ("redis-5.0.6", include_str!("servers/redis-5.0.6.hex"), &[COMMON, MORE]),
+    ("redis-6.2.6", include_str!("servers/redis-6.2.6.hex"), &[COMMON, MORE]),
+    ("redis-7.0.15", include_str!("servers/redis-7.0.15.hex"), &[COMMON, MORE]),
+    ("redis-7.2.11", include_str!("servers/redis-7.2.11.hex"), &[COMMON, MORE]),
+    ("redis-7.4.7", include_str!("servers/redis-7.4.7.hex"), &[COMMON, MORE, FIELDS]),
+    ("redis-8.2.3", include_str!("servers/redis-8.2.3.hex"), &[COMMON, MORE, FIELDS]),
+    ("redis-8.6.2", include_str!("servers/redis-8.6.2.hex"), &[COMMON, MORE, FIELDS, PRODUCED]),
     (
         "redis-8.8.0",
         include_str!("servers/redis-8.8.0.hex"),
-        &[HELD, MORE, FIELDS, PRODUCED, GIVEN_BACK],
+        &[COMMON, MORE, FIELDS, PRODUCED, RELEASED],
     ),
-    ("valkey-8.1.1", include_str!("servers/valkey-8.1.1.hex"), &[HELD, MORE]),
-    ("valkey-9.1.0", include_str!("servers/valkey-9.1.0.hex"), &[HELD, MORE, FIELDS]),
-    ("redoubt-45a0b29", include_str!("servers/redoubt-45a0b29.hex"), &[HELD, FIELDS]),
-    ("redoubt-45a0b29-base", BASE, &[HELD, FIELDS]),
+    ("valkey-8.1.1", include_str!("servers/valkey-8.1.1.hex"), &[COMMON, MORE]),
+    ("valkey-9.1.0", include_str!("servers/valkey-9.1.0.hex"), &[COMMON, MORE, FIELDS]),
+    ("redoubt-45a0b29", include_str!("servers/redoubt-45a0b29.hex"), &[COMMON, FIELDS]),
+    ("redoubt-45a0b29-base", BASE, &[COMMON, FIELDS]),
 ];
 
-/// The base of an append-only file of `redoubt-45a0b29`.
+/// An AOF base file written by `redoubt-45a0b29`.
 pub const BASE: &str = include_str!("servers/redoubt-45a0b29-base.hex");
 
-/// The increment behind it.
+/// The incremental file that follows `BASE`.
 pub const INCREMENT: &str = include_str!("servers/redoubt-45a0b29-increment.hex");
 
-/// What the servers were told, and in parentheses who was told the lines that follow. `LONG` is seven times
-/// `0123456789`.
-pub const TOLD: &str = "
+/// The commands that created the data. A line in parentheses names the servers that executed the following lines.
+/// `LONG` is `0123456789` repeated 7 times.
+pub const SETUP_COMMANDS: &str = "
     SET text hello
     SET int 12345
     SET number-text 3000000000
@@ -107,8 +107,8 @@ pub const TOLD: &str = "
     ARSET array 5 five
     VADD vectors VALUES 2 1 0 v";
 
-/// What all of them hold.
-const HELD: Held = &[
+/// The checks for all snapshots.
+const COMMON: Checks = &[
     ("get text", "hello"),
     ("incr int", "12346"),
     ("incr number-text", "3000000001"),
@@ -139,8 +139,8 @@ const HELD: Held = &[
     ("select 0", "OK"),
 ];
 
-/// What was told to all but redoubt.
-const MORE: Held = &[
+/// The checks for all snapshots except those of Redoubt.
+const MORE: Checks = &[
     ("mget i8 i16 i32 i64", "-1 -300 -70000 -9223372036854775808"),
     ("smembers wide", "-1 70000"),
     ("smembers widest", "5 1099511627776"),
@@ -150,7 +150,7 @@ const MORE: Held = &[
     ("xreadgroup group g alice streams hollow >", "hollow 9-10 f v"),
 ];
 
-const FIELDS: Held = &[
+const FIELDS: Checks = &[
     ("hmget fields f g", "v w"),
     ("hpexpiretime fields fields 2 f g", "-1 4102444800000"),
     ("hget field-table g", "w"),
@@ -158,15 +158,15 @@ const FIELDS: Held = &[
     ("hpexpiretime field-table fields 2 f g", "4102444800000 -1"),
 ];
 
-const PRODUCED: Held = &[("xrange produced - +", "1-0 f v")];
+const PRODUCED: Checks = &[("xrange produced - +", "1-0 f v")];
 
-const GIVEN_BACK: Held = &[
+const RELEASED: Checks = &[
     ("xpending given-back g", "1 1-0 1-0  1"),
     ("xautoclaim given-back g bob 0 0", "0-0 1-0 f v"),
     ("type array", "array"),
 ];
 
-/// The bytes that hexadecimal `digits` stand for.
+/// Decodes hexadecimal `digits`.
 pub fn unhex(digits: &str) -> Vec<u8> {
     let digits: Vec<u8> = digits
         .bytes()

@@ -1,8 +1,8 @@
-//! The two ways of reading a snapshot, for those who compare them: the tests here, and the fuzzer.
+//! The two ways of reading a snapshot, which the tests and the fuzzer compare.
 
 use rdb::{Item, LoadError, Loader, Piece, RawKeys};
 
-/// The items of `bytes` and the error that ends them, read one by one.
+/// Reads `bytes` item by item, and returns the items and any error.
 pub fn one_by_one(bytes: &[u8]) -> (Vec<Item>, Option<String>) {
     let mut loader = Loader::new(bytes).verify_checksum(false).keep_modules(true);
     let mut items = Vec::new();
@@ -15,7 +15,7 @@ pub fn one_by_one(bytes: &[u8]) -> (Vec<Item>, Option<String>) {
     }
 }
 
-/// The same, read in pieces of about `len` bytes.
+/// Like `one_by_one`, but reads in chunks of about `len` bytes.
 pub fn in_pieces(bytes: &[u8], len: usize) -> (Vec<Item>, Option<String>) {
     let mut loader = Loader::new(bytes).verify_checksum(false).keep_modules(true);
     let mut items = Vec::new();
@@ -34,7 +34,7 @@ pub fn in_pieces(bytes: &[u8], len: usize) -> (Vec<Item>, Option<String>) {
             match loader.next_item() {
                 Ok(Some(item)) => items.push(item),
                 Ok(None) => break,
-                // What was cut off ends early where the cut failed: that error is the truth.
+                // A truncated chunk ends where splitting failed, so report the splitting error instead.
                 Err(LoadError::UnexpectedEnd { .. }) if error.is_some() => break,
                 Err(error) => return (items, Some(error.to_string())),
             }

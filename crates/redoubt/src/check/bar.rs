@@ -1,11 +1,11 @@
-//! A bar on the terminal: how far the reading of a file has come, and when it will be through.
+//! A terminal progress bar that shows how much of a file has been read and the estimated time remaining.
 //!
 //! ```text
 //! dump.rdb [################................]  50 %  ETA 0:12
 //! ```
 //!
-//! It stands on standard error, and only if that is a terminal: what scripts read is what it was. It
-//! comes after a second, so that short work shows none, and goes before any other line.
+//! The bar is written to standard error, and only if that is a terminal, so it does not affect the output that scripts
+//! read. It appears after 1 s, so short checks show none, and it is cleared before any other line is printed.
 
 use base::Millis;
 use std::cell::RefCell;
@@ -13,16 +13,16 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::rc::Rc;
 
-/// How long the work must have taken before the bar is shown.
-const PATIENCE: Millis = Millis(1000);
-/// Between two bars.
+/// The delay before the bar is first shown.
+const SHOW_DELAY: Millis = Millis(1000);
+/// The interval between redraws.
 const PERIOD: Millis = Millis(200);
-/// The marks of a full bar.
+/// The width of the bar in characters.
 const WIDTH: u64 = 32;
-/// The rest of the name of a longer path that is shown.
+/// The number of trailing characters that are shown of a long path.
 const NAME_CHARS_MAX: usize = 30;
 
-/// A bar, or none; copies are the same one.
+/// A progress bar, which may be disabled. Clones share the same bar.
 #[derive(Clone, Default)]
 pub struct Bar(Option<Rc<RefCell<State>>>);
 
@@ -32,13 +32,13 @@ struct State {
     total: u64,
     done: u64,
     began: Millis,
-    /// When it was last drawn.
-    drawn: Millis,
+    /// The time of the last redraw.
+    last_redraw: Millis,
     is_shown: bool,
 }
 
 impl Bar {
-    /// A bar on standard error, if somebody sees it.
+    /// Creates a bar on standard error, which is disabled unless that is a terminal.
     pub fn on_terminal() -> Bar {
         if io::stderr().is_terminal() { Bar::on(Box::new(io::stderr())) } else { Bar(None) }
     }
@@ -50,16 +50,16 @@ impl Bar {
             total: 0,
             done: 0,
             began: Millis(0),
-            drawn: Millis(0),
+            last_redraw: Millis(0),
             is_shown: false,
         }))))
     }
 
-    /// `file`, which is called `name`, to be read to its end.
-    pub(super) fn watch(&self, name: &str, file: File) -> Watched {
-        let total = file.metadata().map_or(0, |facts| facts.len());
+    /// Wraps `file` so that reading it advances the bar, which is labeled `name`.
+    pub(super) fn watch(&self, name: &str, file: File) -> ProgressReader {
+        let total = file.metadata().map_or(0, |metadata| metadata.len());
         self.begin(name, total, base::clock::monotonic());
-        Watched { file, bar: self.clone() }
+        ProgressReader { file, bar: self.clone() }
     }
 
     fn begin(&self, name: &str, total: u64, now: Millis) {
@@ -68,25 +68,25 @@ impl Bar {
         let skipped = name.chars().count().saturating_sub(NAME_CHARS_MAX);
         state.name = name.chars().skip(skipped).collect();
         (state.total, state.done) = (total, 0);
-        (state.began, state.drawn) = (now, now);
+        (state.began, state.last_redraw) = (now, now);
     }
 
     fn advance(&self, bytes: u64, now: Millis) {
         let Some(state) = &self.0 else { return };
         let mut state = state.borrow_mut();
         state.done += bytes;
-        if now.since(state.began) >= PATIENCE && now.since(state.drawn) >= PERIOD {
-            state.drawn = now;
+        if now.since(state.began) >= SHOW_DELAY && now.since(state.last_redraw) >= PERIOD {
+            state.last_redraw = now;
             state.draw(now);
         }
     }
 
-    /// Takes the bar away, for something else is to be written there.
+    /// Clears the bar so that other output can be written.
     fn clear(&self) {
         let Some(state) = &self.0 else { return };
         let mut state = state.borrow_mut();
         if std::mem::take(&mut state.is_shown) {
-            state.say("\r\x1b[K");
+            state.print("\r\x1b[K");
         }
     }
 }
@@ -95,7 +95,7 @@ impl State {
     fn draw(&mut self, now: Millis) {
         let (done, total) = (self.done.min(self.total), self.total.max(1));
         let part =
-            |whole: u64| u64::try_from(u128::from(whole) * u128::from(done) / u128::from(total));
+            |scale: u64| u64::try_from(u128::from(scale) * u128::from(done) / u128::from(total));
         let (marks, percent) = (part(WIDTH).unwrap_or(0), part(100).unwrap_or(0));
         let took_ms = u128::from(now.since(self.began).0);
         let left_s = took_ms * u128::from(total - done) / u128::from(done.max(1)) / 1000;
@@ -103,23 +103,23 @@ impl State {
         let (minutes, seconds) = (left_s / 60, left_s % 60);
         let line =
             format!("\r{} [{bar}] {percent:3} %  ETA {minutes}:{seconds:02}\x1b[K", self.name);
-        self.say(&line);
+        self.print(&line);
         self.is_shown = true;
     }
 
-    fn say(&mut self, text: &str) {
-        // A terminal that is gone needs no bar.
+    fn print(&mut self, text: &str) {
+        // A closed terminal does not need a progress bar.
         let _ = self.terminal.write_all(text.as_bytes()).and_then(|()| self.terminal.flush());
     }
 }
 
-/// A file whose reading moves the bar.
-pub(super) struct Watched {
+/// A file that advances the bar as it is read.
+pub(super) struct ProgressReader {
     file: File,
     bar: Bar,
 }
 
-impl Read for Watched {
+impl Read for ProgressReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer)?;
         self.bar.advance(read as u64, base::clock::monotonic());
@@ -127,19 +127,19 @@ impl Read for Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for ProgressReader {
     fn drop(&mut self) {
         self.bar.clear();
     }
 }
 
-/// Output before which the bar goes.
-pub(super) struct Lines<'a> {
+/// A writer that clears the bar before each write.
+pub(super) struct ClearingWriter<'a> {
     pub(super) out: &'a mut dyn Write,
     pub(super) bar: Bar,
 }
 
-impl Write for Lines<'_> {
+impl Write for ClearingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.bar.clear();
         self.out.write(bytes)
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn long_work_shows_a_bar_that_goes_before_lines() {
+    fn a_long_check_shows_a_bar_that_is_cleared_before_output() {
         let screen = Screen::default();
         let shown = || String::from_utf8(std::mem::take(&mut *screen.0.borrow_mut())).unwrap();
         let bar = Bar::on(Box::new(screen.clone()));
@@ -181,12 +181,12 @@ mod tests {
         bar.advance(1, Millis(1249));
         assert_eq!(shown(), "");
         let mut out = Vec::new();
-        let mut lines = Lines { out: &mut out, bar: bar.clone() };
+        let mut lines = ClearingWriter { out: &mut out, bar: bar.clone() };
         lines.write_all(b"line\n").unwrap();
         lines.write_all(b"line\n").unwrap();
         assert_eq!(out, b"line\nline\n");
         assert_eq!(shown(), "\r\x1b[K");
-        // More than was thought to be there, since the file grows.
+        // The file has grown beyond its initial size.
         bar.advance(5000, Millis(61_050));
         assert_eq!(shown(), format!("\ra.rdb [{}] 100 %  ETA 0:00\x1b[K", "#".repeat(32)));
         bar.begin("b", 0, Millis(70_000));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_that_nobody_sees_does_nothing() {
+    fn a_disabled_bar_does_nothing() {
         let bar = Bar::default();
         bar.begin("a", 1, Millis(0));
         bar.advance(1, Millis(5000));

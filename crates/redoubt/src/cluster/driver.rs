@@ -1,4 +1,4 @@
-//! The thread of the bus: what has arrived in, the machine's actions out, in their order.
+//! The cluster bus thread: passes events to the state machine and performs its actions in order.
 
 use super::links::Links;
 use super::movers::Movers;
@@ -7,7 +7,7 @@ use super::{Counts, Shared, unsaved};
 use crate::wake::{self, Watch};
 use ::cluster::{Action, Level};
 use base::{Millis, Offset, clock};
-use engine::blocking::Waiting;
+use engine::blocking::Waiter;
 use engine::mailbox::Answer;
 use net::Listener;
 use resp::Value;
@@ -16,18 +16,18 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The longest sleep.
+/// Maximum sleep time.
 const SLEEP_MAX: Millis = Millis(100);
-/// The longest sleep while the server has yet to do its duty.
-const DUTY_SLEEP_MAX: Millis = Millis(10);
+/// Maximum sleep time while a change of role or routes is pending.
+const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
 
-/// The thread's body.
+/// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>) {
     let (links, keys) = (Links::new(shared), SlotKeys::new(shared));
     let movers = Movers::new(shared);
-    let mut driver = Driver { shared, listeners, links, keys, movers, has_duty: false };
+    let mut driver = Driver { shared, listeners, links, keys, movers, has_pending_role: false };
     while !shared.stopping.load(Ordering::Acquire) {
-        driver.turn();
+        driver.run_once();
     }
 }
 
@@ -37,26 +37,26 @@ struct Driver<'s> {
     links: Links<'s>,
     keys: SlotKeys,
     movers: Movers,
-    /// The server has yet to do what the machine wants.
-    has_duty: bool,
+    /// The server has not yet applied the role and routes that the state machine requires.
+    has_pending_role: bool,
 }
 
 impl Driver<'_> {
-    fn turn(&mut self) {
+    fn run_once(&mut self) {
         let unanswered = std::mem::take(&mut *self.shared.unanswered.lock());
         let mut machine = self.shared.machine.lock();
         let now = self.shared.learn(&mut machine);
         if machine.poll_timeout() <= now {
             machine.handle_timeout(now);
         }
-        let knows = machine.is_vouched_for(now);
+        let knows = machine.has_lease(now);
         drop(machine);
         if knows {
-            // Loops that have slept wait until this thread has heard the others.
-            self.shared.node.vigil.know(now);
+            // After a process pause, the event loops wait until this thread has received messages from the other nodes.
+            self.shared.node.primary_guard.confirm(now);
         }
         self.publish();
-        self.do_duty();
+        self.try_apply_role();
         self.perform();
         if !unanswered.is_empty() {
             self.answer(unanswered);
@@ -65,8 +65,8 @@ impl Driver<'_> {
         self.wait();
     }
 
-    /// Answers those whose commands have changed something. What they have caused is done.
-    fn answer(&self, unanswered: Vec<(Arc<Waiting>, Value)>) {
+    /// Replies to clients whose commands changed the cluster state. The resulting actions have been performed.
+    fn answer(&self, unanswered: Vec<(Arc<Waiter>, Value)>) {
         let saved = self.shared.save();
         for (waiting, reply) in unanswered.into_iter().filter(|(waiting, _)| waiting.claim()) {
             let mut bytes = Vec::new();
@@ -89,16 +89,16 @@ impl Driver<'_> {
         }
     }
 
-    /// Performs the machine's actions until there are none.
+    /// Performs all pending actions of the state machine.
     fn perform(&mut self) {
         loop {
             let Some(action) = self.shared.machine.lock().poll_action() else { break };
             match action {
-                // The machine knows if it fails.
+                // `save` reports a failure to the state machine.
                 Action::Save => drop(self.shared.save()),
-                Action::Duty => {
-                    self.has_duty = true;
-                    self.do_duty();
+                Action::DesiredRole => {
+                    self.has_pending_role = true;
+                    self.try_apply_role();
                 }
                 Action::Connect(link, to) => self.links.connect(link, &to),
                 Action::Send(link, bytes) => self.links.queue(link, &bytes),
@@ -118,17 +118,17 @@ impl Driver<'_> {
         self.links.flush();
     }
 
-    /// Has the server do its duty. While a long program has the keyspace, only as far as that need not end: others must
-    /// hear from this thread meanwhile.
-    fn do_duty(&mut self) {
-        if !self.has_duty {
+    /// Applies the desired role and routes. While a long-running script holds the keyspace lock, applies only the
+    /// routes: this thread must not wait, because other nodes expect its messages.
+    fn try_apply_role(&mut self) {
+        if !self.has_pending_role {
             return;
         }
-        if let Some(alone) = self.shared.node.keyspace.gate.try_exclusive() {
-            self.shared.take_up_duty(&alone);
-            self.has_duty = false;
+        if let Some(exclusive) = self.shared.node.keyspace.global_lock.try_exclusive() {
+            self.shared.apply_role(&exclusive);
+            self.has_pending_role = false;
         } else {
-            self.shared.take_up_routes();
+            self.shared.apply_routes();
         }
         let keys = Counts(&self.shared.node);
         self.shared.machine.lock().settle_stranded(clock::monotonic(), &keys);
@@ -138,13 +138,13 @@ impl Driver<'_> {
     fn wait(&mut self) {
         let now = clock::monotonic();
         let due = self.shared.machine.lock().poll_timeout();
-        let longest = if self.has_duty { DUTY_SLEEP_MAX } else { SLEEP_MAX };
+        let longest = if self.has_pending_role { PENDING_ROLE_SLEEP_MAX } else { SLEEP_MAX };
         let sleep = due.since(now).min(longest);
         let (links, sockets): (Vec<_>, Vec<_>) = self.links.sockets().into_iter().unzip();
-        let of_links = sockets.iter().map(|(socket, wants_room)| Watch {
+        let of_links = sockets.iter().map(|(socket, wants_write)| Watch {
             fd: socket.as_fd(),
             read: true,
-            write: *wants_room,
+            write: *wants_write,
         });
         let of_listeners = self.listeners.iter().map(|listener| Watch {
             fd: listener.as_fd(),

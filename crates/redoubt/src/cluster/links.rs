@@ -1,7 +1,7 @@
-//! The connections of the bus: sockets, what was read of a message, and what waits to be sent.
+//! Cluster bus connections: their sockets, partly read messages and output buffers.
 
 use super::Shared;
-use crate::resolver::{Answer, Resolver};
+use crate::resolver::{Resolution, Resolver};
 use crate::wake::Ready;
 use ::cluster::LinkId;
 use ::cluster::wire::{self, Frame};
@@ -13,22 +13,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use transport::{Link, Read, Socket};
 
-/// Bytes read from one connection at once.
+/// Maximum bytes per read from one connection.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// The connections that others may have opened.
+/// Incoming connections are rejected once this many connections are open.
 const ACCEPTED_MAX: usize = 10_000;
-/// The shortest time for which a connection may be in the making.
+/// Lower bound of the connect timeout.
 const CONNECT_MIN: Millis = Millis(1_000);
 
-/// A connection.
+/// A cluster bus connection.
 struct Connection {
     link: Link,
-    /// What was read and is no whole message yet.
+    /// Received bytes that do not form a complete message yet.
     input: Vec<u8>,
-    /// Until when it must have come about; `None` once it has.
+    /// The deadline for connecting; `None` once connected.
     deadline: Option<Millis>,
-    /// What the machine was told to wait here.
-    told_unsent: usize,
+    /// The number of unsent bytes last reported to the state machine.
+    reported_unsent: usize,
     /// The host name and the address chosen for it, while a connection by name is being established.
     name: Option<(String, IpAddr)>,
 }
@@ -48,16 +48,16 @@ impl<'s> Links<'s> {
         Links { shared, open: BTreeMap::new(), resolver, resolving: BTreeMap::new() }
     }
 
-    /// Sockets to be watched, and whether there is something to be sent there.
+    /// Returns the sockets to poll, and whether to poll each one for writability.
     pub(super) fn sockets(&self) -> Vec<(LinkId, (Arc<Socket>, bool))> {
         let watch = |(&id, connection): (&LinkId, &Connection)| {
-            let wants_room = connection.deadline.is_some() || connection.link.unsent() > 0;
-            (id, (Arc::clone(connection.link.socket()), wants_room))
+            let wants_write = connection.deadline.is_some() || connection.link.unsent() > 0;
+            (id, (Arc::clone(connection.link.socket()), wants_write))
         };
         self.open.iter().map(watch).collect()
     }
 
-    /// Begins to connect.
+    /// Starts connecting.
     pub(super) fn connect(&mut self, id: LinkId, to: &HostPort) {
         if let Ok(ip) = to.host.parse() {
             self.connect_to(id, SocketAddr::new(ip, to.port), None);
@@ -70,7 +70,7 @@ impl<'s> Links<'s> {
 
     /// Starts the connections whose host names have been resolved.
     pub(super) fn connect_resolved(&mut self) {
-        while let Some(Answer { host, number, .. }) = self.resolver.answer() {
+        while let Some(Resolution { host, number, .. }) = self.resolver.answer() {
             for (id, port) in self.resolving.remove(&host).unwrap_or_default() {
                 if let Some(ip) = number {
                     self.connect_to(id, SocketAddr::new(ip, port), Some((host.clone(), ip)));
@@ -112,11 +112,11 @@ impl<'s> Links<'s> {
     fn insert(&mut self, id: LinkId, socket: Socket, deadline: Option<Millis>) -> &mut Connection {
         let link = Link::new(socket);
         let connection =
-            Connection { link, input: Vec::new(), deadline, told_unsent: 0, name: None };
+            Connection { link, input: Vec::new(), deadline, reported_unsent: 0, name: None };
         self.open.entry(id).or_insert(connection)
     }
 
-    /// Takes the connections that wait at a listener.
+    /// Accepts the pending connections of a listener.
     pub(super) fn accept(&mut self, listener: &Listener) {
         while let Ok(socket) = Socket::accept(listener) {
             let addresses = socket.peer().and_then(|peer| Ok((peer.ip(), socket.local()?.ip())));
@@ -128,7 +128,7 @@ impl<'s> Links<'s> {
             let Ok(socket) = socket else { continue };
             if self.open.len() >= ACCEPTED_MAX {
                 tracing::warn!(
-                    "The cluster bus has too many connections: one from {peer} is closed"
+                    "Rejected a cluster bus connection from {peer}: too many connections"
                 );
                 continue;
             }
@@ -139,17 +139,17 @@ impl<'s> Links<'s> {
         }
     }
 
-    /// Queues bytes on a connection, if it is still there.
+    /// Queues bytes on a connection, if it is still open.
     pub(super) fn queue(&mut self, id: LinkId, bytes: &[u8]) {
         if let Some(connection) = self.open.get_mut(&id) {
             connection.link.output().extend(bytes);
         }
     }
 
-    /// Sends what can be sent.
+    /// Writes as much pending output as the sockets accept.
     pub(super) fn flush(&mut self) {
         let waiting = self.open.iter().filter(|(_, one)| {
-            one.deadline.is_none() && (one.link.unsent() > 0 || one.told_unsent > 0)
+            one.deadline.is_none() && (one.link.unsent() > 0 || one.reported_unsent > 0)
         });
         let waiting: Vec<LinkId> = waiting.map(|(&id, _)| id).collect();
         for id in waiting {
@@ -164,14 +164,14 @@ impl<'s> Links<'s> {
             return;
         }
         let unsent = connection.link.unsent();
-        if unsent != connection.told_unsent {
-            connection.told_unsent = unsent;
+        if unsent != connection.reported_unsent {
+            connection.reported_unsent = unsent;
             let memory = connection.link.output_memory();
             self.shared.machine.lock().handle_unsent(id, unsent, memory);
         }
     }
 
-    /// Drops a connection that the machine has forgotten.
+    /// Closes a connection that the state machine has removed.
     pub(super) fn forget(&mut self, id: LinkId) {
         if let Some((host, ip)) = self.open.remove(&id).and_then(|connection| connection.name) {
             self.resolver.fails(&host, ip);
@@ -186,7 +186,7 @@ impl<'s> Links<'s> {
         self.shared.machine.lock().handle_closed(id);
     }
 
-    /// Gives up connections that do not come about.
+    /// Closes connections whose connect timeout has expired.
     pub(super) fn close_late(&mut self) {
         let now = clock::monotonic();
         let is_late = |one: &Connection| one.deadline.is_some_and(|deadline| now >= deadline);
@@ -196,7 +196,7 @@ impl<'s> Links<'s> {
         }
     }
 
-    /// Something has happened at a connection.
+    /// Handles a readiness event on a connection.
     pub(super) fn tend(&mut self, id: LinkId, ready: Ready) {
         let Some(connection) = self.open.get_mut(&id) else { return };
         if connection.deadline.is_some() {
@@ -228,16 +228,16 @@ impl<'s> Links<'s> {
         loop {
             let rest = connection.input.get(used..).unwrap_or_default();
             match wire::frame(rest) {
-                Ok(Frame::Part) => break,
-                Ok(Frame::Whole(len, message)) => {
+                Ok(Frame::Incomplete) => break,
+                Ok(Frame::Complete(len, message)) => {
                     used += len;
                     let mut machine = self.shared.machine.lock();
                     let now = self.shared.learn(&mut machine);
                     machine.handle_message(now, id, message);
                 }
-                Ok(Frame::Odd(len, why)) => {
+                Ok(Frame::Invalid(len, why)) => {
                     used += len;
-                    self.shared.machine.lock().handle_odd(id, why);
+                    self.shared.machine.lock().handle_invalid_message(id, why);
                 }
                 Err(broken) => {
                     tracing::warn!("{broken}");
@@ -248,7 +248,7 @@ impl<'s> Links<'s> {
         }
         connection.input.drain(..used);
         if connection.input.is_empty() {
-            // An idle connection owns no buffer.
+            // Frees the buffer of an idle connection.
             connection.input = Vec::new();
         }
         if is_over {
@@ -257,7 +257,7 @@ impl<'s> Links<'s> {
     }
 }
 
-/// An address as IPv4 where it is one.
+/// Formats an address, converting an IPv4-mapped address to IPv4.
 fn text(ip: IpAddr) -> String {
     ip.to_canonical().to_string()
 }

@@ -1,23 +1,24 @@
-//! The driver of `cluster`: one thread with the bus, and commands that ask the same machine.
+//! The driver of the `cluster` state machine: the cluster bus thread and the entry points for commands.
 //!
-//! The thread owns the port of the bus and all connections there, and performs the machine's actions in their order.
-//! Loops ask the machine, too, when a client sends CLUSTER. If that has changed something they leave the answer to the
-//! thread, which sends it behind the actions: so nobody else waits for the disk. What takes slots from this node is in
-//! force at once, for a key that somebody wrote there meanwhile would be lost; what gives it some is saved first.
+//! The thread owns the bus port and its connections, and performs the state machine's actions in order. Event loops
+//! also call the state machine when a client sends CLUSTER. If the command changes the state, the thread sends the
+//! reply after performing the actions, so no other client waits for the disk. A change that removes slots from this
+//! node takes effect immediately, because a key written to them in the meantime would be lost. A change that adds slots
+//! is saved first.
 //!
 //! Invariants:
-//! - Locks are taken in this order: the gate of the keyspace, the file, the machine. Whoever has the machine waits for
-//!   nothing.
-//! - Both the file and the server's duty are brought to what the machine says *then*, whoever does it, and however late:
-//!   an order that was overtaken does no harm.
+//! - Locks are acquired in this order: the global keyspace lock, the configuration file, the state machine. A thread
+//!   that holds the state machine's lock never blocks.
+//! - The file and the server's role are always updated to the *current* state of the state machine, by any thread and
+//!   however late, so an outdated action is harmless.
 
+mod config_file;
 mod driver;
-mod duty;
-mod keeper;
 mod links;
 mod mover;
 mod movers;
 mod pace;
+mod role;
 mod settings;
 mod slot_keys;
 
@@ -27,10 +28,10 @@ use ::cluster::{Client, Cluster, KeyCounts, SlotSet};
 use base::lock::{Mutex, Rank};
 use base::{HostPort, RunId};
 use conf::Settings;
+use config_file::ConfigFile;
 use engine::Node;
-use engine::blocking::Waiting;
+use engine::blocking::Waiter;
 use engine::placement::Slices;
-use keeper::Keeper;
 use keyspace::Exclusive;
 use keyspace::Slot;
 use net::Listener;
@@ -43,41 +44,42 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-/// Connections the system queues for the bus.
+/// Listen backlog of the bus port.
 const BACKLOG: i32 = 511;
-/// Publications that may wait for the thread. It is woken for each, so that more means that it is stuck.
+/// Maximum number of queued Pub/Sub messages. Each one wakes the thread, so a longer queue means that the thread is
+/// stuck.
 const PUBLICATIONS_MAX: usize = 100_000;
 
-/// What a start has claimed before there are data: the port of the bus, and the file.
+/// The resources acquired at startup before data is loaded: the bus port and the configuration file.
 #[derive(Debug)]
-pub(crate) struct Prepared {
+pub(crate) struct StartupResources {
     listeners: Vec<Listener>,
-    keeper: Keeper,
+    config_file: ConfigFile,
     machine: Cluster,
 }
 
-impl Prepared {
-    /// Whether this server is a replica.
+impl StartupResources {
+    /// Returns whether this server is a replica.
     pub(crate) fn follows(&self) -> bool {
         self.machine.followed().is_some()
     }
 }
 
-/// What the thread and the loops share.
+/// State shared by the bus thread and the event loops.
 struct Shared {
     node: Arc<Node>,
-    keeper: Mutex<Keeper>,
+    config_file: Mutex<ConfigFile>,
     machine: Mutex<Cluster>,
     publications: Mutex<VecDeque<Publication>>,
-    /// Clients whose commands have changed something, and their replies.
-    unanswered: Mutex<Vec<(Arc<Waiting>, Value)>>,
-    /// The history of the data when the role changed last.
+    /// Clients whose commands changed the cluster state, with their pending replies.
+    unanswered: Mutex<Vec<(Arc<Waiter>, Value)>>,
+    /// The replication ID at the last role change.
     history_before: Mutex<RunId>,
     wake: Wake,
     stopping: AtomicBool,
 }
 
-/// The driver, as the server holds it.
+/// The server's handle to the cluster driver.
 pub(crate) struct Handle {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -89,11 +91,11 @@ impl fmt::Debug for Handle {
     }
 }
 
-/// Reads the file, which is made if there is none, and takes the port of the bus.
+/// Reads or creates the configuration file, and listens on the bus port.
 ///
 /// # Errors
-/// The text of why this server cannot belong to a cluster.
-pub(crate) fn prepare(settings: &Settings) -> Result<Prepared, String> {
+/// Returns a message if this server cannot run in cluster mode.
+pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, String> {
     if settings.replicaof.get().is_some() {
         return Err("replicaof directive not allowed in cluster mode".to_owned());
     }
@@ -101,7 +103,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Prepared, String> {
         "Redis port number too high for cluster mode. The cluster bus port number is calculated by \
          adding 10000 to the Redis port number. Port 55535 is the highest, or set cluster-port.",
     )?;
-    let (keeper, remembered) = Keeper::open(settings)?;
+    let (config_file, remembered) = ConfigFile::open(settings)?;
     let listeners =
         net::listen(&crate::server::addresses(settings), port, settings.tls_cluster.get(), BACKLOG)
             .map_err(|error| {
@@ -110,20 +112,20 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Prepared, String> {
     let now = base::clock::monotonic();
     let random = base::random::Random::from_system();
     let machine = Cluster::new(settings::of_machine(settings), remembered, random, now);
-    Ok(Prepared { listeners, keeper, machine })
+    Ok(StartupResources { listeners, config_file, machine })
 }
 
-/// Starts the thread of `node`, whose data are loaded.
+/// Starts the bus thread of `node`, whose data is loaded.
 ///
 /// # Errors
-/// Those of the system.
-pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
-    let Prepared { listeners, keeper, machine } = prepared;
-    check_databases(&node, keeper.is_new())?;
+/// Returns an error if a database is out of range, the state cannot be saved, or a system call fails.
+pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Handle> {
+    let StartupResources { listeners, config_file, machine } = prepared;
+    check_databases(&node, config_file.is_new())?;
     let history = node.replication.state().history.replid;
     let shared = Arc::new(Shared {
         node,
-        keeper: Mutex::new(Rank::ClusterFile, keeper),
+        config_file: Mutex::new(Rank::ClusterFile, config_file),
         machine: Mutex::new(Rank::Cluster, machine),
         publications: Mutex::new(Rank::Mailbox, VecDeque::new()),
         unanswered: Mutex::new(Rank::Mailbox, Vec::new()),
@@ -131,18 +133,18 @@ pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
         wake: Wake::new()?,
         stopping: AtomicBool::new(false),
     });
-    // Before any client is served.
-    let (with_keys, _) = duty::slots_with_keys(&shared.node);
+    // This must happen before any client is served.
+    let (with_keys, _) = role::slots_with_keys(&shared.node);
     shared.machine.lock().handle_loaded(&with_keys);
-    shared.look_at_keys();
+    shared.report_keys();
     shared.save().map_err(io::Error::other)?;
-    shared.take_up_duty(&shared.node.keyspace.gate.exclusive());
+    shared.apply_role(&shared.node.keyspace.global_lock.exclusive());
     let of_thread = Arc::clone(&shared);
     let thread = thread::Builder::new().name("cluster".to_owned()).spawn(move || {
         net::take_slices(Slices::Short);
         engine::placement::place(&[&of_thread.node.settings.server_cpulist]);
         let body = AssertUnwindSafe(|| driver::run(&of_thread, listeners));
-        // Others would find this node dead, and clients would not.
+        // Otherwise the other nodes would consider this node failed while clients still use it.
         if catch_unwind(body).is_err()
             && let Some(services) = of_thread.node.services()
         {
@@ -152,7 +154,7 @@ pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
     Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)) })
 }
 
-/// Refuses keys that no client would find. A new node has none that came with slots.
+/// Rejects keys in databases that clients cannot select. A new node has no staged keys from a slot migration.
 fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
     let (count, mut beyond) = (node.databases(), None);
     node.keyspace.each_shard(|_, shard| {
@@ -160,51 +162,52 @@ fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
         beyond = beyond.or(shard.dbs().map(|(db, _)| db).find(is_beyond));
     });
     beyond.map_or(Ok(()), |db| {
-        Err(io::Error::other(format!("database {db} has keys, and cluster-databases is {count}")))
+        Err(io::Error::other(format!("database {db} has keys, but cluster-databases is {count}")))
     })
 }
 
 impl Handle {
-    /// Answers `CLUSTER words...`. Commands that change something have the whole keyspace `alone`.
+    /// Handles `CLUSTER` with the arguments `arguments`. Commands that change the state hold the exclusive keyspace lock
+    /// (`exclusive`).
     pub(crate) fn answer(
         &self,
-        words: &[&[u8]],
+        arguments: &[&[u8]],
         asker: &Client,
-        alone: Option<&Exclusive<'_>>,
-    ) -> ::cluster::Answer {
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> ::cluster::CommandOutput {
         let shared = &self.shared;
         let keys = Counts(&shared.node);
         let mut machine = shared.machine.lock();
         let now = shared.learn(&mut machine);
-        let answer = machine.handle_command(now, words, &keys, asker);
+        let answer = machine.handle_command(now, arguments, &keys, asker);
         drop(machine);
-        if let Some(alone) = alone {
-            shared.take_up_losses(alone);
+        if let Some(exclusive) = exclusive {
+            shared.apply_slot_losses(exclusive);
         }
         shared.wake.wake();
         answer
     }
 
-    /// Sends `reply` once what was changed is saved and in force.
-    pub(crate) fn answer_when_saved(&self, waiting: Arc<Waiting>, reply: Value) {
+    /// Sends `reply` once the change has been saved and applied.
+    pub(crate) fn answer_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
         self.shared.unanswered.lock().push((waiting, reply));
         self.shared.wake.wake();
     }
 
-    /// Saves what was changed and puts it in force, at once.
-    pub(crate) fn finish(&self, alone: &Exclusive<'_>) -> Result<(), String> {
+    /// Saves and applies the change immediately.
+    pub(crate) fn finish(&self, exclusive: &Exclusive<'_>) -> Result<(), String> {
         self.shared.save().map_err(|reason| unsaved(&reason))?;
-        self.shared.take_up_duty(alone);
+        self.shared.apply_role(exclusive);
         Ok(())
     }
 
-    /// Sleeps, and has the thread stand still as well.
+    /// Sleeps, and pauses the bus thread for the same time.
     pub(crate) fn sleep(&self, how_long: Duration) {
         let _machine = self.shared.machine.lock();
         thread::sleep(how_long);
     }
 
-    /// Tells other nodes what somebody has published here.
+    /// Queues a message published on this node for the other nodes.
     pub(crate) fn publish(&self, publication: Publication) {
         let mut waiting = self.shared.publications.lock();
         if waiting.len() < PUBLICATIONS_MAX {
@@ -214,38 +217,38 @@ impl Handle {
         self.shared.wake.wake();
     }
 
-    /// The address of the node that owns `slot`.
+    /// Returns the address of the node that owns `slot`.
     pub(crate) fn server_of(&self, slot: u16) -> Option<HostPort> {
         self.shared.machine.lock().server_of(slot)
     }
 
-    /// The address of the cluster member that a redirection names.
+    /// Returns the address of the cluster member that a redirection names.
     pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
         self.shared.machine.lock().server_announced_as(announced)
     }
 
-    /// Slots were granted to this node's primary, as its stream says.
+    /// Records a grant of slots to this node's primary, received in the replication stream.
     pub(crate) fn granted_to_primary(&self, slots: SlotSet, above: u64) {
         self.shared.machine.lock().note_grant(slots, above);
     }
 
-    /// The connection has ended by which another node has brought slots.
+    /// Reports that the connection of a slot import has closed.
     pub(crate) fn import_ended(&self, name: RunId) {
         self.shared.machine.lock().handle_import_ended(name);
         self.shared.wake.wake();
     }
 
-    /// Reads settings anew. Where clients are sent is told in their words from now on, if the keyspace is `alone`.
-    pub(crate) fn settings_changed(&self, alone: Option<&Exclusive<'_>>) {
+    /// Reloads the settings. With the exclusive keyspace lock (`exclusive`), also applies them to redirections immediately.
+    pub(crate) fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
         let settings = settings::of_machine(&self.shared.node.settings);
         self.shared.machine.lock().set_settings(settings);
-        if let Some(alone) = alone {
-            self.shared.take_up_losses(alone);
+        if let Some(exclusive) = exclusive {
+            self.shared.apply_slot_losses(exclusive);
         }
         self.shared.wake.wake();
     }
 
-    /// How many connections there are to and from other nodes, and the bytes that they take.
+    /// Returns the number of bus connections and their memory usage in bytes.
     pub(crate) fn links(&self) -> (usize, usize) {
         let bytes = |one: &Publication| size_of_val(one) + one.channel.len() + one.message.len();
         let waiting: usize = self.shared.publications.lock().iter().map(bytes).sum();
@@ -253,25 +256,25 @@ impl Handle {
         (count, held + waiting)
     }
 
-    /// Ends the thread.
+    /// Stops the bus thread.
     pub(crate) fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         self.shared.wake.wake();
         if let Some(thread) = self.thread.lock().take() {
-            // One that panicked has said so.
+            // A panic has already been reported.
             let _ = thread.join();
         }
-        // What it has learned last; the log says if it cannot be done.
+        // Saves the final state. `save` logs a failure.
         let _ = self.shared.save();
     }
 }
 
-/// What is answered to who has changed something that cannot be saved.
+/// Returns the error reply for a change that cannot be saved.
 fn unsaved(reason: &str) -> String {
     format!("ERR error saving the cluster node config: {reason}")
 }
 
-/// The keys of the node, as the machine asks for them.
+/// Provides the node's key counts to the state machine.
 struct Counts<'n>(&'n Node);
 
 impl KeyCounts for Counts<'_> {

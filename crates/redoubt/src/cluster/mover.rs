@@ -1,22 +1,22 @@
-//! Hands slots over to another node. What may be done when, `cluster::transfers` says; this thread does it, and waits for
-//! the other node as long as it takes.
+//! Migrates slots to another node. `cluster::transfers` decides which steps are allowed; this thread performs them and
+//! blocks on the other node for as long as necessary.
 //!
-//! Each slot is copied portion by portion, while clients go on. What is written is read from the log, and passed on if it
-//! concerns keys that have been copied before ([`copied`]). When hardly anything is left, clients of the slots wait for as
-//! long as it takes to send the rest and to hear that the target has taken over.
+//! Each slot is copied in chunks while clients continue to use it. Writes are read from the replication log and
+//! forwarded if they affect keys that have already been copied (`CopyProgress`). When little remains, clients of the slots
+//! are paused until the rest has been sent and the target has confirmed that it owns the slots.
 
-mod copied;
+mod progress;
 mod tail;
 mod target;
 
 use super::Shared;
 use super::pace::Pace;
-use ::cluster::{Errand, Phase};
+use ::cluster::{MigrationTask, Phase};
 use base::{Millis, Offset, RunId, clock};
-use copied::Copied;
 use engine::args::Request;
-use engine::slots::Parcels;
+use engine::slots::KeyBatch;
 use keyspace::Slot;
+use progress::CopyProgress;
 use rdb::Encoder;
 use spec::Flag;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,109 +26,114 @@ use std::time::Duration;
 use tail::Tail;
 use target::{Reply, Target};
 
-/// Between two looks at something that takes a while.
-const LOOK: Duration = Duration::from_millis(5);
-/// Between two questions to a target that has not answered.
-const AGAIN: Duration = Duration::from_millis(200);
-/// For so long the target may delete what it has of these slots from earlier times.
-const CLEARED_IN: Millis = Millis(60_000);
-/// Portions between two looks at the log.
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Delay before a request to the target is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Time allowed for the target to delete its stale keys in these slots.
+const CLEANUP_TIMEOUT: Millis = Millis(60_000);
+/// Chunks copied between two reads of the replication log.
 const PORTIONS: usize = 16;
-/// Bytes of the log that may be left when clients begin to wait: so few at first, and at most so many.
+/// Bytes of the replication log that may remain when clients are paused: the initial threshold and its maximum.
 const REST_BYTES_MIN: u64 = 64 << 10;
 const REST_BYTES_MAX: u64 = 16 << 20;
-/// For so long replicas of the target may lag behind while clients go on, and while they wait.
+/// Time allowed for the target's replicas to catch up, before and while clients are paused.
 const REPLICAS_LATE: Duration = Duration::from_secs(10);
 const REPLICAS_LATE_HELD: Duration = Duration::from_secs(1);
 
-/// The thread's body.
-pub(super) fn carry_out(shared: &Shared, errand: Errand) {
-    let name = errand.name;
-    if errand.target == shared.machine.lock().id() {
-        if let Err(why) = ask_for(shared, &errand) {
+/// Runs the thread.
+pub(super) fn run(shared: &Shared, task: MigrationTask) {
+    let name = task.name;
+    if task.target == shared.machine.lock().id() {
+        if let Err(why) = request_slots(shared, &task) {
             shared.machine.lock().refuse_import(name, &why);
         }
         return shared.wake.wake();
     }
-    let moved = catch_unwind(AssertUnwindSafe(|| hand_over(shared, errand)));
+    let moved = catch_unwind(AssertUnwindSafe(|| migrate_slots(shared, task)));
     match moved.unwrap_or_else(|_| Err("the thread panicked".to_owned())) {
         Ok(()) => {
-            shared.machine.lock().handle_taken(clock::monotonic(), name);
+            shared.machine.lock().handle_migration_done(clock::monotonic(), name);
             shared.saved_and_done();
         }
-        // The next start finds out what has become of it.
+        // The outcome is determined after the next start.
         Err(_) if shared.stopping.load(Ordering::Acquire) => {}
-        Err(why) => shared.give_up(name, &why),
+        Err(why) => shared.abort_migration(name, &why),
     }
     shared.wake.wake();
 }
 
 impl Shared {
-    /// A transfer has come to nothing.
-    pub(super) fn give_up(&self, name: RunId, why: &str) {
-        self.machine.lock().handle_given_up(clock::monotonic(), name, why);
+    /// Aborts a migration.
+    pub(super) fn abort_migration(&self, name: RunId, why: &str) {
+        self.machine.lock().handle_migration_failed(clock::monotonic(), name, why);
         self.saved_and_done();
     }
 
     fn saved_and_done(&self) {
-        // The machine knows if it fails, and promises others nothing then.
+        // A failure is reported to the state machine, which then makes no commitments to other nodes.
         let _ = self.save();
-        self.do_duty();
+        self.try_apply_role();
     }
 }
 
-fn hand_over(shared: &Shared, errand: Errand) -> Result<(), String> {
-    if let Some(above) = errand.granted_above {
-        return await_decision(shared, &errand, above, Err("It was not asked yet".to_owned()));
+fn migrate_slots(shared: &Shared, task: MigrationTask) -> Result<(), String> {
+    if let Some(above) = task.granted_above {
+        return await_decision(
+            shared,
+            &task,
+            above,
+            Err("The target has not been queried yet".to_owned()),
+        );
     }
-    let mut target = Target::connect(shared, errand.name)?;
-    begin(shared, &errand, &mut target)?;
+    let mut target = Target::connect(shared, task.name)?;
+    begin(shared, &task, &mut target)?;
     let tail = Tail::new(&shared.node.log);
     let encoder = Encoder::new(shared.node.settings.rdbcompression.get());
     let mut mover =
-        Mover { shared, errand, target, tail, copied: Copied::default(), encoder, held: None };
+        Mover { shared, task, target, tail, copied: CopyProgress::default(), encoder, held: None };
     mover.copy()?;
     mover.follow()?;
     mover.hold()?;
     mover.grant()
 }
 
-/// Asks the source for the slots.
-fn ask_for(shared: &Shared, errand: &Errand) -> Result<(), String> {
-    let words = ["CLUSTER", "SENDSLOTS", &errand.name.to_string(), &errand.target.to_string()];
-    let words: Vec<String> = words.map(str::to_owned).into_iter().chain(ranges(errand)).collect();
-    match Target::connect(shared, errand.name)?.call(&words)? {
+/// Requests the slots from the source node.
+fn request_slots(shared: &Shared, task: &MigrationTask) -> Result<(), String> {
+    let words = ["CLUSTER", "SENDSLOTS", &task.name.to_string(), &task.target.to_string()];
+    let words: Vec<String> = words.map(str::to_owned).into_iter().chain(ranges(task)).collect();
+    match Target::connect(shared, task.name)?.call(&words)? {
         Reply::Done => Ok(()),
         Reply::Refused(text) => Err(format!("Source node refused: {text}")),
     }
 }
 
-/// Says which slots are to come, as soon as the target has nothing of them any more.
-fn begin(shared: &Shared, errand: &Errand, target: &mut Target) -> Result<(), String> {
-    let until = clock::monotonic() + CLEARED_IN;
-    let (name, source) = (errand.name.to_string(), errand.source.to_string());
+/// Announces the slots to the target, and retries until the target has deleted its stale keys in them.
+fn begin(shared: &Shared, task: &MigrationTask, target: &mut Target) -> Result<(), String> {
+    let until = clock::monotonic() + CLEANUP_TIMEOUT;
+    let (name, source) = (task.name.to_string(), task.source.to_string());
     let mut words = vec!["CLUSTER".to_owned(), "RECEIVESLOTS".to_owned(), name, source];
-    words.extend(ranges(errand));
+    words.extend(ranges(task));
     loop {
-        shared.machine.lock().carry_on(errand.name, Phase::Connecting)?;
+        shared.machine.lock().advance_migration(task.name, Phase::Connecting)?;
         match target.call(&words)? {
             Reply::Done => return Ok(()),
             Reply::Refused(text) if text.starts_with("TRYAGAIN") && clock::monotonic() < until => {
-                thread::sleep(AGAIN);
+                thread::sleep(RETRY_DELAY);
             }
             Reply::Refused(text) => return Err(format!("Target node refused: {text}")),
         }
     }
 }
 
-/// Asks the target of granted slots until it says what it has decided; `answer` is its last.
+/// Queries the target until it reports whether it has taken the granted slots. `answer` is its latest reply.
 fn await_decision(
     shared: &Shared,
-    errand: &Errand,
+    task: &MigrationTask,
     above: u64,
     mut answer: Result<Reply, String>,
 ) -> Result<(), String> {
-    let (name, take) = (errand.name, of_grant("TAKESLOTS", errand, above));
+    let (name, take) = (task.name, of_grant("TAKESLOTS", task, above));
     loop {
         match answer {
             Ok(Reply::Done) => return Ok(()),
@@ -136,43 +141,43 @@ fn await_decision(
                 return Err(format!("Target node refused: {text}"));
             }
             Ok(Reply::Refused(text)) | Err(text) => {
-                tracing::debug!("Slot migration {name}: the target does not say yet: {text}");
+                tracing::debug!("Slot migration {name}: waiting for the target's decision: {text}");
             }
         }
-        thread::sleep(AGAIN);
+        thread::sleep(RETRY_DELAY);
         let mut machine = shared.machine.lock();
         if machine.is_taken_over(name) {
             return Ok(());
         }
-        machine.carry_on(name, Phase::Granted)?;
+        machine.advance_migration(name, Phase::Granted)?;
         drop(machine);
         if shared.stopping.load(Ordering::Acquire) {
-            return Err("The server stops".to_owned());
+            return Err("The server is shutting down".to_owned());
         }
         answer = Target::connect(shared, name).and_then(|mut other| other.call(&take));
     }
 }
 
-/// The request `verb` about slots that are granted above that epoch.
-fn of_grant(verb: &str, errand: &Errand, above: u64) -> Vec<String> {
-    let head = ["CLUSTER", verb, &errand.name.to_string(), &above.to_string()].map(str::to_owned);
-    head.into_iter().chain(ranges(errand)).collect()
+/// Builds the request `verb` for slots that were granted with an epoch greater than `above`.
+fn of_grant(verb: &str, task: &MigrationTask, above: u64) -> Vec<String> {
+    let head = ["CLUSTER", verb, &task.name.to_string(), &above.to_string()].map(str::to_owned);
+    head.into_iter().chain(ranges(task)).collect()
 }
 
-/// The slots as words: the first and last of each range.
-fn ranges(errand: &Errand) -> impl Iterator<Item = String> {
-    let ranges = errand.slots.ranges().into_iter();
+/// Returns the slots as arguments: the first and last slot of each range.
+fn ranges(task: &MigrationTask) -> impl Iterator<Item = String> {
+    let ranges = task.slots.ranges().into_iter();
     ranges.flat_map(|(first, last)| [first.to_string(), last.to_string()])
 }
 
 struct Mover<'s> {
     shared: &'s Shared,
-    errand: Errand,
+    task: MigrationTask,
     target: Target,
     tail: Tail,
-    copied: Copied,
+    copied: CopyProgress,
     encoder: Encoder,
-    /// Since when clients wait.
+    /// When clients were paused.
     held: Option<Millis>,
 }
 
@@ -180,15 +185,15 @@ impl Mover<'_> {
     /// Copies all keys.
     fn copy(&mut self) -> Result<(), String> {
         self.carry_on(Phase::Copying)?;
-        let (slots, mut portions) = (self.errand.slots.clone(), 0);
+        let (slots, mut portions) = (self.task.slots.clone(), 0);
         let mut pace = Pace::begin();
         for slot in slots.iter().map(Slot) {
             let mut after = None;
             while after != Some(u64::MAX) {
-                let portion = self.shared.node.pack_some(slot, after, &mut self.encoder);
-                let Some(Parcels { keys, through, at }) = portion else {
+                let portion = self.shared.node.serialize_slot_batch(slot, after, &mut self.encoder);
+                let Some(KeyBatch { keys, through, at }) = portion else {
                     self.carry_on(Phase::Copying)?;
-                    thread::sleep(LOOK);
+                    thread::sleep(POLL_INTERVAL);
                     continue;
                 };
                 self.copied.note(slot.0, through, at);
@@ -201,88 +206,90 @@ impl Mover<'_> {
                 portions += 1;
                 if portions % PORTIONS == 0 {
                     self.carry_on(Phase::Copying)?;
-                    self.pass_on()?;
+                    self.forward_writes()?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Passes on what is written until hardly anything is left.
+    /// Forwards writes until little of the replication log remains.
     fn follow(&mut self) -> Result<(), String> {
         let mut rest_bytes = REST_BYTES_MIN;
         loop {
             self.carry_on(Phase::Following)?;
-            self.pass_on()?;
+            self.forward_writes()?;
             self.target.settle()?;
             self.target.wait_for_replicas(REPLICAS_LATE)?;
             if self.tail.lag() <= rest_bytes {
                 return Ok(());
             }
-            // So much may be written that it never becomes less.
+            // Raise the threshold, because the lag may never shrink under a heavy write load.
             rest_bytes = REST_BYTES_MAX.min(2 * rest_bytes);
         }
     }
 
-    /// Lets clients of the slots wait, until the target has everything.
+    /// Pauses the clients of the slots until the target has received all writes.
     fn hold(&mut self) -> Result<(), String> {
         // The lock comes first: a running script must finish before the slots that it may access are held.
-        let alone = self.shared.node.keyspace.gate.exclusive();
+        let exclusive = self.shared.node.keyspace.global_lock.exclusive();
         self.carry_on(Phase::Holding)?;
-        self.shared.take_up_duty(&alone);
-        drop(alone);
+        self.shared.apply_role(&exclusive);
+        drop(exclusive);
         self.held = Some(clock::monotonic());
-        // MIGRATE, which somebody has begun before, ends by deleting here what it has sent.
-        while self.shared.node.taken.any_moves() {
+        // A MIGRATE that is still in progress finishes by deleting the keys that it has sent.
+        while self.shared.node.reservations.any_moves() {
             self.carry_on(Phase::Holding)?;
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         let end = self.shared.node.log.end();
         while self.tail.position() < end {
-            self.pass_on()?;
+            self.forward_writes()?;
         }
         self.target.settle()?;
         self.target.wait_for_replicas(REPLICAS_LATE_HELD)
     }
 
-    /// Gives the slots away. From here on the target decides.
+    /// Grants the slots to the target. From this point, the target decides the outcome.
     fn grant(mut self) -> Result<(), String> {
         self.carry_on(Phase::Holding)?;
-        let above = self.shared.machine.lock().grant(self.errand.name)?;
-        self.shared.save().map_err(|why| format!("The state cannot be saved: {why}"))?;
-        let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.errand, above));
+        let above = self.shared.machine.lock().grant(self.task.name)?;
+        self.shared.save().map_err(|why| format!("Cannot save the cluster state: {why}"))?;
+        let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.task, above));
         if matches!(answer, Ok(Reply::Done)) {
             if let Err(why) = self.target.wait_for_replicas(REPLICAS_LATE_HELD) {
                 // A replica that is promoted without the grant discards the slots' keys, so the target must not take them.
                 // It refuses them for good when TAKESLOTS arrives on another connection.
                 drop(self.target);
-                let decision = await_decision(self.shared, &self.errand, above, Err(why.clone()));
+                let decision = await_decision(self.shared, &self.task, above, Err(why.clone()));
                 return decision.map_err(|_| why);
             }
-            answer = self.target.call(&of_grant("TAKESLOTS", &self.errand, above));
+            answer = self.target.call(&of_grant("TAKESLOTS", &self.task, above));
         }
-        await_decision(self.shared, &self.errand, above, answer)
+        await_decision(self.shared, &self.task, above, answer)
     }
 
-    /// Looks whether the transfer is still wanted, and can be.
+    /// Checks that the migration has not been cancelled and can continue.
     fn carry_on(&self, phase: Phase) -> Result<(), String> {
         if self.shared.stopping.load(Ordering::Acquire) {
-            return Err("The server stops".to_owned());
+            return Err("The server is shutting down".to_owned());
         }
         let longest = self.shared.node.settings.cluster_slot_migration_write_pause_timeout.get();
         let longest = Millis(longest.unsigned_abs());
         if self.held.is_some_and(|since| clock::monotonic().since(since) > longest) {
-            return Err("Clients would have to wait for too long".to_owned());
+            return Err(
+                "Write pause exceeded cluster-slot-migration-write-pause-timeout".to_owned()
+            );
         }
-        self.shared.machine.lock().carry_on(self.errand.name, phase)
+        self.shared.machine.lock().advance_migration(self.task.name, phase)
     }
 
-    /// Passes on what is in the log by now.
-    fn pass_on(&mut self) -> Result<(), String> {
+    /// Forwards the writes up to the current end of the replication log.
+    fn forward_writes(&mut self) -> Result<(), String> {
         let end = self.shared.node.log.end();
         while self.tail.position() < end {
-            let Mover { shared, errand, target, tail, copied, encoder, .. } = self;
-            let mut relay = Relay { shared, errand, target, copied, encoder };
+            let Mover { shared, task, target, tail, copied, encoder, .. } = self;
+            let mut relay = Relay { shared, task, target, copied, encoder };
             if tail.read(|at, db, request| relay.pass(at, db, request))? == 0 {
                 break;
             }
@@ -294,12 +301,12 @@ impl Mover<'_> {
     }
 }
 
-/// What becomes of a command of the log.
+/// Forwards commands from the replication log to the target.
 struct Relay<'a, 's> {
     shared: &'s Shared,
-    errand: &'a Errand,
+    task: &'a MigrationTask,
     target: &'a mut Target,
-    copied: &'a mut Copied,
+    copied: &'a mut CopyProgress,
     encoder: &'a mut Encoder,
 }
 
@@ -309,28 +316,28 @@ impl Relay<'_, '_> {
         let Some(command) = node.table.resolve(request) else { return Ok(()) };
         let all = command.keys(request).map(|(_, key)| key);
         let keys: Vec<&[u8]> = all
-            .filter(|key| !node.is_stage(db) && self.errand.slots.contains(Slot::of(key).0))
+            .filter(|key| !node.is_stage(db) && self.task.slots.contains(Slot::of(key).0))
             .collect();
         if keys.is_empty() {
             let flushes = ["flushall", "flushdb"].contains(&command.full_name.as_str());
             return if flushes { Err("Data was flushed".to_owned()) } else { Ok(()) };
         }
-        let lacking: Vec<&[u8]> =
-            keys.iter().copied().filter(|key| self.copied.lacks(key, at)).collect();
-        // A database that a command names has another number at the target.
-        if lacking.len() == keys.len() && !command.flags.has(Flag::NamesDatabase) {
+        let outdated: Vec<&[u8]> =
+            keys.iter().copied().filter(|key| self.copied.needs_forwarding(key, at)).collect();
+        // A database that a command names has a different number on the target.
+        if outdated.len() == keys.len() && !command.flags.has(Flag::NamesDatabase) {
             return self.target.send(db, &request.words());
         }
-        // Of the others the target has a later state, from which the same would not come out.
-        lacking.into_iter().try_for_each(|key| self.copy_anew(key))
+        // The target has a later state of the other keys, so replaying the command would give a different result.
+        outdated.into_iter().try_for_each(|key| self.copy_again(key))
     }
 
-    fn copy_anew(&mut self, key: &[u8]) -> Result<(), String> {
+    fn copy_again(&mut self, key: &[u8]) -> Result<(), String> {
         let (parcels, at) = loop {
-            if let Some(packed) = self.shared.node.pack_one(key, self.encoder) {
+            if let Some(packed) = self.shared.node.serialize_key_again(key, self.encoder) {
                 break packed;
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         };
         self.copied.note_one(key, at);
         self.target.replace(key, &parcels)

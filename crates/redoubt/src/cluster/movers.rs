@@ -1,11 +1,11 @@
-//! The threads that hand slots over to other nodes.
+//! The threads that migrate slots to other nodes.
 
 use super::{Shared, mover};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
-/// How many transfers go on at once; more wait.
-const AT_ONCE: usize = 4;
+/// Maximum number of concurrent migrations; further ones are queued.
+const CONCURRENT_MAX: usize = 4;
 
 pub(super) struct Movers {
     shared: Arc<Shared>,
@@ -17,18 +17,18 @@ impl Movers {
         Movers { shared: Arc::clone(shared), threads: Vec::new() }
     }
 
-    /// Begins the transfers that wait, as far as there is room.
+    /// Starts queued migrations, up to the concurrency limit.
     pub(super) fn tend(&mut self) {
         self.threads.retain(|thread| !thread.is_finished());
-        while self.threads.len() < AT_ONCE {
-            let Some(errand) = self.shared.machine.lock().next_errand() else { return };
-            let (shared, name) = (Arc::clone(&self.shared), errand.name);
-            let body = move || mover::carry_out(&shared, errand);
+        while self.threads.len() < CONCURRENT_MAX {
+            let Some(task) = self.shared.machine.lock().next_task() else { return };
+            let (shared, name) = (Arc::clone(&self.shared), task.name);
+            let body = move || mover::run(&shared, task);
             match thread::Builder::new().name("slots-away".into()).spawn(body) {
                 Ok(thread) => self.threads.push(thread),
                 Err(error) => {
-                    let why = format!("no thread can be started: {error}");
-                    self.shared.give_up(name, &why);
+                    let why = format!("cannot start a thread: {error}");
+                    self.shared.abort_migration(name, &why);
                 }
             }
         }

@@ -1,24 +1,24 @@
-//! Threads that go through the keys of slots let others at their processor often: a move keeps several busy at once, and a
-//! client would wait behind each for the scheduler's next tick.
+//! Makes threads that iterate over the keys of slots yield the CPU often. A migration keeps several such threads busy,
+//! and a client would otherwise wait until the next scheduler tick for each of them.
 
 use engine::placement::Slices;
 use std::thread;
 
-/// Keys between two times that others go first: about a tenth of a millisecond of work.
+/// Keys between two yields: about 0.1 ms of work.
 const KEYS: usize = 48;
 
-/// How many keys the thread has dealt with since others went first.
+/// The number of keys that the thread has processed since it last yielded.
 pub(super) struct Pace(usize);
 
 impl Pace {
-    /// For the calling thread. Who yields gives up the rest of its slice, so that is made short: with a usual one it would
-    /// lose most of its share of a busy processor.
+    /// Starts pacing the calling thread, and shortens its time slice. Yielding forfeits the rest of the slice, so with
+    /// the default length the thread would lose most of its share of a busy CPU.
     pub(super) fn begin() -> Pace {
         net::take_slices(Slices::Short);
         Pace(0)
     }
 
-    /// So many more are dealt with, and no lock is held.
+    /// Counts `keys` as processed, and yields if it is due. The caller must hold no lock.
     pub(super) fn after(&mut self, keys: usize) {
         self.0 += keys;
         if self.0 >= KEYS {

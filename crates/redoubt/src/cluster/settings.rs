@@ -1,16 +1,16 @@
-//! What redis.conf says, in the machine's words.
+//! Converts the server's settings to those of the cluster state machine.
 
 use ::cluster::{Announced, BUS_PORT_DISTANCE, EndpointKind};
 use base::Millis;
 use conf::{EndpointType, Number, Settings};
 
-/// The first port that is set.
+/// Returns the first port that is set.
 fn first(ports: &[&Number]) -> u16 {
     let ports = ports.iter().filter_map(|port| u16::try_from(port.get()).ok());
     ports.into_iter().find(|&port| port > 0).unwrap_or(0)
 }
 
-/// The port of the bus, if there can be one.
+/// Returns the bus port, or `None` if it would be out of range.
 pub(super) fn bus_port(settings: &Settings) -> Option<u16> {
     match first(&[&settings.cluster_port]) {
         0 => own_port(settings).checked_add(BUS_PORT_DISTANCE),
@@ -18,7 +18,7 @@ pub(super) fn bus_port(settings: &Settings) -> Option<u16> {
     }
 }
 
-/// The port from which that of the bus is counted.
+/// Returns the port from which the bus port is derived.
 fn own_port(settings: &Settings) -> u16 {
     if settings.tls_cluster.get() {
         first(&[&settings.tls_port, &settings.port])
@@ -27,7 +27,7 @@ fn own_port(settings: &Settings) -> u16 {
     }
 }
 
-/// The machine's settings.
+/// Returns the settings of the state machine.
 pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
     let millis = |number: &Number| Millis(number.get().unsigned_abs());
     let count = |number: &Number| usize::try_from(number.get()).unwrap_or(0);
@@ -43,8 +43,8 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
     ::cluster::Settings {
         node_timeout: millis(&settings.cluster_node_timeout),
         ping_interval: millis(&settings.cluster_ping_interval),
-        forgets_for: Millis(settings.cluster_blacklist_ttl.get().unsigned_abs() * 1_000),
-        handover_timeout: millis(&settings.cluster_manual_failover_timeout),
+        blacklist_ttl: Millis(settings.cluster_blacklist_ttl.get().unsigned_abs() * 1_000),
+        manual_failover_timeout: millis(&settings.cluster_manual_failover_timeout),
         validity_factor: settings.cluster_replica_validity_factor.get().unsigned_abs(),
         replica_ping_period: Millis(settings.repl_ping_replica_period.get().unsigned_abs() * 1_000),
         no_failover: settings.cluster_replica_no_failover.get(),
@@ -61,7 +61,7 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
             EndpointType::UnknownEndpoint => EndpointKind::Unknown,
         },
         is_encrypted,
-        follows_encrypted: settings.tls_replication.get(),
+        replication_uses_tls: settings.tls_replication.get(),
         announced: Announced {
             ip: settings.cluster_announce_ip.string(),
             port,

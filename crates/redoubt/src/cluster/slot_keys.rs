@@ -1,78 +1,83 @@
-//! What is to be done about the keys of whole slots, which may take a while.
+//! Slow operations on all keys of a slot.
 //!
-//! One thread does it, in the order in which it is wanted: so keys that come back with a slot are never taken for those
-//! that had to go.
+//! One thread performs them in the requested order, so keys that return with a slot are never mistaken for keys that
+//! had to be deleted.
 
 use super::Shared;
 use super::pace::Pace;
-use ::cluster::{Arrivals, SlotSet};
+use ::cluster::{SlotSet, StagedKeyWork};
 use engine::pipeline::Worker;
 use keyspace::Slot;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// Keys that are brought to where clients find them before the clients of their slots go on.
+/// The number of staged keys that are made visible before the clients of their slots resume.
 const SETTLED_AT_ONCE: usize = 4_096;
 
-/// Something to be done.
-enum Chore {
-    /// Other nodes have taken these slots over.
+/// An operation on the keys of slots.
+enum SlotTask {
+    /// Deletes the keys of slots that other nodes now own.
     Delete(SlotSet),
-    /// Keys have come with slots.
-    Arrived(Arrivals),
+    /// Publishes or discards the keys of imported slots.
+    Arrived(StagedKeyWork),
 }
 
-/// The way to the thread, which is there once it is needed.
+/// The handle of the thread, which is started on first use.
 pub(super) struct SlotKeys {
     shared: Arc<Shared>,
-    chores: Option<Sender<Chore>>,
+    tasks: Option<Sender<SlotTask>>,
 }
 
 impl SlotKeys {
     pub(super) fn new(shared: &Arc<Shared>) -> SlotKeys {
-        SlotKeys { shared: Arc::clone(shared), chores: None }
+        SlotKeys { shared: Arc::clone(shared), tasks: None }
     }
 
-    /// Has done what the machine wants to be done.
+    /// Queues the operations that the state machine requires.
     pub(super) fn tend(&mut self) {
         let mut machine = self.shared.machine.lock();
-        let (lost, arrivals) = (machine.take_lost(), machine.take_arrivals());
+        let (lost, arrivals) = (machine.take_lost(), machine.take_staged_work());
         drop(machine);
         if !lost.is_empty() {
-            self.send(Chore::Delete(lost));
+            self.send(SlotTask::Delete(lost));
         }
-        if arrivals != Arrivals::default() {
-            self.send(Chore::Arrived(arrivals));
+        if arrivals != StagedKeyWork::default() {
+            self.send(SlotTask::Arrived(arrivals));
         }
     }
 
-    fn send(&mut self, chore: Chore) {
-        let chores = self.chores.get_or_insert_with(|| {
+    fn send(&mut self, task: SlotTask) {
+        let tasks = self.tasks.get_or_insert_with(|| {
             let (sender, receiver) = channel();
             let shared = Arc::clone(&self.shared);
             let body = move || run(&shared, &receiver);
             if let Err(error) = thread::Builder::new().name("slot-keys".into()).spawn(body) {
-                tracing::error!("The keys of slots that have moved stay where they are: {error}");
+                tracing::error!(
+                    "Cannot start the thread that processes the keys of migrated slots: {error}"
+                );
             }
             sender
         });
-        if chores.send(chore).is_err() {
-            // The next ones try again.
-            self.chores = None;
+        if tasks.send(task).is_err() {
+            // The next operation tries to start the thread again.
+            self.tasks = None;
         }
     }
 }
 
-fn run(shared: &Shared, chores: &Receiver<Chore>) {
+fn run(shared: &Shared, tasks: &Receiver<SlotTask>) {
     let Some(mut worker) = Worker::new(&shared.node) else {
-        tracing::error!("no seat is left for who sees to the keys of slots");
+        tracing::error!(
+            "Cannot process the keys of migrated slots: all worker slots are in use. \
+             This is a bug; please report it."
+        );
         return;
     };
-    while let Ok(chore) = chores.recv() {
-        match chore {
-            Chore::Delete(slots) => delete(shared, &mut worker, &slots),
-            Chore::Arrived(Arrivals { settle, drop }) => {
+    while let Ok(task) = tasks.recv() {
+        match task {
+            SlotTask::Delete(slots) => delete(shared, &mut worker, &slots),
+            SlotTask::Arrived(StagedKeyWork { settle, drop }) => {
                 if !drop.is_empty() {
                     worker.drop_staged(drop.iter().map(Slot));
                     shared.machine.lock().handle_dropped();
@@ -87,18 +92,18 @@ fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
     let (mut deleted, mut pace) = (0, Pace::begin());
     for slot in lost.iter() {
         let routes = shared.node.slots.routes();
-        // It may have come back meanwhile, or be on its way.
-        let is_gone = !routes.is_ours(slot) && !routes.open.contains_key(&slot);
+        // The slot may have returned in the meantime, or an import may be in progress.
+        let is_gone = !routes.is_in_own_shard(slot) && !routes.open.contains_key(&slot);
         let keys = if is_gone { worker.drop_slots([Slot(slot)]) } else { 0 };
         deleted += keys;
         pace.after(keys);
     }
     if deleted > 0 {
-        tracing::warn!("Deleted {deleted} keys of {} slots that another node has", lost.len());
+        tracing::warn!("Deleted {deleted} keys of {} slots that another node now owns", lost.len());
     }
 }
 
-/// Brings the keys of slots to where clients find them, who wait for it.
+/// Moves the staged keys of `slots` to their databases. Clients of the slots are waiting for this.
 fn settle_all(shared: &Shared, worker: &mut Worker<'_>, slots: &SlotSet) {
     let (mut settled, mut keys) = (SlotSet::default(), 0);
     let mut pace = Pace::begin();
@@ -120,6 +125,6 @@ fn settle_all(shared: &Shared, worker: &mut Worker<'_>, slots: &SlotSet) {
 impl Shared {
     fn settled(&self, slots: &SlotSet) {
         self.machine.lock().handle_settled(slots);
-        self.do_duty();
+        self.try_apply_role();
     }
 }

@@ -60,7 +60,7 @@ pub(super) struct Exchange {
 /// The state of an exchange after an event: `Ok(None)` while it is in progress.
 pub(super) type Progress = Result<Option<Response>, Failure>;
 
-/// The failure for an error on the connection to `address`.
+/// Returns the failure for an error on the connection to `address`.
 pub(super) fn connection_failure(address: &HostPort, cause: &str) -> Failure {
     Failure::Connection(format!("Failed to forward the command to {address}: {cause}"))
 }
@@ -201,7 +201,7 @@ fn reply_count(part: &Part) -> usize {
     1 + part.queued.unwrap_or(0)
 }
 
-/// The result of a part, given the replies to all its commands.
+/// Returns the result of a part, given the replies to all its commands.
 fn result_of(mut replies: Vec<Reply>) -> Option<PartResult> {
     let last = replies.pop()?;
     let Some(error) = last.value.as_error() else {

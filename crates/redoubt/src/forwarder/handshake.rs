@@ -51,7 +51,7 @@ pub(super) enum Step {
 }
 
 impl Profile {
-    /// The profile for sending `forward` to `address`.
+    /// Returns the profile for sending `forward` to `address`.
     pub(super) fn new(node: &Node, forward: &Forward, address: HostPort) -> Profile {
         let (settings, waiting) = (&node.settings, &forward.waiting);
         let is_for_primary =
@@ -123,7 +123,7 @@ pub(super) fn evaluate(steps: &[Step], replies: &[Reply]) -> Result<Access, Stri
     let has_succeeded = |step: Step| steps.contains(&step) && error(step).is_none();
     let is_client_login = has_succeeded(Step::ClientLogin);
     let login_error = error(Step::NodeLogin)
-        .filter(|text| !is_client_login && !resp::asks_for_none(text.as_bytes()));
+        .filter(|text| !is_client_login && !resp::is_no_password_error(text.as_bytes()));
     match login_error.or_else(|| error(Step::State)) {
         Some(text) => Err(text.into_owned()),
         None => Ok(Access { is_client_login, is_restricted: has_succeeded(Step::Restriction) }),

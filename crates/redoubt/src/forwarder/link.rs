@@ -65,7 +65,7 @@ impl Link {
         })
     }
 
-    /// The events to poll for.
+    /// Returns the events to poll for.
     pub(super) fn watch(&self) -> Watch<'_> {
         let write = self.deadline.is_some() || self.stream.unsent() > 0;
         Watch { fd: self.stream.socket().as_fd(), read: true, write }
@@ -136,7 +136,7 @@ impl Link {
         std::mem::take(&mut self.replies)
     }
 
-    /// Whether the connection is open and has no data left over from earlier batches.
+    /// Returns whether the connection is open and has no data left over from earlier batches.
     pub(super) fn is_clean(&self) -> bool {
         self.input.is_empty() && self.stream.unsent() == 0 && !self.stream.socket().has_ended()
     }

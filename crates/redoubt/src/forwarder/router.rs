@@ -22,7 +22,7 @@ pub(super) struct Redirection {
 }
 
 impl Router<'_> {
-    /// The current address of `destination`.
+    /// Returns the current address of `destination`.
     pub(super) fn resolve(&self, destination: Destination) -> Option<HostPort> {
         match destination {
             Destination::Primary => self.node.replication.state().primary.clone(),
@@ -30,13 +30,13 @@ impl Router<'_> {
         }
     }
 
-    /// Whether a reply from `destination`, which was at `address`, is still worth waiting for.
+    /// Returns whether a reply from `destination`, which was at `address`, is still worth waiting for.
     pub(super) fn is_current(&self, destination: Destination, address: Option<&HostPort>) -> bool {
         let is_up = destination != Destination::Primary || self.node.replication.is_link_up();
         is_up && self.resolve(destination).as_ref() == address
     }
 
-    /// The redirection in an error reply, if it is one.
+    /// Returns the redirection in an error reply, if it is one.
     pub(super) fn redirection(&self, destination: Destination, error: &str) -> Option<Redirection> {
         let Destination::Slot(slot) = destination else { return None };
         let Redirection { address, asks } = parse(error, slot)?;

@@ -1,15 +1,16 @@
-//! The stream from before what the log holds in memory: always, for replicas that were away for long
-//! (`repl-backlog-disk-size`), or for as long as a connected one lacks much ([`super::spill`]).
+//! The disk backlog: the part of the replication stream that is older than the log in memory. It is stored permanently
+//! for replicas that reconnect after a long time (`repl-backlog-disk-size`), or temporarily while a connected replica
+//! lags far behind ([`super::spill`]).
 //!
-//! A thread reads the log as a replica does, and appends it to files without names in the data directory. The oldest file
-//! goes when neither purpose has room for it. A replica that continues from there is sent the files, and
-//! goes on in the log as soon as that holds what it lacks ([`super::outbound`]).
+//! A thread reads the log like a replica, and appends it to unnamed temporary files in the data directory. The oldest
+//! file is deleted when it exceeds the space allowed for both purposes. A replica that resumes from the disk backlog is
+//! served from the files, and switches to the log as soon as the log contains its offset ([`super::outbound`]).
 //!
-//! If the disk refuses a write, the files are given up and the backlog is what memory holds; after a minute it is tried
-//! again. Nothing of this survives the process.
+//! If a disk write fails, the files are deleted and only the backlog in memory remains. The write is retried after 60
+//! s. The files do not survive a restart.
 //!
-//! Invariant: the files hold one part of the stream without a gap, and the log holds what follows, since its reader is
-//! here. While a piece is on its way from one to the other neither has it, for an instant.
+//! Invariant: the files contain a contiguous part of the stream, and the log retains everything after it, because this
+//! module holds a reader. A chunk that is being moved is briefly in neither.
 
 use super::{settings, spill};
 use base::disk::Scratch;
@@ -25,16 +26,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Bytes of a file, after which the next one begins. So much more or less than the setting may be held.
+/// The size at which a new file is started. The backlog may differ from its configured size by this much.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Bytes that are moved at once.
+/// Bytes moved per step.
 const PIECE_BYTES: usize = 1 << 20;
-/// The pause when everything was moved: the log holds the rest as long.
+/// The pause after the thread has caught up. The log retains new writes in the meantime.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The pause after the disk has refused a write.
+/// The pause after a failed disk write.
 const RETRY_PERIOD: Millis = Millis(60_000);
-/// In place of an offset: no replica needs the files.
-const NOBODY: u64 = u64::MAX;
+/// The value of `needed_from` when no replica needs the files.
+const NOT_NEEDED: u64 = u64::MAX;
 
 /// A part of the stream in a file.
 struct Part {
@@ -52,9 +53,9 @@ impl Part {
 #[derive(Default)]
 struct State {
     parts: VecDeque<Part>,
-    /// The log's history that they belong to.
+    /// The generation of the log that the files belong to.
     generation: u64,
-    /// They may hold more for a connected replica than memory may.
+    /// The files can hold more for a connected replica than memory can.
     has_room: bool,
 }
 
@@ -64,14 +65,14 @@ impl State {
     }
 }
 
-/// How many bytes the files may have.
+/// Size limits of the files, in bytes.
 #[derive(Clone, Copy)]
-struct Room {
-    /// For replicas that may come back.
+struct SizeLimits {
+    /// The limit for replicas that may reconnect.
     backlog: u64,
-    /// While connected ones need the oldest.
+    /// The limit while connected replicas need the oldest file.
     spill: u64,
-    /// That is more than memory may hold for a replica.
+    /// `spill` exceeds the memory limit of a replica.
     exceeds_memory: bool,
 }
 
@@ -93,8 +94,8 @@ fn append_to(file: &File, bytes: &[u8]) -> io::Result<()> {
 pub(super) struct DiskBacklog {
     node: Arc<Node>,
     state: Mutex<State>,
-    /// From where on connected replicas need the files, or [`NOBODY`]. A file is given up with the state locked and this read
-    /// under that lock: who sets this and then finds the file can rely on it.
+    /// The offset from which connected replicas need the files, or [`NOT_NEEDED`]. A file is deleted only after this value
+    /// is read under the state lock, so a caller that sets it and then finds the file can rely on that file.
     needed_from: AtomicU64,
     runs: AtomicBool,
     stopping: AtomicBool,
@@ -104,22 +105,22 @@ impl DiskBacklog {
     pub(super) fn new(node: Arc<Node>) -> DiskBacklog {
         let state = Mutex::new(Rank::DiskBacklog, State::default());
         let (runs, stopping) = (AtomicBool::new(false), AtomicBool::new(false));
-        DiskBacklog { node, state, needed_from: AtomicU64::new(NOBODY), runs, stopping }
+        DiskBacklog { node, state, needed_from: AtomicU64::new(NOT_NEEDED), runs, stopping }
     }
 
-    /// The first offset that is on disk, if a replica may continue from there.
+    /// Returns the first offset on disk, if a replica can resume from it.
     pub(super) fn first(&self) -> Option<Offset> {
         let state = self.state.lock();
         let is_current = state.generation == self.node.log.generation();
         state.parts.front().filter(|_| is_current).map(|part| part.start)
     }
 
-    /// Whether the files, and the log behind them, hold the stream from `at` on.
+    /// Returns whether the files and the log together contain the stream from `at`.
     pub(super) fn reaches_back_to(&self, at: Offset) -> bool {
         self.first().is_some_and(|first| first <= at)
     }
 
-    /// Appends at most `max` bytes from `at` on to `out`; zero if they are on their way to the disk.
+    /// Appends at most `max` bytes from offset `at` to `out`. Returns 0 if they are still being written to disk.
     pub(super) fn read(
         &self,
         at: Offset,
@@ -142,29 +143,30 @@ impl DiskBacklog {
         out.resize(before + count, 0);
         let read = read_at(&file, skip, out.get_mut(before..).unwrap_or_default());
         read.map(|()| count).map_err(|error| {
-            tracing::warn!("Cannot read the backlog on disk: {}", base::reason(&error));
+            tracing::warn!("Cannot read the disk backlog: {}", base::reason(&error));
             out.truncate(before);
             ReadError::Lagged
         })
     }
 
-    /// Whether a replica that is left to the files can lack more there than it may in memory.
+    /// Returns whether the files allow a replica more lag than memory does.
     pub(super) fn has_room(&self) -> bool {
         self.state.lock().has_room
     }
 
-    /// Says from where on connected replicas need the stream on disk, if any does. One load if that is not news.
+    /// Sets the offset from which connected replicas need the stream on disk, if any do. Costs one atomic load if
+    /// unchanged.
     pub(super) fn keep_from(self: &Arc<DiskBacklog>, from: Option<Offset>) {
-        let from = from.map_or(NOBODY, |from| from.0);
+        let from = from.map_or(NOT_NEEDED, |from| from.0);
         if self.needed_from.load(Ordering::Relaxed) != from
-            && self.needed_from.swap(from, Ordering::SeqCst) == NOBODY
+            && self.needed_from.swap(from, Ordering::SeqCst) == NOT_NEEDED
         {
             self.start();
         }
     }
 
     fn needed_from(&self) -> Option<Offset> {
-        Some(self.needed_from.load(Ordering::SeqCst)).filter(|&from| from != NOBODY).map(Offset)
+        Some(self.needed_from.load(Ordering::SeqCst)).filter(|&from| from != NOT_NEEDED).map(Offset)
     }
 
     fn backlog_bytes(&self) -> u64 {
@@ -176,31 +178,31 @@ impl DiskBacklog {
         (spills || self.backlog_bytes() > 0) && !self.stopping.load(Ordering::Acquire)
     }
 
-    /// Starts the thread that fills it, if it is wanted and there is none.
+    /// Starts the writer thread if it is needed and not running.
     pub(super) fn start(self: &Arc<DiskBacklog>) {
         if !self.is_wanted() || self.runs.swap(true, Ordering::SeqCst) {
             return;
         }
-        let here = Arc::clone(self);
+        let this = Arc::clone(self);
         let spawned = thread::Builder::new().name("repl-backlog".into()).spawn(move || {
-            here.node.place_saver(&here.node.settings.bgsave_cpulist);
-            here.run();
-            here.runs.store(false, Ordering::SeqCst);
-            // It may have been wanted again before that was said.
-            here.start();
+            this.node.place_saver(&this.node.settings.bgsave_cpulist);
+            this.run();
+            this.runs.store(false, Ordering::SeqCst);
+            // The thread may have become needed again before `runs` was cleared.
+            this.start();
         });
         if let Err(error) = spawned {
-            tracing::error!("cannot start the thread that keeps the backlog on disk: {error}");
+            tracing::error!("Cannot start the disk backlog thread: {error}");
             self.runs.store(false, Ordering::SeqCst);
         }
     }
 
-    /// Ends its thread soon.
+    /// Signals the writer thread to stop.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
     }
 
-    /// Moves the stream to the disk until that is not wanted any more.
+    /// Moves the stream to disk for as long as the disk backlog is needed.
     fn run(&self) {
         let (mut reader, mut piece) = (None, Vec::new());
         let mut not_before = Millis(0);
@@ -217,7 +219,7 @@ impl DiskBacklog {
                 Err(error) => {
                     let reason = base::reason(&error);
                     tracing::warn!(
-                        "The backlog on disk is given up, and goes on in memory: {reason}. It is tried again in {} \
+                        "Cannot write the disk backlog: {reason}. Using only the backlog in memory; retrying in {} \
                          seconds",
                         RETRY_PERIOD.0 / 1000
                     );
@@ -229,10 +231,10 @@ impl DiskBacklog {
         }
     }
 
-    /// Moves a piece; false if there is nothing to be moved.
+    /// Moves one chunk. Returns false if there is nothing to move.
     fn step(&self, reader: &mut Option<Reader>, piece: &mut Vec<u8>) -> io::Result<bool> {
         let Some(window) = self.node.log.backlog() else {
-            // Nobody follows this node, nor has for long.
+            // This node has had no replicas for a long time.
             if reader.take().is_some() {
                 self.clear(self.state.lock());
             }
@@ -252,7 +254,7 @@ impl DiskBacklog {
             Err(error) => {
                 if error == ReadError::Lagged {
                     tracing::warn!(
-                        "The disk does not keep up with the stream: its backlog begins anew"
+                        "The disk cannot keep up with the replication stream; resetting the disk backlog"
                     );
                 }
                 *reader = None;
@@ -261,27 +263,28 @@ impl DiskBacklog {
         }
     }
 
-    /// What the settings allow, and the disk.
-    fn room(&self, folder: &Path) -> io::Result<Room> {
+    /// Returns the limits that the settings and the free disk space allow.
+    fn capacity(&self, directory: &Path) -> io::Result<SizeLimits> {
         let (backlog, size) = (self.backlog_bytes(), settings::spill_bytes(&self.node));
-        // The oldest file goes whole.
+        // The oldest file is deleted as a unit.
         let least = settings::limits(&self.node).0.saturating_add(FILE_BYTES_MAX);
         let held = self.state.lock().bytes();
-        let spill = spill::room(size, held, self.node.disk.free_bytes(folder)?);
+        let spill = spill::capacity(size, held, self.node.disk.free_bytes(directory)?);
         let exceeds_memory = spill >= least;
-        // Files that are there may be all that a replica has, however much memory may hold by now.
+        // Existing files may be a replica's only source, even if the memory limit has been raised since.
         if backlog == 0 && held == 0 && !exceeds_memory {
             let megabytes = least >> 20;
             return Err(io::Error::other(format!(
-                "it needs {megabytes} MB at least, and `dir` is too full or in memory, or repl-spill-size is less"
+                "at least {megabytes} MB are required, but `dir` is too full or on a memory file system, or \
+                 repl-spill-size is too low"
             )));
         }
-        Ok(Room { backlog, spill, exceeds_memory })
+        Ok(SizeLimits { backlog, spill, exceeds_memory })
     }
 
     fn append(&self, at: Offset, piece: &[u8]) -> io::Result<()> {
-        let folder = PathBuf::from(self.node.settings.dir.string());
-        let room = self.room(&folder)?;
+        let directory = PathBuf::from(self.node.settings.dir.string());
+        let capacity = self.capacity(&directory)?;
         let file = {
             let state = self.state.lock();
             let last = state.parts.back().filter(|part| part.bytes < FILE_BYTES_MAX);
@@ -290,11 +293,14 @@ impl DiskBacklog {
         let is_new = file.is_none();
         let file = match file {
             Some(file) => file,
-            None => Arc::new(Mutex::new(Rank::BacklogFile, self.node.disk.scratch(&folder)?)),
+            None => Arc::new(Mutex::new(Rank::BacklogFile, self.node.disk.scratch(&directory)?)),
         };
         append_to(&file, piece)?;
-        if room.backlog == 0 && self.first().is_none() {
-            tracing::info!("A replica lacks much of the stream, which waits on disk from now on");
+        if capacity.backlog == 0 && self.first().is_none() {
+            tracing::info!(
+                "A replica is far behind; spilling the replication buffer to {}",
+                directory.display()
+            );
         }
         let mut state = self.state.lock();
         if is_new {
@@ -303,36 +309,36 @@ impl DiskBacklog {
         if let Some(last) = state.parts.back_mut() {
             last.bytes += piece.len() as u64;
         }
-        self.trim(state, room);
+        self.trim(state, capacity);
         Ok(())
     }
 
-    /// Gives up the oldest files that there is no room for.
-    fn trim(&self, mut state: MutexGuard<'_, State>, room: Room) {
+    /// Deletes the oldest files that exceed the limits.
+    fn trim(&self, mut state: MutexGuard<'_, State>, capacity: SizeLimits) {
         let needed_from = self.needed_from();
         let is_needed = |part: &Part| needed_from.is_some_and(|from| from < part.end());
-        let most = room.backlog.max(room.spill);
-        let mut given_up = Vec::new();
+        let most = capacity.backlog.max(capacity.spill);
+        let mut deleted = Vec::new();
         while state.parts.len() > 1
             && let Some(oldest) = state.parts.front()
-            && state.bytes() > if is_needed(oldest) { most } else { room.backlog }
+            && state.bytes() > if is_needed(oldest) { most } else { capacity.backlog }
         {
-            given_up.extend(state.parts.pop_front());
+            deleted.extend(state.parts.pop_front());
         }
-        state.has_room = room.exceeds_memory;
+        state.has_room = capacity.exceeds_memory;
         self.node.replication.set_disk_backlog_bytes(state.bytes());
-        // Closing a file takes long, and the replicas thread must not wait for that.
+        // Closing a file is slow, and must not block the replicas thread.
         drop(state);
-        if given_up.iter().any(is_needed) {
+        if deleted.iter().any(is_needed) {
             let megabytes = most >> 20;
-            tracing::warn!("A replica lacks more than the {megabytes} MB that may wait on disk");
+            tracing::warn!("A replica's lag exceeds the disk buffer limit of {megabytes} MB");
         }
     }
 
-    /// Gives up all files.
+    /// Deletes all files.
     fn clear(&self, mut state: MutexGuard<'_, State>) {
         let empty = State { generation: self.node.log.generation(), ..State::default() };
-        let _given_up = std::mem::replace(&mut *state, empty);
+        let _deleted = std::mem::replace(&mut *state, empty);
         self.node.replication.set_disk_backlog_bytes(0);
         drop(state);
     }

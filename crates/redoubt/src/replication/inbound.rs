@@ -1,18 +1,18 @@
-//! The link thread: follows the primary.
+//! The link thread, which replicates from the primary.
 //!
-//! It owns the machine of a replica, the socket to the primary, and the worker that applies the stream.
-//! A turn takes messages, lets the machine do what is due, performs its actions, publishes what is known
-//! of the link, and waits. Nothing here waits for anything but the gate and shards, for an instant, and
-//! for a name to be resolved, as in stock.
+//! It owns the replica state machine, the socket to the primary, and the worker that applies the stream. Each iteration
+//! handles messages and timeouts, performs the state machine's actions, publishes the link status, and waits for
+//! events. Otherwise the thread blocks only briefly on the global keyspace lock and shard locks, and on DNS lookups, as
+//! Redis does.
 
 mod connection;
 mod loading;
 mod stream;
 
-use super::{Shared, log_line, settings, sums};
+use super::{Shared, checksums, log_line, settings};
 use crate::wake::{self, Ready};
 use base::{HostPort, Millis, Offset, RunId};
-use connection::{Connection, Served};
+use connection::{Connection, EventResult};
 use engine::Node;
 use engine::pipeline::Worker;
 use engine::placement::place;
@@ -25,25 +25,25 @@ use psync::replica::{Action, Resume};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stream::{Fed, Stream};
+use stream::{FeedResult, Stream};
 
-/// The longest sleep, in milliseconds.
+/// Maximum sleep time, in milliseconds.
 const SLEEP_MS_MAX: Millis = Millis(1000);
-/// The longest sleep while the log is full.
+/// Maximum sleep time while the replication log is full.
 const FULL_SLEEP_MS: Millis = Millis(10);
-/// Reads for each piece that is applied of what was kept. With no more than one, a replica that applies more slowly than its
-/// primary writes would leave the stream in the primary's memory, although it has room itself.
+/// Maximum reads per applied chunk of the buffered stream. With only one read, a replica that applies more slowly than
+/// its primary writes would leave the stream in the primary's memory, although its own buffer has free space.
 const READS_AHEAD_MAX: usize = 16;
 
-/// What the thread is told.
+/// A message to the link thread.
 pub(super) enum Message {
-    /// Follow this primary, or nobody, from that turn on.
+    /// Replicate from this primary, or stop replicating, starting with this role generation.
     Follow(Option<HostPort>, u64),
-    /// Close the link; it is opened again.
+    /// Close the link and reconnect.
     Kill,
-    /// Read settings anew.
+    /// Reload the settings.
     Settings,
-    /// The snapshot of that number was read, or could not be.
+    /// The result of loading the snapshot with this number.
     Loaded(u64, Result<Box<Dataset>, String>),
 }
 
@@ -53,30 +53,32 @@ struct Inbound<'n> {
     machine: Replica,
     /// When to retry saving the identity, after a failure.
     save_identity_at: Option<Millis>,
-    /// The turn in which the machine follows whom it follows.
-    turn: u64,
+    /// The role generation in which the state machine's primary was set.
+    role_generation: u64,
     connection: Option<Connection>,
-    /// The one for the snapshot, if it comes over another.
+    /// The snapshot connection of a dual-channel sync.
     snapshot_connection: Option<Connection>,
-    /// The attempt that has led to the connection.
+    /// The number of the attempt that opened the current connection.
     attempt: usize,
-    /// Connections that were begun since one was made.
+    /// Connection attempts since the last success.
     attempts: usize,
     stream: Stream<'n>,
     load: Option<Load>,
     loads: u64,
-    /// What the snapshot under way will make of us.
+    /// The replication ID and offset of the snapshot in progress.
     announced: Option<(RunId, Offset)>,
     was_up: bool,
     sync_last_io: Option<Millis>,
     apply_errors: Option<ApplyErrors>,
 }
 
-/// The thread's body.
+/// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>) {
     let node = &*shared.node;
     let Some(worker) = Worker::new(node) else {
-        tracing::error!("no seat is left for the link to the primary");
+        tracing::error!(
+            "Cannot start replication: all worker slots are in use. This is a bug; please report it."
+        );
         return;
     };
     let mut inbound = Inbound {
@@ -84,7 +86,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         node,
         machine: Replica::new(settings::of_replica(node)),
         save_identity_at: None,
-        turn: 0,
+        role_generation: 0,
         connection: None,
         snapshot_connection: None,
         attempt: 0,
@@ -98,21 +100,21 @@ pub(super) fn run(shared: &Arc<Shared>) {
         apply_errors: None,
     };
     while !shared.stopping.load(Ordering::Acquire) {
-        shared.begin_turn();
+        shared.begin_iteration();
         inbound.take_messages();
         let now = base::clock::monotonic();
         if inbound.machine.poll_timeout().is_some_and(|at| at <= now) {
             inbound.machine.handle_timeout(now);
         }
         if inbound.save_identity_at.is_some_and(|at| at <= now) {
-            inbound.keep_identity();
+            inbound.persist_identity();
         }
-        inbound.tell_durable(now);
+        inbound.report_durable(now);
         if !node.is_full() {
-            inbound.machine.apply_kept(now);
+            inbound.machine.apply_pending(now);
         }
-        if node.failure.is_there() {
-            // Another thread may have said so, or this node was the primary then.
+        if node.failure.has_failed() {
+            // The failure may have been set by another thread, or while this node was the primary.
             inbound.machine.handle_apply_failed(now, &node.failure.reason().unwrap_or_default());
         }
         inbound.perform();
@@ -124,11 +126,11 @@ pub(super) fn run(shared: &Arc<Shared>) {
 }
 
 impl Inbound<'_> {
-    /// Tells the machine how far our append-only file is durable.
-    fn tell_durable(&mut self, now: Millis) {
-        if let Some(offset) = self.machine.owes_durable() {
-            // The writer wakes this thread then, unless it has come that far already.
-            self.node.append_only.tell_when_durable(offset);
+    /// Reports the durable offset of the append-only file to the state machine.
+    fn report_durable(&mut self, now: Millis) {
+        if let Some(offset) = self.machine.pending_durable_ack() {
+            // The AOF writer wakes this thread at that offset, unless it has already reached it.
+            self.node.append_only.wake_when_durable(offset);
         }
         self.machine.handle_durable(now, self.node.append_only.durable());
     }
@@ -137,7 +139,9 @@ impl Inbound<'_> {
         for message in self.shared.inbound.take() {
             let now = base::clock::monotonic();
             match message {
-                Message::Follow(primary, turn) => self.follow(now, primary, turn),
+                Message::Follow(primary, role_generation) => {
+                    self.follow(now, primary, role_generation);
+                }
                 Message::Kill => {
                     if self.connection.is_some() {
                         self.machine.handle_closed(now, "killed");
@@ -153,19 +157,19 @@ impl Inbound<'_> {
         }
     }
 
-    fn follow(&mut self, now: Millis, primary: Option<HostPort>, turn: u64) {
-        if self.shared.turn.load(Ordering::Acquire) != turn {
-            // The role has changed again; that message is on its way.
+    fn follow(&mut self, now: Millis, primary: Option<HostPort>, role_generation: u64) {
+        if self.shared.role_generation.load(Ordering::Acquire) != role_generation {
+            // The role has changed again, and a newer message is pending.
             return;
         }
-        // What the old primary has sent is seen to be overtaken only in the old turn.
+        // Data from the old primary is recognized as stale only under the old role generation.
         self.perform();
-        self.turn = turn;
+        self.role_generation = role_generation;
         let (history, ever_synced, is_meant) = {
             let state = self.node.replication.state();
             (state.history, state.link.ever_synced, state.is_meant)
         };
-        self.keep_identity();
+        self.persist_identity();
         self.machine.set_settings(settings::of_replica(self.node));
         let Some(primary) = primary else {
             self.machine.unfollow();
@@ -173,17 +177,17 @@ impl Inbound<'_> {
         };
         let end = self.node.log.end();
         if self.node.replication.state().failover.is_in_progress() {
-            // Its successor knows the history by the name that this node has given it.
+            // The failover target has the replication history under this node's replication ID.
             let resume = Resume { replid: history.replid, applied: end };
-            self.machine.hand_over(now, primary, resume);
+            self.machine.start_switchover(now, primary, resume);
             return;
         }
-        let holds = !self.node.failure.is_there() && (end > Offset(0) || ever_synced);
+        let holds = !self.node.failure.has_failed() && (end > Offset(0) || ever_synced);
         let resume = holds.then(|| Resume { replid: history.resumable(end), applied: end });
         self.machine.set_holds_data(self.holds_keys());
         self.machine.follow(now, primary, resume);
         if is_meant {
-            self.machine.mean_order();
+            self.machine.mark_user_request();
         }
     }
 
@@ -196,7 +200,7 @@ impl Inbound<'_> {
     }
 
     fn is_current(&self) -> bool {
-        self.shared.turn.load(Ordering::Acquire) == self.turn
+        self.shared.role_generation.load(Ordering::Acquire) == self.role_generation
     }
 
     fn perform(&mut self) {
@@ -233,7 +237,7 @@ impl Inbound<'_> {
                     // A promotion may have raised it since.
                     state.epoch = state.epoch.max(epoch);
                     drop(state);
-                    self.keep_identity();
+                    self.persist_identity();
                 }
                 Action::StartSnapshot { replid, offset, .. } => {
                     self.announced = Some((replid, offset));
@@ -255,9 +259,9 @@ impl Inbound<'_> {
                     self.load = None;
                     self.announced = None;
                 }
-                Action::Continue { replid } => self.go_on_under(replid),
+                Action::Continue { replid } => self.continue_history(replid),
                 Action::Stream(bytes) => self.feed(now, &bytes),
-                Action::HandOver(step) => {
+                Action::Switchover(step) => {
                     if self.is_current() {
                         engine::failover::note(self.node, now, step);
                     }
@@ -269,7 +273,7 @@ impl Inbound<'_> {
 
     fn connect(&mut self, now: Millis, primary: &HostPort) {
         self.disconnect();
-        self.machine.tell_sums(sums::of_all(&self.node.log));
+        self.machine.set_checksums(checksums::of_all(&self.node.log));
         self.attempt = self.attempts;
         self.attempts += 1;
         match Connection::open(self.node, primary, self.attempt) {
@@ -304,13 +308,13 @@ impl Inbound<'_> {
 
     fn feed(&mut self, now: Millis, bytes: &[u8]) {
         self.node.stats.repl_bytes_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        let (shared, turn) = (self.shared, self.turn);
-        let current = || shared.turn.load(Ordering::Acquire) == turn;
+        let (shared, role_generation) = (self.shared, self.role_generation);
+        let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
         match self.stream.feed(now, bytes, &mut self.machine, &current) {
-            Fed::Applied => {}
-            // The message that says so comes next; until then the bytes are nobody's.
-            Fed::Overtaken => self.stream.end(),
-            Fed::Failed(error) => {
+            FeedResult::ApplyResult => {}
+            // The role change message comes next. Until then, the bytes are discarded.
+            FeedResult::Overtaken => self.stream.end(),
+            FeedResult::Failed(error) => {
                 self.stream.end();
                 self.node.fail(&error);
                 self.machine.handle_apply_failed(now, &error);
@@ -321,19 +325,19 @@ impl Inbound<'_> {
         self.node.hand_over();
     }
 
-    /// The primary continues our history, perhaps under another name from here on.
-    fn go_on_under(&mut self, replid: RunId) {
-        self.node.long_programs.kill_harmless();
-        let alone = self.node.keyspace.gate.exclusive();
+    /// Continues the replication history after a partial resync, possibly under a new replication ID.
+    fn continue_history(&mut self, replid: RunId) {
+        self.node.long_scripts.kill_harmless();
+        let exclusive = self.node.keyspace.global_lock.exclusive();
         if !self.is_current() {
             return;
         }
         let mut state = self.node.replication.state();
-        state.history.go_on(self.node.log.end(), replid);
+        state.history.continue_as(self.node.log.end(), replid);
         state.link.ever_synced = true;
         self.node.log.retain(settings::backlog_bytes(self.node));
         drop(state);
-        drop(alone);
+        drop(exclusive);
         self.shared.outbound.wake.wake();
     }
 
@@ -343,36 +347,36 @@ impl Inbound<'_> {
 
     fn take_loaded(&mut self, now: Millis, number: u64, loaded: Result<Box<Dataset>, String>) {
         if self.load.as_ref().is_none_or(|load| load.number != number) {
-            // Given up meanwhile.
+            // The load was aborted in the meantime.
             return;
         }
         let is_ended = self.load.as_ref().is_some_and(Load::is_ended);
         self.load = None;
         match loaded {
             Ok(dataset) if is_ended => self.install(now, *dataset),
-            // The snapshot ended before its envelope did: the rest is not a snapshot of anything.
+            // The snapshot ended before the transfer did, so the remaining bytes are invalid.
             Ok(_) => {
-                let error = "it is shorter than announced".to_owned();
+                let error = "the snapshot is shorter than announced".to_owned();
                 self.machine.handle_loaded(now, Err(error));
             }
             Err(error) => self.machine.handle_loaded(now, Err(error)),
         }
     }
 
-    /// Puts what was loaded in the place of the data.
+    /// Replaces the data set with the loaded one.
     fn install(&mut self, now: Millis, dataset: Dataset) {
         let Some((replid, offset)) = self.announced.take() else { return };
         dataset.log_loaded();
         let (keys, stream_db) = (dataset.keys, dataset.stream_db);
         let joined = self.node.identity().joined(self.machine.syncing_with());
         self.node.saves.abort();
-        self.node.long_programs.kill_harmless();
-        let alone = self.node.keyspace.gate.exclusive();
+        self.node.long_scripts.kill_harmless();
+        let exclusive = self.node.keyspace.global_lock.exclusive();
         if !self.is_current() {
             return;
         }
-        let old = dataset.install(self.node, &alone);
-        self.node.end_failure(&alone);
+        let old = dataset.install(self.node, &exclusive);
+        self.node.end_failure(&exclusive);
         self.node.tracking.flush(&self.node.clients, &self.node.loops);
         {
             let mut state = self.node.replication.state();
@@ -385,22 +389,22 @@ impl Inbound<'_> {
             (state.group, state.epoch) = (joined.group, joined.epoch);
         }
         self.node.changes.fetch_add(keys.max(1), Ordering::AcqRel);
-        drop(alone);
-        // Freeing takes time that the link has not; if no thread is to be had, it takes it here.
+        drop(exclusive);
+        // Freeing the old data would stall the link, so it is done on this thread only if no other can be started.
         let shared = Arc::clone(self.shared);
         let free = move || {
             place(&[&shared.node.settings.bio_cpulist]);
             drop(old);
         };
         let _ = std::thread::Builder::new().name("freer".into()).spawn(free);
-        self.keep_identity();
+        self.persist_identity();
         self.machine.set_settings(settings::of_replica(self.node));
-        self.stream.go_on_in(stream_db);
+        self.stream.select_database(stream_db);
         self.shared.outbound.send(super::outbound::Message::Settings);
         self.machine.handle_loaded(now, Ok(()));
     }
 
-    fn keep_identity(&mut self) {
+    fn persist_identity(&mut self) {
         let failure = self.shared.save_identity(self.node.identity()).err();
         if let Some(error) = failure.as_ref().filter(|_| self.save_identity_at.is_none()) {
             tracing::error!("{error}. Retrying every second");
@@ -408,7 +412,7 @@ impl Inbound<'_> {
         self.save_identity_at = failure.map(|_| base::clock::monotonic() + SLEEP_MS_MAX);
     }
 
-    /// Tells the node what is known of the link.
+    /// Publishes the link status to the node.
     fn publish(&mut self) {
         if !self.is_current() {
             return;
@@ -434,7 +438,7 @@ impl Inbound<'_> {
             sync_bytes: (bytes(facts.sync_total_bytes), bytes(facts.sync_read_bytes)),
             sync_last_io: self.sync_last_io,
             ever_synced,
-            kept_bytes: facts.kept_bytes,
+            kept_bytes: facts.buffer_bytes,
             is_loading: self.load.is_some(),
             fault: facts.last_fault,
             retry_at: facts.retry_at,
@@ -453,9 +457,9 @@ impl Inbound<'_> {
     fn wait(&mut self) {
         let now = base::clock::monotonic();
         let due = self.machine.poll_timeout().map_or(SLEEP_MS_MAX, |at| at.since(now));
-        // A file of ours lacks too much: the primary's bytes wait in the socket.
+        // If a local file lags too far behind the log, the primary's data is left in the socket.
         let is_full = self.node.is_full();
-        let due = if self.machine.has_kept() && !is_full { Millis(0) } else { due };
+        let due = if self.machine.has_pending() && !is_full { Millis(0) } else { due };
         let timeout = due.min(if is_full { FULL_SLEEP_MS } else { SLEEP_MS_MAX });
         let loader_has_room = self.load.as_ref().is_none_or(Load::has_room);
         let has_room = !is_full && (loader_has_room || self.snapshot_connection.is_some());
@@ -478,22 +482,22 @@ impl Inbound<'_> {
         }
     }
 
-    /// Takes more of the stream while there is some, and room to keep it.
+    /// Reads more of the stream while data is available and the buffer has free space.
     fn read_ahead(&mut self) {
         for _ in 1..READS_AHEAD_MAX {
-            let has_room = self.machine.has_kept() && self.machine.wants_bytes();
+            let has_room = self.machine.has_pending() && self.machine.wants_bytes();
             if !has_room || !self.serve_main(Ready { readable: true, writable: false }) {
                 break;
             }
         }
     }
 
-    /// True if bytes have come.
+    /// Handles an event on the main connection. Returns whether data was received.
     fn serve_main(&mut self, ready: Ready) -> bool {
         let Some(connection) = &mut self.connection else { return false };
         let now = base::clock::monotonic();
         match connection.serve(ready) {
-            Ok(Served { connected, bytes }) => {
+            Ok(EventResult { connected, bytes }) => {
                 if connected {
                     self.attempts = 0;
                     self.machine.handle_connected(now);
@@ -512,7 +516,7 @@ impl Inbound<'_> {
         let Some(connection) = &mut self.snapshot_connection else { return };
         let now = base::clock::monotonic();
         match connection.serve(ready) {
-            Ok(Served { connected, bytes }) => {
+            Ok(EventResult { connected, bytes }) => {
                 if connected {
                     self.machine.handle_snapshot_connected(now);
                 }

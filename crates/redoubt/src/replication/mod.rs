@@ -1,28 +1,27 @@
-//! The driver of replication: runs the PSYNC machines of `psync` against sockets for a node.
+//! The replication driver: connects the state machines of `psync` to a node's sockets.
 //!
-//! Two threads, each the only owner of its machine. The *link* thread follows the primary: it connects,
-//! has snapshots loaded aside, and applies the stream. The *replicas* thread serves this node's replicas:
-//! it takes acknowledgements, makes the cuts of full syncs, and streams the log, if whoever has written
-//! has not done so at once ([`Handle::hand_over`]). Loading a snapshot and walking the data for one are
-//! threads of their own, which report back. Everybody else speaks to the two through mailboxes
-//! ([`Shared`]), which never make the caller wait.
+//! There are two threads, and each owns one state machine. The *link* thread replicates from the primary: it connects,
+//! starts snapshot loads, and applies the stream. The *replicas* thread serves this node's replicas: it receives
+//! acknowledgements, creates the snapshot points of full syncs, and streams the log unless the writing thread has
+//! already sent it ([`Handle::hand_over`]). Snapshot loads and snapshot scans run on separate threads, which report
+//! their results. All other threads reach the two through mailboxes ([`Shared`]), which never block the caller.
 //!
 //! Invariants:
-//! - The link thread changes data only inside a window or with the keyspace alone, and only after it
-//!   has seen there that its *turn* is still the newest: [`Handle::follow`] is called with the keyspace
-//!   alone and begins the next turn, so that nothing of an old primary arrives after a promotion.
-//! - While the node is a replica, the log's end is what is applied; both move together.
-//! - Log and history are replaced together under the lock of `node.replication`. No byte of the log
-//!   leaves for a replica before it was seen that the history is still the one the replica was told.
-//! - No thread waits for a replica, unless `repl-throttle-writes` asks for it: what a replica has not taken
-//!   stands in the log, up to the limit of class `replica`.
+//! - The link thread changes data only within a request batch or under the exclusive keyspace lock, and only after
+//!   checking there that its *role generation* is current. [`Handle::follow`] is called under the exclusive keyspace
+//!   lock and starts the next generation, so no data from an old primary is applied after a promotion.
+//! - On a replica, the end of the log is the applied offset; both advance together.
+//! - The log and the replication history are replaced together under the lock of `node.replication`. Log data is sent
+//!   to a replica only after checking that the history is still the one announced to that replica.
+//! - No thread waits for a replica unless `repl-throttle-writes` is enabled. Data that a replica has not read stays in
+//!   the log, up to the output limit of the class `replica`.
 
+mod checksums;
 mod disk_backlog;
 mod inbound;
 mod outbound;
 mod settings;
 mod spill;
-mod sums;
 #[cfg(test)]
 mod tests;
 
@@ -33,7 +32,7 @@ use base::{HostPort, Millis};
 use disk_backlog::DiskBacklog;
 use engine::Node;
 use engine::placement::{Slices, place};
-use engine::session::ReplicaFacts;
+use engine::session::ReplicaHandshake;
 use psync::Level;
 use rustix::process::{Signal, getpid, kill_process};
 use std::collections::VecDeque;
@@ -45,8 +44,8 @@ use std::time::Duration;
 use std::{fmt, io, thread};
 use transport::Socket;
 
-/// A thread's mailbox. Its messages are bounded by their causes: connections, role changes, snapshots
-/// under way.
+/// A thread's mailbox. Its size is bounded by the sources of its messages: connections, role changes and snapshots in
+/// progress.
 struct Inbox<T> {
     messages: Mutex<VecDeque<T>>,
     wake: Wake,
@@ -67,37 +66,37 @@ impl<T> Inbox<T> {
     }
 }
 
-/// What the threads of the driver share.
+/// State shared by the driver's threads.
 struct Shared {
     node: Arc<Node>,
     /// The group and epoch that are on disk.
     identity: Mutex<Identity>,
-    /// Counts role changes; see the head of this file.
-    turn: AtomicU64,
+    /// The role generation, which counts role changes. See the module documentation.
+    role_generation: AtomicU64,
     stopping: AtomicBool,
-    /// Until then both threads do nothing, in milliseconds; 0 if nobody has said so.
-    still_until: AtomicU64,
+    /// The time until which both threads are paused, in milliseconds, or 0 if they are not paused.
+    paused_until: AtomicU64,
     inbound: Inbox<inbound::Message>,
     outbound: Inbox<outbound::Message>,
     replicas: outbound::Replicas,
     disk_backlog: Arc<DiskBacklog>,
-    /// The client id of the link to the primary, 0 while there is none.
+    /// The client ID of the link to the primary, or 0 if there is no link.
     link_client: AtomicU64,
 }
 
 impl Shared {
     fn new(node: Arc<Node>, identity: Identity) -> io::Result<Shared> {
-        let told = node.replication.state().history;
+        let announced = node.replication.state().history;
         let disk_backlog = Arc::new(DiskBacklog::new(Arc::clone(&node)));
         Ok(Shared {
             node,
             identity: Mutex::new(Rank::Leaf, identity),
-            turn: AtomicU64::new(0),
+            role_generation: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
-            still_until: AtomicU64::new(0),
+            paused_until: AtomicU64::new(0),
             inbound: Inbox::new()?,
             outbound: Inbox::new()?,
-            replicas: outbound::Replicas::new(told, Arc::clone(&disk_backlog)),
+            replicas: outbound::Replicas::new(announced, Arc::clone(&disk_backlog)),
             disk_backlog,
             link_client: AtomicU64::new(0),
         })
@@ -107,27 +106,27 @@ impl Shared {
         self.identity.lock().advance(identity.group, identity.epoch)
     }
 
-    /// Stops the process until SIGCONT, if a test has asked for that (DEBUG PAUSE-AFTER-FORK).
+    /// Stops the process until SIGCONT if a test has enabled DEBUG PAUSE-AFTER-FORK.
     fn stop_at_sync(&self) {
         if self.node.replication.stops_at_syncs.load(Ordering::Relaxed) {
-            // Nobody may forbid it to a process that means itself.
+            // A process is always permitted to signal itself.
             let _ = kill_process(getpid(), Signal::STOP);
         }
     }
 
-    /// Begins a turn of a thread: later, if the server is to stand still.
-    fn begin_turn(&self) {
-        let until = self.still_until.load(Ordering::Acquire);
+    /// Starts an iteration of a thread, after sleeping if the server is paused.
+    fn begin_iteration(&self) {
+        let until = self.paused_until.load(Ordering::Acquire);
         if until > 0 {
             let left = Millis(until).since(base::clock::monotonic());
             thread::sleep(Duration::from_millis(left.0));
             let _ =
-                self.still_until.compare_exchange(until, 0, Ordering::AcqRel, Ordering::Acquire);
+                self.paused_until.compare_exchange(until, 0, Ordering::AcqRel, Ordering::Acquire);
         }
     }
 }
 
-/// The driver, as the server holds it.
+/// The server's handle to the replication driver.
 pub(crate) struct Handle {
     shared: Arc<Shared>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -139,24 +138,24 @@ impl fmt::Debug for Handle {
     }
 }
 
-/// Starts the driver of `node`, which has loaded its data and follows nobody yet.
+/// Starts the driver of `node`, which has loaded its data and has no primary yet.
 ///
 /// # Errors
-/// Those of starting threads.
+/// Returns an error if a thread cannot be started.
 pub(crate) fn start(node: Arc<Node>, identity: Identity) -> io::Result<Handle> {
     prepare_history(&node, &identity);
     let shared = Arc::new(Shared::new(node, identity)?);
     let by_wait = Arc::clone(&shared);
-    shared.node.replication.set_nudge(Box::new(move || by_wait.outbound.wake.wake()));
+    shared.node.replication.set_waker(Box::new(move || by_wait.outbound.wake.wake()));
     let by_file = Arc::clone(&shared);
-    shared.node.append_only.set_nudge(Box::new(move || by_file.inbound.wake.wake()));
+    shared.node.append_only.set_waker(Box::new(move || by_file.inbound.wake.wake()));
     let link = spawn("repl-link", &shared, inbound::run)?;
     let replicas = spawn("repl-replicas", &shared, outbound::run)?;
     let threads = Mutex::new(Rank::Leaf, vec![link, replicas]);
     Ok(Handle { shared, threads })
 }
 
-/// The data that was loaded at the start belongs to a history, which ends there.
+/// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
 fn prepare_history(node: &Node, identity: &Identity) {
     let mut state = node.replication.state();
     state.epoch = state.epoch.max(identity.epoch);
@@ -177,7 +176,8 @@ fn spawn(
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         net::take_slices(Slices::Short);
         place(&[&shared.node.settings.server_cpulist]);
-        // A replica would show old data for ever, a primary have its clients wait for replicas that get nothing.
+        // Otherwise a replica would serve stale data forever, and a primary's clients would wait for replicas that
+        // receive nothing.
         if catch_unwind(AssertUnwindSafe(|| body(&shared))).is_err()
             && let Some(services) = shared.node.services()
         {
@@ -187,10 +187,10 @@ fn spawn(
 }
 
 impl Handle {
-    /// Follows `primary`, or nobody. Called with the keyspace alone; never waits.
+    /// Replicates from `primary`, or stops replicating. Called under the exclusive keyspace lock; never blocks.
     pub(crate) fn follow(&self, primary: Option<HostPort>) {
-        let turn = self.shared.turn.fetch_add(1, Ordering::AcqRel) + 1;
-        self.shared.inbound.send(inbound::Message::Follow(primary, turn));
+        let role_generation = self.shared.role_generation.fetch_add(1, Ordering::AcqRel) + 1;
+        self.shared.inbound.send(inbound::Message::Follow(primary, role_generation));
         self.shared.outbound.wake.wake();
     }
 
@@ -199,23 +199,23 @@ impl Handle {
         self.shared.save_identity(identity)
     }
 
-    /// Hands what was written to the replicas.
+    /// Sends new writes to the replicas.
     pub(crate) fn hand_over(&self) {
         self.shared.hand_over();
     }
 
-    /// Takes a connection that asks to be a replica.
+    /// Takes over a connection that has requested replication.
     pub(crate) fn adopt_replica(
         &self,
         client: u64,
-        facts: ReplicaFacts,
+        facts: ReplicaHandshake,
         socket: Socket,
         unread: Vec<u8>,
     ) {
         self.shared.outbound.send(outbound::Message::Adopt { client, facts, socket, unread });
     }
 
-    /// Closes the link of that client id.
+    /// Closes the link with this client ID.
     pub(crate) fn kill_link(&self, client: u64) {
         if self.shared.link_client.load(Ordering::Acquire) == client {
             self.shared.inbound.send(inbound::Message::Kill);
@@ -224,20 +224,20 @@ impl Handle {
         }
     }
 
-    /// Has both threads stand still for so long (DEBUG SLEEP): nothing is sent, and no link is made anew.
-    pub(crate) fn stand_still(&self, how_long: Duration) {
+    /// Pauses both threads for `how_long` (DEBUG SLEEP). They send nothing and do not reconnect in that time.
+    pub(crate) fn pause(&self, how_long: Duration) {
         let how_long = Millis(u64::try_from(how_long.as_millis()).unwrap_or(u64::MAX));
         let until = base::clock::monotonic() + how_long;
-        self.shared.still_until.store(until.0, Ordering::Release);
+        self.shared.paused_until.store(until.0, Ordering::Release);
     }
 
-    /// Reads settings anew.
+    /// Reloads the settings.
     pub(crate) fn settings_changed(&self) {
         self.shared.inbound.send(inbound::Message::Settings);
         self.shared.outbound.send(outbound::Message::Settings);
     }
 
-    /// Ends the driver's threads, after replicas were sent what is in the log already.
+    /// Stops the driver's threads after the current contents of the log have been sent to the replicas.
     pub(crate) fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         self.shared.disk_backlog.stop();
@@ -245,7 +245,7 @@ impl Handle {
         self.shared.outbound.wake.wake();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
-            // One that panicked has said so.
+            // A panic has already been reported.
             let _ = thread.join();
         }
     }

@@ -1,24 +1,23 @@
-//! The replicas thread: serves those who follow this node.
+//! The replicas thread, which serves this node's replicas.
 //!
-//! It owns the machine of a primary and decides about the replicas' connections, which loops use as well
-//! to hand the log over (`links`). A turn takes messages, lets the machine do what is due, performs its
-//! actions, moves the log to the sockets, publishes what is known of the replicas, and waits for sockets
-//! or for whoever wakes it: with a message, or because there is more to hand over than a loop does.
-//! Sockets never block; what a replica has not taken stays in the log and counts against its output
-//! limit, or goes to disk (`spill`).
+//! It owns the primary state machine and manages the replica connections, which event loops also use to send the log
+//! (`links`). Each iteration handles messages and timeouts, performs the state machine's actions, writes the log to the
+//! sockets and publishes the replicas' status. It then waits for a socket or a wake-up, which signals a message or more
+//! data than an event loop sends itself. Sockets never block. Data that a replica has not read stays in the log and
+//! counts towards its output limit, or is spilled to disk (`spill`).
 //!
-//! While a snapshot is sent, the thread that sends it writes to the replica's socket and this one does
-//! not (`lent`), but goes on reading from it.
+//! While a snapshot is being sent, only the sending thread writes to the replica's socket (`snapshot_target`). This thread
+//! continues to read from it.
 
-mod cut;
-mod fan;
-mod figures;
-mod heir;
+mod fanout;
+mod full_sync;
 mod link;
 mod links;
 mod pace;
 mod requests;
 mod source;
+mod status;
+mod takeover;
 mod throttle;
 
 use super::{Shared, log_line, settings};
@@ -26,66 +25,66 @@ use crate::wake::{self, Watch};
 use base::disk::Scratch;
 use base::lock::MutexGuard;
 use base::{Millis, Offset, RunId};
-use cut::RunningCut;
 use engine::Node;
-use engine::session::ReplicaFacts;
-use heir::Heir;
-use keyspace::Seat;
+use engine::session::ReplicaHandshake;
+use full_sync::FullSync;
+use keyspace::ReaderSlot;
 use link::ReplicaLink;
 pub(super) use links::Replicas;
-use links::{Links, Pumped};
+use links::{Links, SendResult};
 use oplog::{Batch, Framing};
 use pace::Throttle;
 use psync::Primary;
-use psync::failover::TakeOver;
-use psync::primary::{Action, CutId, ReplicaId, SyncCounts};
+use psync::failover::TakeoverDecision;
+use psync::primary::{Action, ReplicaId, SnapshotScanId, SyncCounts};
 use source::Source;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use takeover::PendingTakeovers;
 use transport::Socket;
 
-/// The longest sleep.
+/// Maximum sleep time.
 const SLEEP_MAX: Millis = Millis(1000);
-/// The longest sleep while a snapshot is on its way, so that its progress is seen.
+/// Maximum sleep time while a snapshot is being sent, so that its progress is noticed.
 const SENDING_SLEEP_MAX: Millis = Millis(200);
-/// The longest sleep while a role is on its way to another node.
+/// Maximum sleep time during a switchover.
 const FAILOVER_SLEEP_MAX: Millis = Millis(20);
-/// How long the end of the server waits for replicas to take what is in the log.
+/// How long shutdown waits for replicas to read the rest of the log.
 const STOP_MAX: Millis = Millis(500);
-/// How much further than its output limit a replica's cursor may fall behind, so that it is this
-/// thread that ends it and says why.
+/// How far a replica's cursor may fall behind beyond its output limit. The margin ensures that this thread disconnects
+/// the replica and logs the reason.
 const LAG_MARGIN_BYTES: u64 = 64 << 20;
 
-/// What the thread is told.
+/// A message to the replicas thread.
 pub(super) enum Message {
-    /// A connection asks to be a replica.
-    Adopt { client: u64, facts: ReplicaFacts, socket: Socket, unread: Vec<u8> },
-    /// Close the link of this client id.
+    /// A connection has requested replication.
+    Adopt { client: u64, facts: ReplicaHandshake, socket: Socket, unread: Vec<u8> },
+    /// Close the link with this client ID.
     Kill(u64),
-    /// Read settings anew.
+    /// Reload the settings.
     Settings,
-    /// A snapshot was written to a file of so many bytes.
-    Written(CutId, Box<dyn Scratch>, u64),
-    /// A replica was sent a snapshot.
+    /// A snapshot was written to a file of this size in bytes.
+    Written(SnapshotScanId, Box<dyn Scratch>, u64),
+    /// A snapshot was sent to a replica.
     Sent(u64),
-    /// A replica could not be sent a snapshot.
+    /// Sending a snapshot to a replica failed.
     SendFailed(u64, String),
-    /// A snapshot could not be made.
-    CutFailed(CutId, String),
+    /// Creating a snapshot failed.
+    CutFailed(SnapshotScanId, String),
 }
 
 struct Outbound<'n> {
     shared: &'n Arc<Shared>,
     node: &'n Node,
     machine: Primary,
-    heir: Heir,
+    takeover: PendingTakeovers,
     throttle: Throttle,
-    seat: Seat<'n>,
-    cuts: BTreeMap<CutId, RunningCut>,
+    seat: ReaderSlot<'n>,
+    cuts: BTreeMap<SnapshotScanId, FullSync>,
     counted: SyncCounts,
-    /// Something of what is published has changed.
+    /// The published status is out of date.
     changed: bool,
     published: Millis,
     good: usize,
@@ -93,21 +92,23 @@ struct Outbound<'n> {
     durable: Vec<Offset>,
 }
 
-/// The thread's body.
+/// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>) {
     let node = &*shared.node;
-    let Some(seat) = node.keyspace.gate.seat() else {
-        tracing::error!("no seat is left for serving replicas");
+    let Some(seat) = node.keyspace.global_lock.reader_slot() else {
+        tracing::error!(
+            "Cannot serve replicas: all worker slots are in use. This is a bug; please report it."
+        );
         return;
     };
-    let _end = End(shared);
-    // Should it have changed since, the first turn follows it.
-    let history = shared.replicas.links().told;
+    let _end = CloseGuard(shared);
+    // If the history has changed since, the first iteration picks up the change.
+    let history = shared.replicas.links().announced;
     let mut outbound = Outbound {
         shared,
         node,
         machine: Primary::new(settings::of_primary(node), history),
-        heir: Heir::default(),
+        takeover: PendingTakeovers::default(),
         throttle: Throttle::default(),
         seat,
         cuts: BTreeMap::new(),
@@ -120,31 +121,31 @@ pub(super) fn run(shared: &Arc<Shared>) {
     };
     outbound.read_settings();
     while !shared.stopping.load(Ordering::Acquire) {
-        shared.begin_turn();
-        outbound.turn();
+        shared.begin_iteration();
+        outbound.run_once();
         outbound.wait(outbound.publish_period());
     }
     let deadline = base::clock::monotonic() + STOP_MAX;
     while outbound.links().owe() && base::clock::monotonic() < deadline {
-        outbound.turn();
+        outbound.run_once();
         outbound.wait(Millis(10));
     }
-    outbound.cuts.values().for_each(RunningCut::cancel);
+    outbound.cuts.values().for_each(FullSync::cancel);
 }
 
-/// Ends the connections with the thread, even if it panics.
-struct End<'a>(&'a Shared);
+/// Closes the connections when the thread exits, even after a panic.
+struct CloseGuard<'a>(&'a Shared);
 
-/// When this thread stops adding to the log in a stop.
+/// The point of a shutdown at which this thread stops appending to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Halt {
-    /// At once.
+enum StopPoint {
+    /// Immediately.
     Any,
-    /// When nobody waits for replicas any more.
+    /// Once the shutdown no longer waits for replicas.
     BehindReplicas,
 }
 
-impl Drop for End<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0.replicas.end(&self.0.node);
         self.0.node.log.hold_back(false);
@@ -152,14 +153,14 @@ impl Drop for End<'_> {
 }
 
 impl<'n> Outbound<'n> {
-    /// The connections. Nothing that asks for them is called while they are locked.
+    /// Locks the connections. The caller must not call anything that locks them again.
     fn links(&self) -> MutexGuard<'n, Links> {
         self.shared.replicas.links()
     }
 
-    fn turn(&mut self) {
-        // Whoever asks from here on is heard in the next turn.
-        self.shared.replicas.take_asked();
+    fn run_once(&mut self) {
+        // A request made after this point is handled in the next iteration.
+        self.shared.replicas.take_send_request();
         self.take_messages();
         self.follow_history();
         let now = base::clock::monotonic();
@@ -175,23 +176,23 @@ impl<'n> Outbound<'n> {
         self.throttle(now);
         self.perform();
         self.publish(now);
-        engine::recovery::look(self.node);
-        engine::failover::look(self.node);
+        engine::recovery::poll(self.node);
+        engine::failover::poll(self.node);
     }
 
     fn take_messages(&mut self) {
-        let waiting = std::mem::take(&mut self.heir.waiting);
+        let waiting = std::mem::take(&mut self.takeover.waiting);
         for message in waiting.into_iter().chain(self.shared.outbound.take()) {
             let now = base::clock::monotonic();
             self.changed = true;
             match message {
                 Message::Adopt { client, facts, socket, unread } => {
                     let refused = match self.take_over(now, client, &facts.request, &socket) {
-                        TakeOver::Now => None,
-                        TakeOver::Refused(text) => Some(text),
-                        TakeOver::Later => {
+                        TakeoverDecision::Now => None,
+                        TakeoverDecision::Refused(text) => Some(text),
+                        TakeoverDecision::Later => {
                             let message = Message::Adopt { client, facts, socket, unread };
-                            self.heir.waiting.push(message);
+                            self.takeover.waiting.push(message);
                             continue;
                         }
                     };
@@ -210,8 +211,12 @@ impl<'n> Outbound<'n> {
                     }
                 }
                 Message::Sent(client) => {
-                    let lent = self.links().by_client.get_mut(&client).map(|link| link.lent.take());
-                    if lent.is_some() {
+                    let snapshot_target = self
+                        .links()
+                        .by_client
+                        .get_mut(&client)
+                        .map(|link| link.snapshot_target.take());
+                    if snapshot_target.is_some() {
                         self.machine.handle_snapshot_sent(now, ReplicaId(client));
                     }
                 }
@@ -224,7 +229,7 @@ impl<'n> Outbound<'n> {
                     }
                 }
                 Message::CutFailed(cut, error) => {
-                    // One that nobody needs any more may end as it likes.
+                    // The failure of a cancelled snapshot is ignored.
                     if self.cuts.remove(&cut).is_some() {
                         self.machine.handle_snapshot_failed(now, cut, &error);
                     }
@@ -243,7 +248,7 @@ impl<'n> Outbound<'n> {
         self.shared.disk_backlog.start();
     }
 
-    /// Takes over the node's history. Replicas must learn of a new name.
+    /// Adopts the node's replication history. Replicas are disconnected so that they receive a new replication ID.
     fn follow_history(&mut self) {
         let now = base::clock::monotonic();
         let history = self.node.replication.state().history;
@@ -258,7 +263,7 @@ impl<'n> Outbound<'n> {
                 self.machine.disconnect_all(now, "the replication id has changed");
                 self.perform();
             }
-            self.links().told = history;
+            self.links().announced = history;
         }
     }
 
@@ -279,13 +284,13 @@ impl<'n> Outbound<'n> {
                         link.held = None;
                     }
                 }
-                Action::Cut { cut, replicas, format, kind } => {
+                Action::StartSnapshot { scan: cut, replicas, format, kind } => {
                     self.cut(now, cut, &replicas, (format, kind));
                 }
-                Action::SendSnapshot { cut, replicas, mark } => {
+                Action::SendSnapshot { scan: cut, replicas, mark } => {
                     self.send_snapshot(now, cut, &replicas, mark);
                 }
-                Action::CancelCut(cut) => {
+                Action::CancelSnapshot(cut) => {
                     if let Some(running) = self.cuts.remove(&cut) {
                         running.cancel();
                         running.discard(self.node);
@@ -293,9 +298,9 @@ impl<'n> Outbound<'n> {
                 }
                 Action::RetainBacklog(bytes) => self.node.log.retain(bytes),
                 Action::ReleaseBacklog => self.node.log.release(),
-                Action::AppendPing => self.append(&[b"PING"], Halt::Any),
+                Action::AppendPing => self.append(&[b"PING"], StopPoint::Any),
                 Action::AppendGetAck => {
-                    self.append(&[b"REPLCONF", b"GETACK", b"*"], Halt::BehindReplicas);
+                    self.append(&[b"REPLCONF", b"GETACK", b"*"], StopPoint::BehindReplicas);
                 }
                 Action::Disconnect { id, flush, reason } => {
                     tracing::debug!("Closing the link to a replica: {reason}");
@@ -311,19 +316,19 @@ impl<'n> Outbound<'n> {
         }
     }
 
-    /// Appends a command that means the same in every database, if this node is a primary, and not in the
-    /// middle of a stop: what the last snapshot lacks, replicas must not have.
-    fn append(&self, words: &[&[u8]], halt: Halt) {
+    /// Appends a command that is independent of the database, if this node is a primary and is not shutting down.
+    /// Replicas must not receive data that the final snapshot does not cover.
+    fn append(&self, arguments: &[&[u8]], halt: StopPoint) {
         let mut batch = Batch::new();
-        batch.keyless(words);
+        batch.keyless(arguments);
         batch.finish(Framing::Plain);
         self.seat.enter();
-        // Whoever begins a stop waits until every seat is empty.
+        // A shutdown starts by waiting until every reader slot of the keyspace lock is empty.
         let is_asking = self.node.stops_at_ms.load(Ordering::Acquire) > 0;
-        let stands_still = self.node.pause.is_failing_over()
-            || self.node.vigil.holds(base::clock::monotonic())
-            || self.node.pause.is_stopping() && !(halt == Halt::BehindReplicas && is_asking);
-        if self.node.originates() && !stands_still {
+        let is_paused = self.node.pause.is_failing_over()
+            || self.node.primary_guard.holds(base::clock::monotonic())
+            || self.node.pause.is_stopping() && !(halt == StopPoint::BehindReplicas && is_asking);
+        if self.node.originates() && !is_paused {
             self.node.log.append(&batch);
         }
         self.seat.leave();
@@ -343,7 +348,9 @@ impl<'n> Outbound<'n> {
         let is_lost = link.stream.is_none();
         drop(links);
         if is_lost {
-            tracing::warn!("The log no longer holds what a replica was promised");
+            tracing::warn!(
+                "Disconnecting a replica: offset {from} is no longer in the replication backlog"
+            );
             self.machine.handle_closed(now, id);
             self.close(id.0);
         }
@@ -357,7 +364,7 @@ impl<'n> Outbound<'n> {
         }
     }
 
-    /// Tells the machine how far snapshots came.
+    /// Reports snapshot progress to the state machine.
     fn note_progress(&mut self, now: Millis) {
         for (&client, link) in &mut self.links().by_client {
             if link.has_progressed() {
@@ -366,13 +373,13 @@ impl<'n> Outbound<'n> {
         }
     }
 
-    /// Moves the log to the sockets.
+    /// Writes the log to the sockets.
     fn pump(&mut self, now: Millis) {
         let ended = loop {
             let pumped = self.shared.replicas.pump(&mut self.links(), self.node, now);
             match pumped {
-                Pumped::HistoryChanged => self.follow_history(),
-                Pumped::Sent(ended) => break ended,
+                SendResult::HistoryChanged => self.follow_history(),
+                SendResult::Sent(ended) => break ended,
             }
         };
         for (client, overcame) in ended {
@@ -396,13 +403,13 @@ impl<'n> Outbound<'n> {
         let now = base::clock::monotonic();
         let mut timeout = self.machine.poll_timeout().map_or(sleep, |at| at.since(now)).min(sleep);
         let mut links = self.links();
-        if links.any_lent() {
+        if links.is_sending_snapshot() {
             timeout = timeout.min(SENDING_SLEEP_MAX);
         }
-        if !self.heir.waiting.is_empty() || self.node.pause.is_failing_over() {
+        if !self.takeover.waiting.is_empty() || self.node.pause.is_failing_over() {
             timeout = timeout.min(FAILOVER_SLEEP_MAX);
         }
-        // What was written since is handed over by whoever wrote it.
+        // Later writes are sent by the thread that made them.
         if self.shared.replicas.is_behind(&links) {
             timeout = Millis(0);
         }

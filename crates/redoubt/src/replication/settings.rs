@@ -1,4 +1,4 @@
-//! What redis.conf says, in the words of the machines.
+//! Converts the server's settings to those of the replication state machines.
 
 use base::Millis;
 use conf::{ClassLimit, Settings};
@@ -7,19 +7,19 @@ use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
 use psync::replica::ReplicaSettings;
 use std::sync::atomic::Ordering;
 
-/// The walks that full syncs may have at once; saves and other walks need room beside them.
+/// Maximum concurrent snapshot scans for full syncs. Saves and other scans need the remaining capacity.
 const CUTS_MAX: usize = 2;
 
 fn seconds(value: i64) -> Millis {
     Millis(value.unsigned_abs().saturating_mul(1000))
 }
 
-/// How much of the stream is kept for replicas that come back.
+/// Returns the size of the replication backlog, in bytes.
 pub(super) fn backlog_bytes(node: &Node) -> u64 {
     node.settings.repl_backlog_size.get().unsigned_abs()
 }
 
-/// The output limits of replicas. The hard one, in bytes, is never below the backlog, as in stock.
+/// Returns the output limits of replicas. As in Redis, the hard limit in bytes is never below the backlog size.
 pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
     let limits = node.settings.client_output_buffer_limit.get()[1];
     let hard = match limits.hard_bytes {
@@ -29,12 +29,12 @@ pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
     (hard, limits)
 }
 
-/// How much of the stream may wait on disk for replicas that lack it.
+/// Returns the maximum size of the disk buffer for lagging replicas, in bytes.
 pub(super) fn spill_bytes(node: &Node) -> u64 {
     node.settings.repl_spill_size.get().unsigned_abs()
 }
 
-/// For the machine that follows a primary.
+/// Returns the settings of the replica state machine.
 pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
     let settings: &Settings = &node.settings;
     let announced = settings.replica_announce_port.get();
@@ -44,7 +44,7 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
         settings.replica_full_sync_buffer_limit.get().unsigned_abs(),
         settings.client_output_buffer_limit.get()[1].hard_bytes,
     ];
-    let room = limits.into_iter().find(|&bytes| bytes > 0);
+    let capacity = limits.into_iter().find(|&bytes| bytes > 0);
     ReplicaSettings {
         listening_port: announced.unwrap_or_else(|| settings.group_port()),
         announce_ip: Some(settings.replica_announce_ip.string()).filter(|ip| !ip.is_empty()),
@@ -52,13 +52,15 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
         password: text(&settings.masterauth),
         timeout: seconds(settings.repl_timeout.get()),
         dual_channel: settings.dual_channel_replication_enabled.get(),
-        kept_bytes_max: room.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX),
+        buffer_bytes_max: capacity
+            .and_then(|bytes| usize::try_from(bytes).ok())
+            .unwrap_or(usize::MAX),
         identity: Some(node.identity()),
         needs_redis_rdb: false,
     }
 }
 
-/// For the machine that serves replicas.
+/// Returns the settings of the primary state machine.
 pub(super) fn of_primary(node: &Node) -> PrimarySettings {
     let settings: &Settings = &node.settings;
     let main_wait = node.replication.main_wait_s.load(Ordering::Relaxed);
@@ -71,7 +73,7 @@ pub(super) fn of_primary(node: &Node) -> PrimarySettings {
             .unwrap_or(0),
         backlog_bytes: backlog_bytes(node),
         backlog_ttl: seconds(settings.repl_backlog_ttl.get()),
-        cuts_max: CUTS_MAX,
+        scans_max: CUTS_MAX,
         dual_channel: settings.dual_channel_replication_enabled.get(),
         main_wait: if main_wait == 0 { MAIN_WAIT_MAX } else { Millis(main_wait * 1000) },
         identity: Some(node.identity()),

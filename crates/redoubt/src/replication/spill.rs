@@ -1,24 +1,24 @@
-//! When the stream that replicas lack goes to disk without being asked for, and how much of it (`repl-spill-size`).
+//! Decides when the stream of lagging replicas is spilled to disk, and how much of it (`repl-spill-size`).
 //!
-//! The disk is not ours alone: saves and the append-only file need it, and the server takes no writes if they find it full.
+//! The disk is shared with snapshots and the append-only file, and the server rejects writes if those find it full.
 
 use conf::ClassLimit;
 
-/// What a replica may lack without a disk being touched. One whose output limit is lower is dropped, as in stock.
+/// The lag up to which the disk is never used. A replica with a lower output limit is disconnected, as in Redis.
 const IN_MEMORY_BYTES: u64 = 64 << 20;
-/// The files take one part in so many of the room that the disk would have without them.
+/// The files may use the disk space that would be free without them, divided by this number.
 const DISK_SHARE: u64 = 4;
 
-/// How much a replica has to lack; `None` if `size` is no more than the `hard` limit lets memory hold.
+/// Returns the lag at which spilling starts, or `None` if `size` does not exceed the `hard` memory limit.
 ///
-/// It is well below that limit, since the disk has to overtake the stream first.
+/// The threshold is well below that limit, because the disk writer must first catch up with the stream.
 pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit) -> Option<u64> {
     let soft = if limits.soft_bytes == 0 { u64::MAX } else { limits.soft_bytes };
     (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES))
 }
 
-/// How many bytes the files may have, which have `held` now and leave `free`.
-pub(super) fn room(size: u64, held: u64, free: u64) -> u64 {
+/// Returns the maximum size of the files, given their current size `held` and the `free` disk space, in bytes.
+pub(super) fn capacity(size: u64, held: u64, free: u64) -> u64 {
     size.min(free.saturating_add(held) / DISK_SHARE)
 }
 
@@ -29,7 +29,7 @@ mod tests {
     const MB: u64 = 1 << 20;
 
     #[test]
-    fn it_begins_before_either_limit_is_reached() {
+    fn spilling_starts_before_either_limit_is_reached() {
         for (size, hard, soft, expected) in [
             (8192, 256, 64, Some(64)),
             (8192, 2048, 0, Some(512)),
@@ -49,12 +49,12 @@ mod tests {
         for (held, free, expected) in [
             (0, 100_000, 8000),
             (0, 4000, 1000),
-            // What the files take does not lessen their share; what others take does.
+            // Space used by the spill files does not reduce their share; space used by other files does.
             (900, 3100, 1000),
             (900, 1100, 500),
             (0, 0, 0),
         ] {
-            assert_eq!(room(8000, held, free), expected, "{held} {free}");
+            assert_eq!(capacity(8000, held, free), expected, "{held} {free}");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Whole nodes in one process, over loopback sockets; and primaries and replicas that misbehave.
+//! Tests with complete nodes in one process over loopback sockets, and with misbehaving primaries and replicas.
 
 mod channels;
+mod imports;
+mod paused;
 mod shared;
 mod spills;
-mod still;
 mod streams;
-mod ways_in;
 mod writable;
 
 use super::Handle;
@@ -19,7 +19,7 @@ use engine::client::{Class, Origin};
 use engine::context::Outcome;
 use engine::pipeline::{Worker, prepare};
 use engine::services::ShutdownRequest;
-use engine::session::ReplicaFacts;
+use engine::session::ReplicaHandshake;
 use engine::{Node, Services, Session};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -29,8 +29,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use transport::Socket;
 
-/// Nothing here takes longer unless it fails.
-const PATIENCE: Millis = Millis(30_000);
+/// A test that takes longer than this has failed.
+const TIMEOUT: Millis = Millis(30_000);
 
 /// The driver, and the name of a thread that has panicked.
 struct TestServices(Arc<OnceLock<Handle>>, Arc<OnceLock<String>>);
@@ -44,10 +44,10 @@ impl Services for TestServices {
             handle.hand_over();
         }
     }
-    fn adopt_replica(&self, client: u64, facts: ReplicaFacts, socket: Socket, unread: Vec<u8>) {
+    fn adopt_replica(&self, client: u64, facts: ReplicaHandshake, socket: Socket, unread: Vec<u8>) {
         self.0.get().unwrap().adopt_replica(client, facts, socket, unread);
     }
-    fn follow_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
+    fn debug_script(&self, _: Box<Session>, _: Socket, _: Vec<u8>) {}
     fn kill_link(&self, client: u64) {
         self.0.get().unwrap().kill_link(client);
     }
@@ -60,7 +60,7 @@ impl Services for TestServices {
     }
 }
 
-/// A server without a process of its own.
+/// An in-process server.
 struct Server {
     node: Arc<Node>,
     handle: Arc<OnceLock<Handle>>,
@@ -120,8 +120,8 @@ impl Server {
 
     fn follow(&self, primary: Option<u16>) {
         let address = primary.map(|port| HostPort::new("127.0.0.1", port));
-        let alone = self.node.keyspace.gate.exclusive();
-        self.node.change_role(&alone, address);
+        let exclusive = self.node.keyspace.global_lock.exclusive();
+        self.node.change_role(&exclusive, address);
     }
 
     fn is_linked(&self) -> bool {
@@ -132,10 +132,10 @@ impl Server {
         self.is_linked() && self.node.log.end() == primary.node.log.end()
     }
 
-    /// Every key that does not expire, by database.
+    /// Returns all keys without a TTL, by database.
     fn dump(&self) -> BTreeMap<(u32, Vec<u8>), Vec<u8>> {
         let mut data = BTreeMap::new();
-        let alone = self.node.keyspace.gate.exclusive();
+        let exclusive = self.node.keyspace.global_lock.exclusive();
         self.node.keyspace.each_shard(|_, shard| {
             for (number, db) in shard.dbs() {
                 for entry in db.iter() {
@@ -147,11 +147,11 @@ impl Server {
                 }
             }
         });
-        drop(alone);
+        drop(exclusive);
         data
     }
 
-    /// Full syncs, partial ones, refused partial ones.
+    /// Returns the numbers of full syncs, accepted partial resyncs and rejected partial resyncs.
     fn syncs(&self) -> (u64, u64, u64) {
         let stats = &self.node.stats;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -209,7 +209,7 @@ impl Client<'_> {
         assert_eq!(self.run(line), expected, "{line}");
     }
 
-    /// Some write, drawn.
+    /// Runs a random write.
     fn write(&mut self, random: &mut Random) {
         let key = random.below(2000);
         let line = match random.below(8) {
@@ -228,7 +228,7 @@ impl Client<'_> {
 fn until(what: &str, done: impl Fn() -> bool) {
     let began = base::clock::monotonic();
     while !done() {
-        assert!(base::clock::monotonic().since(began) < PATIENCE, "not in time: {what}");
+        assert!(base::clock::monotonic().since(began) < TIMEOUT, "timed out waiting until {what}");
         thread::yield_now();
     }
 }
@@ -252,8 +252,8 @@ fn under_load<T>(primary: &Server, seed: u64, action: impl FnOnce() -> T) -> T {
 #[track_caller]
 fn check_equal(primary: &Server, replica: &Server) {
     until("the replica has everything", || replica.has_all_of(primary));
-    let (ours, theirs) = (primary.dump(), replica.dump());
-    assert!(ours == theirs, "{} keys and {} keys differ", ours.len(), theirs.len());
+    let (local, remote) = (primary.dump(), replica.dump());
+    assert!(local == remote, "{} keys and {} keys differ", local.len(), remote.len());
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_replica_gets_everything_while_writes_go_on() {
             replica.follow(Some(primary.port));
             until("the link is up", || replica.is_linked());
             let end = primary.node.log.end() + 100_000;
-            until("the stream goes on", || replica.node.log.end() > end);
+            until("the stream advances", || replica.node.log.end() > end);
         });
         check_equal(&primary, &replica);
         assert_eq!(primary.syncs().0, 1);
@@ -282,7 +282,7 @@ fn a_replica_gets_everything_while_writes_go_on() {
 }
 
 #[test]
-fn a_cut_link_is_continued() {
+fn a_broken_link_resumes_with_a_partial_resync() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
@@ -299,45 +299,49 @@ fn a_cut_link_is_continued() {
 }
 
 #[test]
-fn siblings_continue_from_the_promoted() {
-    let [primary, heir, sibling] = [(); 3].map(|()| Server::start(settings()));
-    heir.follow(Some(primary.port));
+fn siblings_resume_from_the_promoted_replica() {
+    let [primary, failover_target, sibling] = [(); 3].map(|()| Server::start(settings()));
+    failover_target.follow(Some(primary.port));
     sibling.follow(Some(primary.port));
-    until("the links are up", || heir.is_linked() && sibling.is_linked());
+    until("the links are up", || failover_target.is_linked() && sibling.is_linked());
     under_load(&primary, 3, || {
         let end = primary.node.log.end() + 50_000;
-        until("the stream goes on", || heir.node.log.end() > end && sibling.node.log.end() > end);
+        until("the stream advances", || {
+            failover_target.node.log.end() > end && sibling.node.log.end() > end
+        });
     });
-    check_equal(&primary, &heir);
+    check_equal(&primary, &failover_target);
     check_equal(&primary, &sibling);
-    let epoch = heir.node.replication.state().epoch;
-    heir.follow(None);
-    assert_eq!(heir.node.replication.state().epoch, epoch + 1);
-    heir.client().check("SET by heir", "+OK\r\n");
-    sibling.follow(Some(heir.port));
-    primary.follow(Some(heir.port));
-    check_equal(&heir, &sibling);
-    check_equal(&heir, &primary);
-    assert_eq!(heir.syncs(), (0, 2, 0));
+    let epoch = failover_target.node.replication.state().epoch;
+    failover_target.follow(None);
+    assert_eq!(failover_target.node.replication.state().epoch, epoch + 1);
+    failover_target.client().check("SET by heir", "+OK\r\n");
+    sibling.follow(Some(failover_target.port));
+    primary.follow(Some(failover_target.port));
+    check_equal(&failover_target, &sibling);
+    check_equal(&failover_target, &primary);
+    assert_eq!(failover_target.syncs(), (0, 2, 0));
     primary.client().check("GET by", "$4\r\nheir\r\n");
 }
 
 #[test]
 fn a_request_to_take_over_ends_with_its_connection() {
-    let [primary, heir] = [(); 2].map(|()| Server::start(settings()));
-    heir.follow(Some(primary.port));
-    until("the link is up", || heir.is_linked());
-    let replid = heir.node.replication.state().history.replid;
-    // Not everything is here yet, so the answer takes a while.
-    let next = heir.node.log.end() + 1000;
-    let mut socket = TcpStream::connect(("127.0.0.1", heir.port)).unwrap();
+    let [primary, failover_target] = [(); 2].map(|()| Server::start(settings()));
+    failover_target.follow(Some(primary.port));
+    until("the link is up", || failover_target.is_linked());
+    let replid = failover_target.node.replication.state().history.replid;
+    // Part of the stream is missing, so the reply is delayed.
+    let next = failover_target.node.log.end() + 1000;
+    let mut socket = TcpStream::connect(("127.0.0.1", failover_target.port)).unwrap();
     socket.write_all(format!("PSYNC {replid} {next} FAILOVER\r\n").as_bytes()).unwrap();
-    until("it asks", || heir.node.clients.all().iter().any(|info| info.class() == Class::Replica));
+    until("it asks", || {
+        failover_target.node.clients.all().iter().any(|info| info.class() == Class::Replica)
+    });
     socket.shutdown(std::net::Shutdown::Write).unwrap();
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();
     assert_eq!(answer, "-ERR The request has been withdrawn.\r\n");
-    assert!(heir.node.replication.is_replica());
+    assert!(failover_target.node.replication.is_replica());
 }
 
 #[test]
@@ -349,29 +353,29 @@ fn a_replica_of_a_replica_follows_through_a_promotion() {
     until("the link is up", || last.is_linked());
     under_load(&primary, 4, || {
         let end = primary.node.log.end() + 50_000;
-        until("the stream goes on", || last.node.log.end() > end);
+        until("the stream advances", || last.node.log.end() > end);
         middle.follow(None);
     });
     under_load(&middle, 5, || {
         let end = middle.node.log.end() + 50_000;
-        until("the stream goes on", || last.node.log.end() > end);
+        until("the stream advances", || last.node.log.end() > end);
     });
     check_equal(&middle, &last);
     assert_eq!(middle.syncs().0, 1);
 }
 
 #[test]
-fn a_replica_passes_on_in_which_database_the_stream_stands() {
+fn a_replica_passes_the_selected_database_to_its_replicas() {
     let [primary, middle, last] = [(); 3].map(|()| Server::start(settings()));
     middle.follow(Some(primary.port));
     until("the link is up", || middle.is_linked());
     let mut client = primary.client();
     client.check("SELECT 3", "+OK\r\n");
     client.check("SET a 1", "+OK\r\n");
-    until("the stream says the database", || middle.has_all_of(&primary));
+    until("the stream selects the database", || middle.has_all_of(&primary));
     last.follow(Some(middle.port));
     until("the link is up", || last.is_linked());
-    // No SELECT stands before this one: the snapshot alone says where it belongs.
+    // No SELECT precedes this write, so only the snapshot determines its database.
     client.check("SET b 2", "+OK\r\n");
     check_equal(&primary, &middle);
     check_equal(&primary, &last);
@@ -379,7 +383,7 @@ fn a_replica_passes_on_in_which_database_the_stream_stands() {
 }
 
 #[test]
-fn a_transaction_is_seen_whole_or_not_at_all() {
+fn a_transaction_is_applied_atomically() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
@@ -410,7 +414,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
     });
 }
 
-/// A raw connection that says what a replica says.
+/// Opens a raw connection that sends a replica's handshake.
 fn raw_replica(primary: &Server) -> BufReader<TcpStream> {
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let hello = "REPLCONF listening-port 1 capa eof capa psync2\r\nPSYNC ? -1\r\n";
@@ -426,7 +430,7 @@ fn raw_replica(primary: &Server) -> BufReader<TcpStream> {
 }
 
 #[test]
-fn valkey_gets_a_snapshot_in_its_own_form() {
+fn valkey_gets_a_snapshot_in_its_own_format() {
     let with = settings();
     with.repl_diskless_sync_delay.set(0);
     let primary = Server::start(with);
@@ -449,7 +453,7 @@ fn valkey_gets_a_snapshot_in_its_own_form() {
 }
 
 #[test]
-fn who_does_not_read_is_dropped_and_holds_up_nobody() {
+fn a_stalled_replica_is_dropped_without_blocking_others() {
     let with = settings();
     let limit = ClassLimit { hard_bytes: 4 << 20, soft_bytes: 0, soft_seconds: 0 };
     with.client_output_buffer_limit.set(Arc::new([limit; 3]));
@@ -469,17 +473,17 @@ fn who_does_not_read_is_dropped_and_holds_up_nobody() {
     let began = base::clock::monotonic();
     let mut written = 0;
     while !dropped() {
-        assert!(base::clock::monotonic().since(began) < PATIENCE, "not dropped");
+        assert!(base::clock::monotonic().since(began) < TIMEOUT, "not dropped");
         client.run(&format!("SET big{} {value}", written % 10));
         written += 1;
-        until("the other replica goes on", || replica.has_all_of(&primary));
+        until("the other replica advances", || replica.has_all_of(&primary));
     }
     assert!(written > 40, "the limit is 4 MiB, {written} times 100,000 bytes were written");
     check_equal(&primary, &replica);
     assert_eq!(primary.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed), 1);
 }
 
-/// A primary that says what a test wants.
+/// A primary whose replies are scripted by the test.
 struct FakePrimary {
     listener: TcpListener,
     port: u16,
@@ -492,7 +496,7 @@ impl FakePrimary {
         FakePrimary { listener, port }
     }
 
-    /// Takes a replica up to its PSYNC, whose words it gives.
+    /// Accepts a replica and handles its handshake up to PSYNC. Returns the connection and the PSYNC arguments.
     fn accept(&self) -> (BufReader<TcpStream>, Vec<String>) {
         let mut reader = BufReader::new(self.listener.accept().unwrap().0);
         loop {
@@ -506,7 +510,7 @@ impl FakePrimary {
         }
     }
 
-    /// Gives it an empty data set at `offset`.
+    /// Sends the replica an empty data set at `offset`.
     fn full_sync(reader: &mut BufReader<TcpStream>, offset: u64) {
         let writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).unwrap();
         FakePrimary::send_snapshot(reader, offset, &writer.finish().unwrap());
@@ -544,7 +548,7 @@ const MULTI: &str = "*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &str = "*1\r\n$4\r\nEXEC\r\n";
 
 #[test]
-fn a_command_that_cannot_be_applied_asks_for_a_full_sync() {
+fn a_command_that_cannot_be_applied_forces_a_full_sync() {
     let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
     replica.follow(Some(primary.port));
     for (offset, bad) in [
@@ -558,7 +562,7 @@ fn a_command_that_cannot_be_applied_asks_for_a_full_sync() {
         let text = "*3\r\n$3\r\nSET\r\n$1\r\nt\r\n$4\r\ntext\r\n";
         reader.get_mut().write_all([text, bad, SET_A].concat().as_bytes()).unwrap();
         let end = Offset(offset + text.len() as u64);
-        let has_failed = || replica.node.failure.is_there() && replica.node.log.end() == end;
+        let has_failed = || replica.node.failure.has_failed() && replica.node.log.end() == end;
         until("the bad command is seen", has_failed);
         replica.client().check("GET a", "$-1\r\n");
     }
@@ -581,14 +585,14 @@ fn a_command_that_cannot_be_applied_asks_for_a_full_sync() {
 }
 
 #[test]
-fn half_a_transaction_is_dropped_by_a_promotion_and_asked_for_again_by_a_reconnect() {
+fn a_partial_transaction_is_dropped_on_promotion_and_requested_again_on_reconnect() {
     let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
     replica.follow(Some(primary.port));
     let (mut reader, _) = primary.accept();
     FakePrimary::full_sync(&mut reader, 0);
     reader.get_mut().write_all([SET_A, MULTI, SET_B].concat().as_bytes()).unwrap();
     let border = Offset(SET_A.len() as u64);
-    until("what is whole is applied", || replica.node.log.end() == border);
+    until("the complete commands are applied", || replica.node.log.end() == border);
     drop(reader);
     let (mut reader, words) = primary.accept();
     assert_eq!(words[1..], ["a".repeat(40), (border.0 + 1).to_string()]);
@@ -602,7 +606,7 @@ fn half_a_transaction_is_dropped_by_a_promotion_and_asked_for_again_by_a_reconne
     assert_eq!(state.history.second_offset, Some(border));
     drop(state);
     assert_eq!(replica.node.log.end(), border);
-    // What comes now is nobody's.
+    // Data that arrives from now on is discarded.
     let _ = reader.get_mut().write_all([EXEC, SET_B].concat().as_bytes());
     replica.client().check("SET mine 1", "+OK\r\n");
     replica.client().check("MGET a b", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n");
@@ -641,7 +645,7 @@ fn a_broken_transfer_leaves_the_old_data() {
         reader.get_mut().write_all(&[head.as_bytes(), broken].concat()).unwrap();
         drop(reader);
     }
-    // It comes again, and has what it had.
+    // The replica reconnects and still has its old data.
     let (_reader, words) = primary.accept();
     assert_eq!(words[0], "PSYNC");
     assert_ne!(words[1], "b".repeat(40));
@@ -649,7 +653,7 @@ fn a_broken_transfer_leaves_the_old_data() {
 }
 
 #[test]
-fn an_older_primary_is_refused_until_the_order_has_stood() {
+fn an_older_primary_is_refused_until_the_grace_period_ends() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
@@ -663,7 +667,7 @@ fn an_older_primary_is_refused_until_the_order_has_stood() {
 }
 
 #[test]
-fn wait_is_answered_soon() {
+fn wait_returns_promptly() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the replica is online", || {
@@ -679,12 +683,12 @@ fn wait_is_answered_soon() {
         reader.read_line(&mut lines).unwrap();
         assert_eq!(lines, "+OK\r\n:1\r\n");
     }
-    // Acknowledgements that come by themselves come each second.
+    // Unsolicited acknowledgements arrive only once per second.
     assert!(base::clock::monotonic().since(began) < Millis(10_000));
 }
 
 #[test]
-fn the_program_is_told_of_a_thread_that_panics() {
+fn a_thread_panic_is_reported_to_the_server() {
     let server = Server::start(settings());
     let shared = &server.handle.get().unwrap().shared;
     super::spawn("odd", shared, |_| panic!("on purpose")).unwrap().join().unwrap();

@@ -1,20 +1,20 @@
-//! A client of the sentinel: its connection and what it has told us about itself.
+//! A client of the sentinel: its connection and session state.
 
 use super::connection::Connection;
 use base::glob;
 use resp::{Arguments, Parser, Protocol, Writer};
 use std::collections::BTreeSet;
 
-/// The longest request, in bytes.
+/// Maximum size of a request, in bytes.
 pub(super) const QUERY_BYTES_MAX: usize = 1024 * 1024;
-/// Unsent bytes at which a client that does not read is closed.
+/// A client with more unsent bytes than this is disconnected.
 pub(super) const OUTPUT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The limit on unsent replies, on a request and on subscribed names for an unauthenticated client, in bytes.
 pub(super) const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
-/// Channels and patterns of one client.
+/// Maximum number of channel and pattern subscriptions per client.
 pub(super) const SUBSCRIPTIONS_MAX: usize = 10_000;
 
-/// One client.
+/// A connected client.
 #[derive(Debug)]
 pub(super) struct Client {
     pub(super) connection: Connection,
@@ -23,7 +23,7 @@ pub(super) struct Client {
     pub(super) session: Session,
 }
 
-/// What holds for a connection.
+/// The state of a client connection.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) id: u64,
@@ -34,9 +34,9 @@ pub(super) struct Session {
     pub(super) library: Vec<u8>,
     pub(super) library_version: Vec<u8>,
     pub(super) protocol: Protocol,
-    /// It has said a password, or none was wanted when it connected.
+    /// The client has authenticated, or no password was required when it connected.
     pub(super) authenticated: bool,
-    /// The name of its user.
+    /// The name of the client's user.
     pub(super) user: Vec<u8>,
     /// The user of the embedding server that the client has authenticated as.
     pub(super) server_user: Option<Vec<u8>>,
@@ -45,7 +45,7 @@ pub(super) struct Session {
     pub(super) created_ms: u64,
     pub(super) active_ms: u64,
     pub(super) last_command: String,
-    /// Close once everything is sent.
+    /// The connection is closed once its output has been sent.
     pub(super) closing: bool,
 }
 
@@ -63,7 +63,7 @@ impl Session {
         self.channels.len() + self.patterns.len()
     }
 
-    /// The line of CLIENT LIST.
+    /// Formats the client's line of CLIENT LIST.
     pub(super) fn line(&self, now_ms: u64) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let flags = match (self.is_subscribed(), self.is_unix) {
@@ -94,7 +94,7 @@ impl Session {
 }
 
 impl Client {
-    /// Hands an event to the client if it has asked for it.
+    /// Sends an event to the client if it is subscribed to the channel.
     pub(super) fn publish(&mut self, channel: &str, message: &str) {
         let session = &self.session;
         let matching: Vec<Vec<u8>> = session

@@ -1,5 +1,5 @@
-//! What the user has configured: the `sentinel ...` lines of all files, read before anything is started,
-//! so that a mistake is told with its file, its line and what stands there.
+//! Parses the `sentinel ...` lines of all configuration files before anything is started, so that an error is reported
+//! with its file, line number and text.
 
 use super::scripts::can_run;
 use ::sentinel::{Config, Line};
@@ -8,26 +8,26 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Reads them.
+/// Parses the `sentinel` lines.
 ///
 /// # Errors
-/// The line that is refused.
+/// Returns an error that identifies the invalid line.
 pub(crate) fn configured(loaded: &Loaded) -> Result<Config, LoadError> {
     let lines = in_force(&loaded.sentinel);
-    let whole = |line: &&ForeignLine| -> Line {
+    let full_line = |line: &&ForeignLine| -> Line {
         std::iter::once(b"sentinel".to_vec()).chain(line.arguments.iter().cloned()).collect()
     };
-    let words: Vec<Line> = lines.iter().map(whole).collect();
+    let arguments: Vec<Line> = lines.iter().map(full_line).collect();
     let refuse = |index: usize, reason: String| match lines.get(index) {
         Some(line) => Err(line.refused(reason)),
         None => unreachable!("the index is that of a line"),
     };
-    let config = match Config::parse(&words) {
+    let config = match Config::parse(&arguments) {
         Ok(config) => config,
         Err((index, error)) => return refuse(index, error.to_string()),
     };
     let dir = loaded.settings.dir.string();
-    for (index, line) in words.iter().enumerate() {
+    for (index, line) in arguments.iter().enumerate() {
         if let Some((script, error)) = Config::script_of(line)
             && !script.is_empty()
             && !can_run(Path::new(&dir).join(OsStr::from_bytes(script)).as_os_str().as_bytes())
@@ -38,8 +38,8 @@ pub(crate) fn configured(loaded: &Loaded) -> Result<Config, LoadError> {
     Ok(config)
 }
 
-/// The lines without those `monitor` lines that another file overrules: a sentinel whose group stands in an
-/// included file, or in its arguments, writes a line of its own when the primary changes.
+/// Returns `lines` without the `monitor` lines that another file overrides. If a group is defined in an included file
+/// or on the command line, the sentinel writes its own `monitor` line when the primary changes.
 fn in_force(lines: &[ForeignLine]) -> Vec<&ForeignLine> {
     let group = |line: &ForeignLine| match line.arguments.as_slice() {
         [option, name, ..] if option.eq_ignore_ascii_case(b"monitor") => Some(name.clone()),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_with_its_file_its_line_and_its_text() {
+    fn an_error_reports_its_file_line_and_text() {
         let dir = tempfile::tempdir().unwrap();
         let (main, part) = (dir.path().join("main.conf"), dir.path().join("part.conf"));
         let group = "sentinel monitor g 127.0.0.1 1 1";

@@ -1,18 +1,18 @@
-//! One connection of the sentinel, to an instance or from a client, with what was read and is not yet used.
+//! A sentinel's connection to an instance or from a client, with its input buffer.
 
 use std::io;
 use transport::{Link, Read, Socket};
 
-/// Bytes read from one connection per turn, about, so that one cannot starve the others.
+/// Approximate maximum of bytes read from one connection per iteration, so that it cannot starve the others.
 const READ_BYTES_MAX: usize = 64 * 1024;
 
-/// A connection.
+/// A connection and its input buffer.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) link: Link,
-    /// Read, not yet used.
+    /// Received bytes that have not been consumed.
     pub(super) input: Vec<u8>,
-    /// True while the event queue watches for room to write.
+    /// Whether epoll is watching the socket for writability.
     pub(super) watches_write: bool,
 }
 
@@ -21,19 +21,19 @@ impl Connection {
         Connection { link: Link::new(socket), input: Vec::new(), watches_write: false }
     }
 
-    /// Reads what is there.
+    /// Reads the available input.
     ///
     /// # Errors
-    /// The connection is over.
+    /// Returns an error if the connection has failed.
     pub(super) fn read(&mut self) -> io::Result<Read> {
         self.link.read(&mut self.input, READ_BYTES_MAX)
     }
 
-    /// Forgets the first `len` bytes of the input.
+    /// Discards the first `len` bytes of the input.
     pub(super) fn consume(&mut self, len: usize) {
         self.input.drain(..len.min(self.input.len()));
         if self.input.is_empty() {
-            // An idle connection owns no buffer.
+            // Frees the buffer of an idle connection.
             self.input = Vec::new();
         }
     }

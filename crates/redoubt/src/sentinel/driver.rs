@@ -1,8 +1,8 @@
-//! The thread's loop: events in, the machine's actions out, in their order.
+//! The sentinel's event loop: passes events to the state machine and performs its actions in order.
 //!
-//! One epoll instance watches the listener, a wake-up descriptor, the links to instances and the
-//! clients. After everything that may have changed the machine, its actions are performed until none
-//! is left, so that a client's answer precedes the answer to its next command.
+//! One epoll instance watches the listener, a wake-up descriptor, the links to instances and the clients. After each
+//! event that may have changed the state machine, all pending actions are performed, so a client receives its replies
+//! in order.
 
 mod clients;
 mod links;
@@ -10,13 +10,13 @@ mod links;
 use super::client::Client;
 use super::connection::Connection;
 use super::facts::Stats;
-use super::scripts::{News, Scripts};
+use super::scripts::{ScriptEvent, Scripts};
 use super::state::StateFile;
 use super::users::Accounts;
-use super::{Exit, Leaving, Options, Signal, StartError, encode};
+use super::{Exit, Options, Signal, StartError, SwitchoverRequest, encode};
 use crate::resolver::Resolver;
 use ::sentinel::{
-    Action, ClientId, Config, Event, Handover, Level, LinkId, Reply, Sentinel, State,
+    Action, ClientId, Config, Event, Level, LinkId, Reply, Sentinel, State, SwitchoverStatus,
 };
 use base::random::Random;
 use base::{Millis, clock};
@@ -30,18 +30,18 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 
-/// Connections the system queues for one listener.
+/// Listen backlog of each listener.
 const BACKLOG: i32 = 511;
-/// Events taken from the system at once.
+/// Maximum events per epoll call.
 const EVENTS_MAX: usize = 256;
-/// Between two looks for clients that are idle or too many.
-const LOOK_PERIOD: Millis = Millis(1_000);
-/// How long a replica that has just come back may take until it can be promoted.
+/// Interval between checks for idle and excess clients.
+const IDLE_CHECK_INTERVAL: Millis = Millis(1_000);
+/// How long a switchover waits for a reconnected replica to become promotable.
 const SUCCESSOR_WAIT: Millis = Millis(2_000);
-/// The longest sleep.
+/// Maximum sleep time.
 const SLEEP_MAX_MS: u64 = 1_000;
 
-/// What an event belongs to, in the two low bits of its token.
+/// The source of an event. Its kind is encoded in the two low bits.
 #[derive(Clone, Copy, Debug)]
 enum Token {
     Wake,
@@ -71,13 +71,13 @@ impl Token {
     }
 }
 
-/// A connection of ours to an instance.
+/// An outgoing connection to an instance.
 struct Link {
     connection: Connection,
     decoder: Decoder,
-    /// Until when it must be established; `None` once it is.
+    /// The deadline for connecting; `None` once connected.
     deadline: Option<Millis>,
-    /// The name that was looked up for it, and which of its addresses was taken.
+    /// The host name that was resolved, and the address chosen for it.
     name: Option<(String, IpAddr)>,
 }
 
@@ -92,29 +92,29 @@ pub(super) struct Driver {
     resolver: Resolver<(LinkId, u16)>,
     scripts: Scripts,
     signal: Signal,
-    asked: Receiver<Leaving>,
-    /// The server that wants to hand its role over, and until when a successor is looked for.
-    leaving: Option<(Leaving, Millis)>,
+    requests: Receiver<SwitchoverRequest>,
+    /// The pending switchover request, and the deadline for finding a failover target.
+    switchover: Option<(SwitchoverRequest, Millis)>,
     options: Options,
     stats: Stats,
     next_client: u64,
-    /// When idle clients are looked for next.
-    next_look: Millis,
+    /// The time of the next check for idle clients.
+    next_idle_check: Millis,
     started: Millis,
-    /// Protected mode has refused somebody, and the log says so.
-    told_of_refusal: bool,
-    /// `bind-source-addr` could not be used, and the log says so.
-    told_of_source: bool,
+    /// A rejection by protected mode has been logged.
+    has_logged_refusal: bool,
+    /// A failure to use `bind-source-addr` has been logged.
+    has_logged_source_error: bool,
     exit: Option<Exit>,
 }
 
 impl Driver {
-    /// Listens, and makes the identity durable; nothing runs yet.
+    /// Opens the listeners and makes the identity durable, without starting the event loop.
     pub(super) fn new(
         mut options: Options,
         config: Config,
         state: StateFile,
-        (signal, asked): (Signal, Receiver<Leaving>),
+        (signal, requests): (Signal, Receiver<SwitchoverRequest>),
     ) -> Result<Driver, StartError> {
         let mut listeners = open_listeners(&options)?;
         listeners.append(&mut options.others);
@@ -129,7 +129,7 @@ impl Driver {
         }
         let of_resolver = signal.clone();
         let mut resolver = Resolver::new("sentinel-dns", move || of_resolver.wake());
-        // The first client, and the first script, are to be told addresses.
+        // Resolve names now, so that the first client and the first script receive IP addresses.
         let names = resolver.look_up(&config.host_names());
         let own_password = options.users.password.clone();
         let accounts = Accounts::new(options.users.clone()).map_err(StartError::Users)?;
@@ -148,21 +148,21 @@ impl Driver {
             resolver,
             scripts: Scripts::new(signal.clone()),
             signal,
-            asked,
-            leaving: None,
+            requests,
+            switchover: None,
             options,
             stats: Stats::default(),
             next_client: 0,
-            next_look: now,
+            next_idle_check: now,
             started: now,
-            told_of_refusal: false,
-            told_of_source: false,
+            has_logged_refusal: false,
+            has_logged_source_error: false,
             exit: None,
         };
         let state = driver.machine.config().to_state();
         let path = driver.state.path().to_owned();
         match driver.state.write(&state) {
-            // Tried again with the first actions: a full disk costs votes, not service discovery.
+            // The first actions retry the write. A full disk prevents voting, but not service discovery.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
             written => written.map_err(|error| StartError::File { path, error })?,
         }
@@ -173,7 +173,7 @@ impl Driver {
         self.listeners.iter().filter_map(Listener::address).collect()
     }
 
-    /// Runs until told to end.
+    /// Runs the event loop until it is stopped.
     pub(super) fn run(mut self) -> Exit {
         let exit = loop {
             self.perform();
@@ -183,8 +183,8 @@ impl Driver {
             if let Some(exit) = self.exit {
                 break exit;
             }
-            if let Err(error) = self.turn() {
-                tracing::error!("The sentinel's event queue failed: {error}");
+            if let Err(error) = self.run_once() {
+                tracing::error!("Sentinel stopped: epoll_wait failed: {error}");
                 break Exit::Failed;
             }
         };
@@ -195,7 +195,7 @@ impl Driver {
     }
 
     /// Waits for events or the next timer, and handles them.
-    fn turn(&mut self) -> io::Result<()> {
+    fn run_once(&mut self) -> io::Result<()> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS_MAX);
         let sleep = self.sleep();
         match epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), Some(&sleep)) {
@@ -203,7 +203,7 @@ impl Driver {
             Err(error) => return Err(error.into()),
         }
         let began = clock::monotonic();
-        self.machine.handle_turn(began);
+        self.machine.check_for_pause(began);
         for event in events {
             let flags = event.flags;
             match Token::from_data(event.data.u64()) {
@@ -212,35 +212,35 @@ impl Driver {
                 Token::Link(link) => self.link_event(link, flags),
                 Token::Client(client) => self.client_event(client, flags),
             }
-            if let Some(vigil) = &self.options.vigil
-                && self.machine.is_overtaken(began)
+            if let Some(primary_guard) = &self.options.primary_guard
+                && self.machine.is_superseded(began)
             {
-                // What follows may wait for the disk.
-                vigil.go_on(began);
+                // The following actions may block on the disk.
+                primary_guard.extend_block(began);
             }
             self.perform();
         }
         self.close_late_links();
         let now = clock::monotonic();
-        if now >= self.next_look {
-            self.next_look = now + LOOK_PERIOD;
+        if now >= self.next_idle_check {
+            self.next_idle_check = now + IDLE_CHECK_INTERVAL;
             self.close_idle_clients();
         }
         if self.machine.poll_timeout().is_some_and(|at| now >= at) {
             self.stats.sample(now);
-            self.hear_of_scripts();
+            self.poll_scripts();
             self.machine.handle_timeout(now);
         }
-        if let Some(vigil) = &self.options.vigil {
-            if vigil.take_doubt() {
-                self.machine.doubt(now);
+        if let Some(primary_guard) = &self.options.primary_guard {
+            if primary_guard.take_recheck_request() {
+                self.machine.reconfirm_primaries(now);
             }
-            if self.machine.knows_the_primary(now) {
-                // It may have slept since, and not know it.
-                vigil.know(began);
+            if self.machine.is_primary_confirmed(now) {
+                // Use the start of the iteration, because the process may have been paused since then.
+                primary_guard.confirm(began);
             }
-            if let Some((server, successor)) = vigil.take_successor() {
-                self.machine.handle_handover(server, successor, now);
+            if let Some((server, successor)) = primary_guard.take_successor() {
+                self.machine.handle_switchover(server, successor, now);
             }
         }
         self.hand_over(now);
@@ -257,7 +257,7 @@ impl Driver {
         Timespec { tv_sec: i64::try_from(span / 1000).unwrap_or(1), tv_nsec: nanoseconds }
     }
 
-    /// Performs the machine's actions, in order, until there are none.
+    /// Performs all pending actions of the state machine, in order.
     fn perform(&mut self) {
         while let Some(action) = self.machine.poll_action() {
             match action {
@@ -280,7 +280,7 @@ impl Driver {
                 }
                 Action::Announce(event) => self.announce(&event),
                 Action::Log(level, text) => log(level, &text),
-                Action::RunScript(script, words) => self.scripts.run(script, words),
+                Action::RunScript(script, arguments) => self.scripts.run(script, arguments),
                 Action::KillScript(script) => self.scripts.kill(script),
                 Action::Crash => {
                     self.exit = Some(Exit::Crash);
@@ -306,50 +306,51 @@ impl Driver {
             return;
         }
         let subscribed = self.clients.iter_mut().filter(|(_, c)| c.session.is_subscribed());
-        let mut told = Vec::new();
+        let mut notified = Vec::new();
         for (&id, client) in subscribed {
             client.publish(event.name, &event.text);
-            told.push(id);
+            notified.push(id);
         }
-        for id in told {
+        for id in notified {
             self.flush_client(id);
         }
     }
 
-    fn hear_of_scripts(&mut self) {
-        for news in self.scripts.news() {
-            match news {
-                News::Started(script, process) => {
+    fn poll_scripts(&mut self) {
+        for event in self.scripts.events() {
+            match event {
+                ScriptEvent::Started(script, process) => {
                     self.machine.handle_script_started(script, process);
                 }
-                News::Ended(script, end) => {
+                ScriptEvent::Ended(script, end) => {
                     self.machine.handle_script_ended(clock::monotonic(), script, end);
                 }
             }
         }
     }
 
-    /// Has the server beside this sentinel hand its role over, and lets it go on when that is done or nobody can take it.
+    /// Drives the switchover of the embedding server, and releases the server when it is done or no replica can be
+    /// promoted.
     fn hand_over(&mut self, now: Millis) {
-        if let Ok(leaving) = self.asked.try_recv() {
-            self.leaving = Some((leaving, now + SUCCESSOR_WAIT));
+        if let Ok(switchover) = self.requests.try_recv() {
+            self.switchover = Some((switchover, now + SUCCESSOR_WAIT));
         }
-        if let Some((leaving, until)) = &self.leaving {
-            let goes_on = match self.machine.hand_over(leaving.server, now) {
-                Handover::UnderWay => true,
-                Handover::Lacking => now < *until,
-                Handover::Done => false,
+        if let Some((switchover, until)) = &self.switchover {
+            let goes_on = match self.machine.switch_over(switchover.server, now) {
+                SwitchoverStatus::InProgress => true,
+                SwitchoverStatus::NoEligibleReplica => now < *until,
+                SwitchoverStatus::Done => false,
             };
             self.perform();
             if !goes_on {
-                self.leaving = None;
+                self.switchover = None;
             }
         }
     }
 
     fn woken(&mut self) {
         let mut counter = [0; 8];
-        // The counter is only there to wake; what it was does not matter.
+        // The counter only wakes the thread; its value is irrelevant.
         let _ = rustix::io::read(&self.signal.wake, &mut counter);
         while let Some(answer) = self.resolver.answer() {
             self.resolved(answer);
@@ -357,7 +358,7 @@ impl Driver {
     }
 }
 
-/// Writes what the socket takes, and watches for room if something is left.
+/// Writes as much as the socket accepts, and watches for writability if output remains.
 fn flush(queue: &OwnedFd, connection: &mut Connection, token: Token) -> io::Result<()> {
     connection.link.flush()?;
     let wants = connection.link.unsent() > 0;
@@ -382,7 +383,7 @@ fn open_listeners(options: &Options) -> Result<Vec<Listener>, StartError> {
     Ok(listeners)
 }
 
-/// At stock's levels: warning, notice, verbose, debug.
+/// Logs at the Redis levels: warning, notice, verbose and debug.
 fn log(level: Level, text: &str) {
     match level {
         Level::Warning => tracing::warn!("{text}"),

@@ -1,4 +1,4 @@
-//! Between the machine's replies and the wire.
+//! Converts between the state machine's replies and RESP.
 
 use ::sentinel::Reply;
 use resp::{Protocol, Value, Writer};
@@ -34,7 +34,7 @@ fn put(writer: &mut Writer<'_>, reply: &Reply) {
     }
 }
 
-/// What an instance answered, as the machine takes it. Types that no answer to our commands has
+/// Converts an instance's reply for the state machine. Types that never occur in replies to the sentinel's commands
 /// become null.
 pub(crate) fn from_value(value: Value) -> Reply {
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();

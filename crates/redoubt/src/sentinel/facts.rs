@@ -1,9 +1,8 @@
-//! What INFO shows of the process: the sections Server, Clients, CPU and Stats, with stock's fields in
-//! stock's order; what stock 7.0 has not stands behind them. A sentinel has no keys, no replicas and no
-//! threads that read for it: what counts those is zero.
+//! The Server, Clients, CPU and Stats sections of INFO, with the fields and order of Redis 7.0, followed by additional
+//! fields. A sentinel has no keys, replicas or I/O threads, so their counters are zero.
 
 use super::client::Client;
-use ::sentinel::ServerFacts;
+use ::sentinel::ServerInfo;
 use base::{Millis, RunId, clock};
 use engine::rate::Rate;
 use std::collections::BTreeSet;
@@ -11,7 +10,7 @@ use std::path::Path;
 
 pub(super) use spec::REDIS_VERSION;
 
-/// How often the timers run, in a second.
+/// The timer frequency, in Hz.
 const HZ: &str = "10";
 /// Counters of the driver.
 #[derive(Clone, Debug, Default)]
@@ -22,20 +21,20 @@ pub(super) struct Stats {
     pub(super) errors: u64,
     pub(super) reads: u64,
     pub(super) writes: u64,
-    pub(super) commands: Flow,
-    pub(super) bytes_in: Flow,
-    pub(super) bytes_out: Flow,
+    pub(super) commands: RateCounter,
+    pub(super) bytes_in: RateCounter,
+    pub(super) bytes_out: RateCounter,
 }
 
-/// A counter that is shown as a rate, too.
+/// A counter that is also reported as a rate.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Flow {
+pub(super) struct RateCounter {
     pub(super) total: u64,
     rate: Rate,
 }
 
 impl Stats {
-    /// Takes a sample; called some ten times a second.
+    /// Samples the rates. Called about 10 times per second.
     pub(super) fn sample(&mut self, now: Millis) {
         for flow in [&mut self.commands, &mut self.bytes_in, &mut self.bytes_out] {
             flow.rate.sample(now, flow.total);
@@ -43,9 +42,9 @@ impl Stats {
     }
 }
 
-/// What else is to be known for the answer.
+/// The process information that INFO reports in addition to the counters.
 #[derive(Debug)]
-pub(super) struct Origin<'a> {
+pub(super) struct ProcessInfo<'a> {
     pub(super) run_id: RunId,
     pub(super) port: u16,
     pub(super) config_file: &'a Path,
@@ -57,16 +56,16 @@ pub(super) struct Origin<'a> {
 type Lines = Vec<(&'static str, String)>;
 
 pub(super) fn collect<'a>(
-    origin: &Origin<'_>,
+    origin: &ProcessInfo<'_>,
     stats: &Stats,
     clients: impl Iterator<Item = &'a Client> + Clone,
-) -> ServerFacts {
+) -> ServerInfo {
     let (clients_lines, stats) = (of_clients(origin, &clients), of_stats(stats, clients));
     let server = of_server(origin);
-    ServerFacts { server, clients: clients_lines, cpu: commands::server::cpu_times(), stats }
+    ServerInfo { server, clients: clients_lines, cpu: commands::server::cpu_times(), stats }
 }
 
-fn of_server(origin: &Origin<'_>) -> Lines {
+fn of_server(origin: &ProcessInfo<'_>) -> Lines {
     let uptime = clock::monotonic().since(origin.started).0 / 1000;
     let executable = std::env::current_exe().unwrap_or_default();
     vec![
@@ -100,7 +99,7 @@ fn of_server(origin: &Origin<'_>) -> Lines {
 }
 
 fn of_clients<'a>(
-    origin: &Origin<'_>,
+    origin: &ProcessInfo<'_>,
     clients: &(impl Iterator<Item = &'a Client> + Clone),
 ) -> Lines {
     let most =
@@ -120,7 +119,7 @@ fn of_clients<'a>(
 }
 
 fn of_stats<'a>(stats: &Stats, clients: impl Iterator<Item = &'a Client> + Clone) -> Lines {
-    let kilobytes = |flow: &Flow| commands::server::kilobytes(flow.rate.per_second());
+    let kilobytes = |flow: &RateCounter| commands::server::kilobytes(flow.rate.per_second());
     let channels: BTreeSet<_> =
         clients.clone().flat_map(|client| &client.session.channels).collect();
     let patterns: BTreeSet<_> = clients.flat_map(|client| &client.session.patterns).collect();
@@ -142,7 +141,7 @@ fn of_stats<'a>(stats: &Stats, clients: impl Iterator<Item = &'a Client> + Clone
         "instantaneous_input_repl_kbps"
         | "instantaneous_output_repl_kbps"
         | "expired_stale_perc" => "0.00".to_owned(),
-        // Keys, replicas, a limit of memory, forks, tracking, cluster: a sentinel has none.
+        // A sentinel has no keys, replicas, memory limit, forks, tracking or cluster.
         _ => "0".to_owned(),
     };
     commands::server::stats_names().map(|name| (name, value(name))).collect()

@@ -1,8 +1,7 @@
-//! The user's scripts as processes.
+//! Runs the user's notification and reconfiguration scripts as child processes.
 //!
-//! Each is started by a thread of its own, because that may take as long as the disk that the script is
-//! on; the loop looks at its timer whether one has ended. No shell is involved: the words are given to the
-//! program as they are.
+//! Each script is spawned from its own thread, because spawning can block on the disk. The event loop checks for exited
+//! scripts on its timer. No shell is involved; the arguments are passed unchanged.
 
 use super::Signal;
 use ::sentinel::{ScriptEnd, ScriptId};
@@ -17,27 +16,27 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// What stock's child exits with if the script cannot be run: it is not tried again.
+/// The exit status of the Redis child process if the script cannot be executed. The script is not retried.
 const CANNOT_RUN: ScriptEnd = ScriptEnd { code: 2, signal: 0 };
-/// What stock reports if there is no child: it is tried again.
+/// The status that Redis reports if no child process can be created. The script is retried.
 const NO_CHILD: ScriptEnd = ScriptEnd { code: 0, signal: 99 };
 
 type Start = (ScriptId, io::Result<Child>);
 
-/// The scripts that are being started or run.
+/// The scripts that are starting or running.
 #[derive(Debug)]
 pub(super) struct Scripts {
     signal: Signal,
     starts: Receiver<Start>,
     start_to: Sender<Start>,
     running: BTreeMap<ScriptId, Child>,
-    /// To be killed as soon as they have started.
+    /// Scripts to kill as soon as they have started.
     doomed: BTreeSet<ScriptId>,
 }
 
-/// Something to tell the machine.
+/// A script event to report to the state machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum News {
+pub(super) enum ScriptEvent {
     Started(ScriptId, u32),
     Ended(ScriptId, ScriptEnd),
 }
@@ -49,12 +48,12 @@ impl Scripts {
         Scripts { signal, starts, start_to, running, doomed }
     }
 
-    /// Starts a script; `words` are its path and its arguments.
-    pub(super) fn run(&mut self, id: ScriptId, words: Vec<Vec<u8>>) {
+    /// Starts a script. `arguments` contains its path and its arguments.
+    pub(super) fn run(&mut self, id: ScriptId, arguments: Vec<Vec<u8>>) {
         let (start_to, signal) = (self.start_to.clone(), self.signal.clone());
         let begin = move || {
-            // The driver is gone only when nobody wants to know.
-            let _ = start_to.send((id, start(words)));
+            // If the driver has exited, the result is not needed.
+            let _ = start_to.send((id, start(arguments)));
             signal.wake();
         };
         if let Err(error) = thread::Builder::new().name("sentinel-script".to_owned()).spawn(begin) {
@@ -65,19 +64,19 @@ impl Scripts {
 
     pub(super) fn kill(&mut self, id: ScriptId) {
         match self.running.get_mut(&id) {
-            // One that has ended just now needs no signal.
+            // A script that has just exited needs no signal.
             Some(child) => drop(child.kill()),
             None => drop(self.doomed.insert(id)),
         }
     }
 
-    /// What has happened since the last call. O(scripts that run).
-    pub(super) fn news(&mut self) -> Vec<News> {
-        let mut news = Vec::new();
+    /// Returns the events since the last call. Takes time linear in the number of running scripts.
+    pub(super) fn events(&mut self) -> Vec<ScriptEvent> {
+        let mut events = Vec::new();
         while let Ok((id, started)) = self.starts.try_recv() {
             match started {
                 Ok(mut child) => {
-                    news.push(News::Started(id, child.id()));
+                    events.push(ScriptEvent::Started(id, child.id()));
                     if self.doomed.remove(&id) {
                         drop(child.kill());
                     }
@@ -85,8 +84,8 @@ impl Scripts {
                 }
                 Err(error) => {
                     self.doomed.remove(&id);
-                    tracing::warn!("A script cannot be run: {}", base::reason(&error));
-                    news.push(News::Ended(id, without_start(&error)));
+                    tracing::warn!("Cannot run a Sentinel script: {}", base::reason(&error));
+                    events.push(ScriptEvent::Ended(id, without_start(&error)));
                 }
             }
         }
@@ -99,36 +98,36 @@ impl Scripts {
                 },
                 Err(_) => NO_CHILD,
             };
-            news.push(News::Ended(id, end));
+            events.push(ScriptEvent::Ended(id, end));
             false
         });
-        news
+        events
     }
 }
 
-/// The server may go on for long without its sentinel: a thread waits for scripts that still run, or are being
-/// started, so that none of them stays in the list of processes for good.
+/// Starts a thread that reaps the scripts that are still starting or running. The server may outlive its sentinel by a
+/// long time, and they would otherwise remain as zombie processes.
 impl Drop for Scripts {
     fn drop(&mut self) {
         let (start_to, starts) = channel();
-        // With the old sender gone, the old receiver ends when the last start is through.
+        // Once the old sender is dropped, the old receiver disconnects after the last script has started.
         self.start_to = start_to;
         let started = std::mem::replace(&mut self.starts, starts);
         let running = std::mem::take(&mut self.running);
         let wait = move || {
             let started = started.into_iter().filter_map(|(_, child)| child.ok());
             for mut child in running.into_values().chain(started) {
-                // There is nobody to tell how it ended.
+                // The exit status is no longer needed.
                 let _ = child.wait();
             }
         };
         if let Err(error) = thread::Builder::new().name("sentinel-script".to_owned()).spawn(wait) {
-            tracing::debug!("Nobody waits for scripts that still run: {error}");
+            tracing::debug!("Cannot start a thread to reap running Sentinel scripts: {error}");
         }
     }
 }
 
-/// What to report of a script that could not be started: a lack that may pass is no fault of the script.
+/// Returns the status to report for a script that could not be started. A temporary resource shortage causes a retry.
 fn without_start(error: &io::Error) -> ScriptEnd {
     match Errno::from_io_error(error) {
         Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE) => NO_CHILD,
@@ -136,17 +135,17 @@ fn without_start(error: &io::Error) -> ScriptEnd {
     }
 }
 
-/// Whether there is something at `path` that this process may run.
+/// Returns whether this process may execute `path`.
 pub(super) fn can_run(path: &[u8]) -> bool {
     access(path, Access::EXEC_OK).is_ok()
 }
 
-fn start(words: Vec<Vec<u8>>) -> io::Result<Child> {
-    let mut words = words.into_iter().map(OsString::from_vec);
-    let script = words.next().ok_or(io::ErrorKind::NotFound)?;
-    // A name alone is a file in the working directory, not a program on the PATH.
+fn start(arguments: Vec<Vec<u8>>) -> io::Result<Child> {
+    let mut arguments = arguments.into_iter().map(OsString::from_vec);
+    let script = arguments.next().ok_or(io::ErrorKind::NotFound)?;
+    // A bare name refers to a file in the working directory, and is not searched in PATH.
     let path = std::path::Path::new(".").join(&script);
-    Command::new(path).arg0(&script).args(words).stdin(Stdio::null()).spawn()
+    Command::new(path).arg0(&script).args(arguments).stdin(Stdio::null()).spawn()
 }
 
 #[cfg(test)]
@@ -171,14 +170,15 @@ mod tests {
         for is_known in [true, false] {
             let dir = tempfile::tempdir().unwrap();
             let [fifo, note] = ["fifo", "note"].map(|name| dir.path().join(name));
-            // It ends when the test has opened and closed the other end.
+            // The script exits when the test has opened and closed the other end.
             let text = "mkfifo \"$0\" && echo $$ > \"$1\" && exec cat \"$0\"";
-            let words = ["/bin/sh".as_ref(), "-c".as_ref(), text.as_ref(), &*fifo, &*note];
-            let words = words.map(|word: &Path| word.as_os_str().as_encoded_bytes().to_vec());
+            let arguments = ["/bin/sh".as_ref(), "-c".as_ref(), text.as_ref(), &*fifo, &*note];
+            let arguments =
+                arguments.map(|word: &Path| word.as_os_str().as_encoded_bytes().to_vec());
             let mut scripts = Scripts::new(Signal::new().unwrap());
-            scripts.run(ScriptId(1), words.into());
+            scripts.run(ScriptId(1), arguments.into());
             if is_known {
-                wait_until("it starts", || !scripts.news().is_empty());
+                wait_until("it starts", || !scripts.events().is_empty());
             }
             drop(scripts);
             let read = || fs::read_to_string(&note).unwrap_or_default();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_lacked_something_is_tried_again() {
+    fn a_start_is_retried_after_a_resource_shortage() {
         for (error, expected) in [
             (Errno::AGAIN, NO_CHILD),
             (Errno::NOMEM, NO_CHILD),

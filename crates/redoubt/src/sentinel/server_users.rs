@@ -1,11 +1,11 @@
 //! Access control of an embedded sentinel that has no password of its own: the users of its server apply.
 //!
-//! Discovery is open to every client. Any other request needs a user who may run the server command with the same
-//! power: REPLICAOF or SLAVEOF for SENTINEL subcommands, PUBLISH on the hello channel for hello messages and votes, and
-//! the command of the same name for the rest. Users are looked up for each request, so changes apply immediately.
+//! Discovery is open to every client. Any other request needs a user that may run the equivalent server command:
+//! REPLICAOF or SLAVEOF for SENTINEL subcommands, PUBLISH on the hello channel for hello messages and votes, and the
+//! command of the same name for the rest. Users are looked up for each request, so changes apply immediately.
 
 use super::session::CLIENT_SUBCOMMANDS;
-use super::users::Asked;
+use super::users::AclRequest;
 use acl::User;
 use base::HELLO_CHANNEL;
 use conf::Settings;
@@ -31,17 +31,17 @@ pub(crate) struct ServerUsers {
 }
 
 impl ServerUsers {
-    /// Whether a new connection is authenticated as `default` without a password.
+    /// Returns whether a new connection is authenticated as `default` without a password.
     pub(super) fn is_open(&self) -> bool {
         self.accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open())
     }
 
-    /// Whether the user `default` has the rule `nopass`.
+    /// Returns whether the user `default` has the rule `nopass`.
     pub(super) fn needs_no_password(&self) -> bool {
         self.accounts.user(acl::DEFAULT).is_some_and(|user| user.needs_no_password())
     }
 
-    /// Whether protected mode restricts the server to loopback clients.
+    /// Returns whether protected mode restricts the server to loopback clients.
     pub(super) fn is_loopback_only(&self) -> bool {
         self.settings.protected_mode.get() && self.needs_no_password()
     }
@@ -54,10 +54,10 @@ impl ServerUsers {
         }
     }
 
-    /// Whether `user` may send `request`, which is not a discovery request, to the sentinel.
+    /// Returns whether `user` may send `request`, which is not a discovery request, to the sentinel.
     pub(super) fn permits(&self, user: &User, request: &[Vec<u8>]) -> bool {
         let may_run = |request: &[Vec<u8>]| {
-            user.check(Asked::new(self.accounts.book().commands, request)).is_ok()
+            user.check(AclRequest::new(self.accounts.book().commands, request)).is_ok()
         };
         if is_vote(request) {
             may_run(&["publish".into(), HELLO_CHANNEL.into()])
@@ -69,7 +69,7 @@ impl ServerUsers {
     }
 }
 
-/// Whether `request` is served without authentication.
+/// Returns whether `request` is served without authentication.
 pub(super) fn is_discovery(request: &[Vec<u8>]) -> bool {
     // Libraries send optional subcommands when they connect. They accept "unknown subcommand", but give up on NOAUTH.
     let is_unknown = |name: &Vec<u8>| {
@@ -79,7 +79,7 @@ pub(super) fn is_discovery(request: &[Vec<u8>]) -> bool {
         || (is_among("client", request) && request.get(1).is_some_and(is_unknown))
 }
 
-/// Whether `request` is a request for a vote.
+/// Returns whether `request` is a request for a vote.
 pub(super) fn is_vote(request: &[Vec<u8>]) -> bool {
     is_among(VOTES, request)
 }

@@ -1,10 +1,10 @@
-//! Commands that are about the connection: AUTH, HELLO, CLIENT, subscriptions and the like.
+//! Connection-level commands: AUTH, HELLO, CLIENT, subscriptions and related commands.
 //!
-//! Everything a sentinel knows about instances is answered by the machine; [`run`] says when. Texts
-//! of refusals are stock's, because clients compare them.
+//! Commands about monitored instances are handled by the state machine, as indicated by the result of [`run`]. Error
+//! messages are those of Redis, because clients match on them.
 
 mod client;
-mod greeting;
+mod handshake;
 mod listing;
 mod subscriptions;
 
@@ -15,47 +15,47 @@ pub(super) use client::SUBCOMMANDS as CLIENT_SUBCOMMANDS;
 use resp::{Protocol, Writer};
 use std::borrow::Cow;
 
-/// Arguments of an unknown command that are quoted back, and bytes of each.
+/// Maximum number of arguments quoted in the error for an unknown command, and maximum bytes of each.
 const QUOTED_ARGUMENTS_MAX: usize = 8;
 const QUOTED_BYTES_MAX: usize = 128;
 /// The length of a vote request, including the command and subcommand.
 const VOTE_WORDS: usize = 6;
 
-/// What the driver has to do after [`run`].
+/// The action that the driver must take after [`run`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing: the answer, if any, is written.
+    /// No action; the reply, if any, has been written.
     Done,
-    /// Ask the machine.
+    /// Pass the command to the state machine.
     Machine,
     /// Pass a vote request from an untrusted client to the machine.
     UnverifiedVote,
-    /// Answer with every client's line.
+    /// Reply with the client list.
     List,
-    /// Close clients.
+    /// Disconnect the matching clients.
     Kill(Target),
-    /// End the sentinel.
+    /// Shut down the sentinel.
     Shutdown,
-    /// Close the connections that have lost their user, or a right that they stand on.
+    /// Disconnect clients whose user was deleted or has lost a permission that their subscriptions need.
     Users,
 }
 
-/// Whom CLIENT KILL means.
+/// The filter of CLIENT KILL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Target {
     id: Option<u64>,
     address: Option<String>,
     local: Option<String>,
     user: Option<Vec<u8>>,
-    /// Those that are subscribed to something, or those that are not.
+    /// Matches clients with subscriptions, or clients without any.
     is_subscribed: Option<bool>,
     pub(super) spares_caller: bool,
-    /// The old form, which answers +OK or an error instead of a count.
+    /// The old syntax, which returns +OK or an error instead of a count.
     pub(super) is_old: bool,
 }
 
 impl Target {
-    /// Whether that holds for a client.
+    /// Returns whether the filter matches a client.
     pub(super) fn means(&self, session: &Session) -> bool {
         self.id.is_none_or(|id| session.id == id)
             && self.address.as_ref().is_none_or(|address| session.address == *address)
@@ -65,63 +65,63 @@ impl Target {
     }
 }
 
-/// What a client has sent, and what is known of it.
+/// A client's request and its context.
 struct Request<'a> {
     session: &'a mut Session,
     out: Writer<'a>,
     /// The command's name, in lower case.
     name: &'static str,
-    /// The words behind the name.
+    /// The arguments after the command name.
     args: &'a [Vec<u8>],
     accounts: &'a mut Accounts,
 }
 
-/// A command that is served.
+/// A supported command.
 struct Command {
     name: &'static str,
-    /// As COMMAND shows it.
+    /// The arity, as reported by COMMAND.
     arity: i64,
     run: fn(&mut Request<'_>) -> Verdict,
-    /// Served before the client has authenticated.
-    is_greeting: bool,
-    /// Served while a connection of RESP2 is subscribed.
+    /// The command is allowed before authentication.
+    is_allowed_before_auth: bool,
+    /// The command is allowed on a subscribed RESP2 connection.
     is_for_subscribers: bool,
 }
 
 impl Command {
     const fn new(name: &'static str, arity: i64, run: fn(&mut Request<'_>) -> Verdict) -> Command {
-        Command { name, arity, run, is_greeting: false, is_for_subscribers: false }
+        Command { name, arity, run, is_allowed_before_auth: false, is_for_subscribers: false }
     }
 
-    const fn greeting(self) -> Command {
-        Command { is_greeting: true, ..self }
+    const fn before_auth(self) -> Command {
+        Command { is_allowed_before_auth: true, ..self }
     }
 
     const fn for_subscribers(self) -> Command {
         Command { is_for_subscribers: true, ..self }
     }
 
-    fn takes(&self, words: usize) -> bool {
-        let words = i64::try_from(words).unwrap_or(i64::MAX);
-        if self.arity < 0 { words >= -self.arity } else { words == self.arity }
+    fn takes(&self, arguments: usize) -> bool {
+        let arguments = i64::try_from(arguments).unwrap_or(i64::MAX);
+        if self.arity < 0 { arguments >= -self.arity } else { arguments == self.arity }
     }
 }
 
-/// The commands that are served.
+/// The supported commands.
 const COMMANDS: &[Command] = &[
     Command::new("acl", -2, acl),
-    Command::new("auth", -2, greeting::auth).greeting(),
+    Command::new("auth", -2, handshake::auth).before_auth(),
     Command::new("client", -2, client::client),
     Command::new("command", -1, listing::command),
     Command::new("echo", 2, echo),
-    Command::new("hello", -1, greeting::hello).greeting(),
+    Command::new("hello", -1, handshake::hello).before_auth(),
     Command::new("info", -1, ask_machine),
     Command::new("ping", -1, ping).for_subscribers(),
     Command::new("psubscribe", -2, subscriptions::psubscribe).for_subscribers(),
     Command::new("publish", 3, ask_machine),
     Command::new("punsubscribe", -1, subscriptions::punsubscribe).for_subscribers(),
-    Command::new("quit", -1, quit).greeting().for_subscribers(),
-    Command::new("reset", 1, greeting::reset).greeting().for_subscribers(),
+    Command::new("quit", -1, quit).before_auth().for_subscribers(),
+    Command::new("reset", 1, handshake::reset).before_auth().for_subscribers(),
     Command::new("role", 1, ask_machine),
     Command::new("sentinel", -2, ask_machine),
     Command::new("shutdown", -1, shutdown),
@@ -133,40 +133,40 @@ fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The names of the commands.
+/// Returns the names of the supported commands.
 pub(super) fn served() -> impl Iterator<Item = &'static str> {
     COMMANDS.iter().map(|command| command.name)
 }
 
-/// Answers `words`, or says who does.
+/// Handles the request `arguments`, or returns the action that the driver must take for it.
 pub(super) fn run(
     session: &mut Session,
     out: &mut Vec<u8>,
-    words: &[Vec<u8>],
+    arguments: &[Vec<u8>],
     accounts: &mut Accounts,
 ) -> Verdict {
     let mut out = Writer::new(out, session.protocol);
     let Some((command, args)) =
-        words.split_first().and_then(|(name, args)| Some((find(name)?, args)))
+        arguments.split_first().and_then(|(name, args)| Some((find(name)?, args)))
     else {
-        out.error(unknown(words));
+        out.error(unknown(arguments));
         return Verdict::Done;
     };
     let name = command.name;
-    if !command.takes(words.len()) {
+    if !command.takes(arguments.len()) {
         out.error(format!("ERR wrong number of arguments for '{name}' command"));
         return Verdict::Done;
     }
     let is_guest = !session.authenticated && !accounts.is_open();
     let is_locked_out = accounts.is_locked_out(session);
-    if is_guest && !is_locked_out && is_vote(words) && words.len() == VOTE_WORDS {
+    if is_guest && !is_locked_out && is_vote(arguments) && arguments.len() == VOTE_WORDS {
         return Verdict::UnverifiedVote;
     }
-    if !command.is_greeting && (is_locked_out || is_guest && !is_discovery(words)) {
+    if !command.is_allowed_before_auth && (is_locked_out || is_guest && !is_discovery(arguments)) {
         out.error("NOAUTH Authentication required.");
         return Verdict::Done;
     }
-    if let Err(text) = accounts.permit(session, words) {
+    if let Err(text) = accounts.permit(session, arguments) {
         out.error(text);
         return Verdict::Done;
     }
@@ -178,9 +178,11 @@ pub(super) fn run(
         ));
         return Verdict::Done;
     }
-    match accounts.permit_by_server(session, words) {
+    match accounts.permit_by_server(session, arguments) {
         Ok(()) => {}
-        Err(_) if is_vote(words) && words.len() == VOTE_WORDS => return Verdict::UnverifiedVote,
+        Err(_) if is_vote(arguments) && arguments.len() == VOTE_WORDS => {
+            return Verdict::UnverifiedVote;
+        }
         Err(text) => {
             out.error(text);
             return Verdict::Done;
@@ -230,8 +232,8 @@ fn shutdown(request: &mut Request<'_>) -> Verdict {
     Verdict::Done
 }
 
-/// The request under the usual name of its command, which `rename-command` may have changed; `None` if it has
-/// taken away the name that was given.
+/// Returns the request with its original command name, undoing `rename-command`. Returns `None` if the given name was
+/// renamed or disabled.
 pub(super) fn under_usual_name<'a>(
     args: &'a [Vec<u8>],
     renamed: &[(Vec<u8>, Vec<u8>)],

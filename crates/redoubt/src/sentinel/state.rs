@@ -1,11 +1,10 @@
-//! The file that remembers: identity, epochs, votes, and who is who.
+//! The state file: the sentinel's identity, epochs, votes and known instances.
 //!
-//! Lines are those of a stock sentinel.conf, so that a stock sentinel can go on from the file. A sentinel
-//! alone keeps them in its configuration file, which stays its user's. One beside a server has a file of
-//! its own; it notes there, as comments, what redis.conf said of it at that time, so that the next start
-//! knows what was changed since.
+//! The lines have the format of a Redis sentinel.conf, so that Redis Sentinel can start from the file. A standalone
+//! sentinel stores them in the user's configuration file. An embedded sentinel has a separate file, in which it also
+//! records the `sentinel` lines of redis.conf as comments, so that the next start can detect changes to them.
 //!
-//! A write is durable when it returns, whatever has become of the file since the last one.
+//! A write is durable when it returns, regardless of what has happened to the file since the previous write.
 
 use ::sentinel::{Config, Line, State};
 use conf::SentinelState;
@@ -13,7 +12,7 @@ use conf::rewrite::file;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// In front of what redis.conf said.
+/// The prefix of the comments that record redis.conf.
 const CONFIGURED: &str = "# redis.conf: ";
 
 const HEAD: &str = "\
@@ -25,17 +24,17 @@ const HEAD: &str = "\
 #[derive(Debug)]
 pub(super) struct StateFile {
     path: PathBuf,
-    /// What redis.conf says, for a file that holds nothing but state.
+    /// The configuration from redis.conf, if this is the state file of an embedded sentinel.
     configured: Option<Vec<Line>>,
 }
 
 impl StateFile {
-    /// A file that belongs to the user.
+    /// Returns a state file that is also the user's configuration file.
     pub(super) fn shared(path: PathBuf) -> StateFile {
         StateFile { path, configured: None }
     }
 
-    /// A file of the sentinel's own, written under this configuration.
+    /// Returns a dedicated state file, which also records `configured`.
     pub(super) fn own(path: PathBuf, configured: &Config) -> StateFile {
         StateFile { path, configured: Some(configured.to_state().lines) }
     }
@@ -44,7 +43,7 @@ impl StateFile {
         &self.path
     }
 
-    /// Makes the file say `state`, durably.
+    /// Writes `state` to the file durably.
     pub(super) fn write(&self, state: &State) -> io::Result<()> {
         let texts = |lines: &[Line]| lines.iter().map(|line| conf::line(line)).collect();
         let lines: Vec<String> = texts(&state.lines);
@@ -55,40 +54,40 @@ impl StateFile {
             let text = std::iter::once(HEAD.to_owned()).chain(notes).chain(lines);
             file::replace(&self.path, text.collect::<String>().as_bytes())
         } else {
-            let usual = texts(&state.usual);
+            let usual = texts(&state.defaults);
             conf::sentinel_file(&self.path, &SentinelState { lines, usual })
         }
     }
 }
 
-/// What a file of the sentinel's own holds.
+/// The contents of a dedicated state file.
 #[derive(Debug, Default)]
-pub(super) struct Remembered {
-    /// The state, each line with its number.
+pub(super) struct SavedState {
+    /// The state lines, with their line numbers.
     pub(super) lines: Vec<(usize, Line)>,
-    /// What redis.conf said, if that is noted.
+    /// The recorded configuration from redis.conf, if any.
     pub(super) configured: Option<Vec<Line>>,
 }
 
-/// Reads the file at `path`; nothing is remembered if there is none.
-pub(super) fn read(path: &Path) -> io::Result<Remembered> {
+/// Reads the file at `path`. A missing file gives an empty state.
+pub(super) fn read(path: &Path) -> io::Result<SavedState> {
     let bytes = file::read(path)?;
-    let mut remembered = Remembered::default();
+    let mut remembered = SavedState::default();
     for (number, line) in (1..).zip(bytes.split(|&byte| byte == b'\n')) {
         let noted = line.strip_prefix(CONFIGURED.as_bytes());
         let line = noted.unwrap_or(line).trim_ascii();
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
-        let words = resp::inline::split(line)
+        let arguments = resp::inline::split(line)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "unbalanced quotes"))?;
-        if !words.first().is_some_and(|word| word.eq_ignore_ascii_case(b"sentinel")) {
+        if !arguments.first().is_some_and(|word| word.eq_ignore_ascii_case(b"sentinel")) {
             continue;
         }
         if noted.is_some() {
-            remembered.configured.get_or_insert_default().push(words);
+            remembered.configured.get_or_insert_default().push(arguments);
         } else {
-            remembered.lines.push((number, words));
+            remembered.lines.push((number, arguments));
         }
     }
     Ok(remembered)
@@ -99,11 +98,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn written_state_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sentinel-1.conf");
         assert!(read(&path).unwrap().lines.is_empty());
-        let line = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Line>();
+        let line =
+            |arguments: &[&[u8]]| arguments.iter().map(|word| word.to_vec()).collect::<Line>();
         let monitor = line(&[b"sentinel", b"monitor", b"m", b"127.0.0.1", b"6379", b"2"]);
         let configured = Config::parse(std::slice::from_ref(&monitor)).unwrap();
         let lines = vec![
@@ -112,7 +112,7 @@ mod tests {
             line(&[b"sentinel", b"current-epoch", b"7"]),
         ];
         let file = StateFile::own(path.clone(), &configured);
-        file.write(&State { lines: lines.clone(), usual: Vec::new() }).unwrap();
+        file.write(&State { lines: lines.clone(), defaults: Vec::new() }).unwrap();
         let back = read(&path).unwrap();
         assert_eq!(back.lines.into_iter().map(|(_, line)| line).collect::<Vec<_>>(), lines);
         let noted = Config::parse_state(&back.configured.unwrap()).unwrap();

@@ -1,11 +1,11 @@
-//! The users of a sentinel, as `user` lines and the file of users define them, and the subcommands of ACL.
+//! The users of a sentinel, defined by `user` lines and the ACL file, and the ACL subcommands.
 
 use super::client::Session;
 use super::server_users::{ServerUsers, is_discovery, is_vote};
 use super::session::{Verdict, served};
 use acl::{
-    Access, Commands, Context, Database, Demand, Denial, Entry, Log, Refusal, Rulebook, User,
-    Users, answer,
+    Access, AccessCheck, Commands, Context, Database, Denial, DenialReason, Entry, Log,
+    RuleContext, User, Users, replies,
 };
 use base::clock;
 use base::disk::SystemDisk;
@@ -16,17 +16,17 @@ use std::path::Path;
 
 const NO_FILE: &str = "This sentinel is not configured to use an ACL file: see 'aclfile'";
 
-/// Refusals that are remembered.
+/// Maximum number of ACL log entries.
 const LOG_LEN_MAX: usize = 128;
 
-/// What the configuration says of users.
+/// The ACL configuration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UserConfig {
     /// The password of `default`; empty for none.
     pub(crate) password: Vec<u8>,
-    /// Names and rules.
+    /// The `user` lines, each with a name and rules.
     pub(crate) lines: Vec<UserLine>,
-    /// The file of users; empty for none.
+    /// The path of the ACL file; empty for none.
     pub(crate) file: String,
     /// The users of the embedding server, which apply while the sentinel has no password of its own.
     pub(crate) server: Option<ServerUsers>,
@@ -35,13 +35,13 @@ pub(crate) struct UserConfig {
 }
 
 impl UserConfig {
-    /// Whether anybody comes in without a password, as far as the configuration says.
+    /// Returns whether the configuration lets any client connect without a password.
     pub(crate) fn is_open(&self) -> bool {
         self.password.is_empty() && self.lines.is_empty() && self.file.is_empty()
     }
 }
 
-/// The users, and the log of refusals.
+/// The users and the ACL log.
 #[derive(Debug)]
 pub(super) struct Accounts {
     commands: Commands,
@@ -50,12 +50,12 @@ pub(super) struct Accounts {
     log: Log,
 }
 
-/// The commands that rules of a sentinel's users may name.
+/// Returns the commands that the ACL rules of a sentinel may name.
 pub(crate) fn commands() -> Commands {
     Commands::new(rows().iter().map(|(name, spec)| (name.as_str(), spec)))
 }
 
-/// The same with what is known of them. Of subcommands, some are the server's alone.
+/// Returns those commands with their specifications. Some of the subcommands are implemented only by the server.
 pub(super) fn rows() -> Vec<(String, CommandSpec)> {
     let known = ::commands::all();
     let mut rows: Vec<(String, CommandSpec)> = Vec::new();
@@ -68,7 +68,7 @@ pub(super) fn rows() -> Vec<(String, CommandSpec)> {
         rows.extend(subcommands.map(|sub| (format!("{name}|{}", sub.spec.name), sub.spec)));
     }
     let own = CommandSpec {
-        summary: "Tells what is monitored, or changes it.",
+        summary: "Inspects or changes the monitored instances.",
         since: "2.8.4",
         group: Group::Server,
         flags: &[Flag::Admin],
@@ -80,20 +80,20 @@ pub(super) fn rows() -> Vec<(String, CommandSpec)> {
 }
 
 impl Accounts {
-    /// Reads them.
+    /// Loads the users.
     ///
     /// # Errors
-    /// What is wrong, in one line.
+    /// Returns a one-line description of the problem.
     pub(super) fn new(config: UserConfig) -> Result<Accounts, String> {
         let commands = commands();
-        let users = Users::new(&Rulebook { commands: &commands, all_channels: false }, b"");
+        let users = Users::new(&RuleContext { commands: &commands, all_channels: false }, b"");
         let mut accounts = Accounts { commands, users, config, log: Log::default() };
         accounts.users = accounts.configured()?;
         Ok(accounts)
     }
 
-    fn book(&self) -> Rulebook<'_> {
-        Rulebook { commands: &self.commands, all_channels: false }
+    fn book(&self) -> RuleContext<'_> {
+        RuleContext { commands: &self.commands, all_channels: false }
     }
 
     fn configured(&self) -> Result<Users, String> {
@@ -106,12 +106,12 @@ impl Accounts {
         Ok(users)
     }
 
-    /// Whether whoever connects is let in without a password.
+    /// Returns whether a new connection is authenticated without a password.
     pub(super) fn is_open(&self) -> bool {
         self.users.default_user().is_open()
     }
 
-    /// Whether a password alone is nobody's.
+    /// Returns whether `default` has no password, so that AUTH with only a password is an error.
     pub(super) fn needs_no_password(&self) -> bool {
         self.users.default_user().needs_no_password()
             && self.server().is_none_or(ServerUsers::needs_no_password)
@@ -127,13 +127,13 @@ impl Accounts {
         self.server().filter(|_| session.user == acl::DEFAULT)
     }
 
-    /// Whether the session has to authenticate before it can do anything else.
+    /// Returns whether the session has to authenticate before it can do anything else.
     pub(super) fn is_locked_out(&self, session: &Session) -> bool {
         let is_open = self.config.opens_discovery.unwrap_or(self.server().is_some());
         !is_open && !self.is_authenticated(session)
     }
 
-    /// Gives a session the user of a new connection.
+    /// Resets a session to the user of a new connection.
     pub(super) fn admit(&self, session: &mut Session) {
         session.user = acl::DEFAULT.to_vec();
         session.authenticated = self.is_open();
@@ -141,7 +141,7 @@ impl Accounts {
             self.server().filter(|server| server.is_open()).map(|_| acl::DEFAULT.to_vec());
     }
 
-    /// Whether the client has authenticated, or needs no password for any command.
+    /// Returns whether the client has authenticated, or needs no password for any command.
     pub(super) fn is_authenticated(&self, session: &Session) -> bool {
         match self.server_of(session) {
             Some(server) => session.server_user.is_some() || server.is_open(),
@@ -157,9 +157,9 @@ impl Accounts {
         user: &[u8],
         given: &[u8],
     ) -> bool {
-        let found = self.log_in_if(session, user, |user| user.lets_in(given));
+        let found = self.log_in_if(session, user, |user| user.accepts_password(given));
         if !found {
-            self.note(session, Refusal::Auth, object.as_bytes(), user);
+            self.note(session, DenialReason::Auth, object.as_bytes(), user);
         }
         found
     }
@@ -183,41 +183,41 @@ impl Accounts {
         true
     }
 
-    /// Makes a new session that of the user whom its client's certificate names, by the first of `names` that can be.
-    /// If there is none it stays `default`, and the last name is remembered.
+    /// Authenticates a new session as the first enabled user among `names`, which come from the client's certificate.
+    /// If there is none, the session remains `default` and the last name is added to the ACL log.
     pub(super) fn recognise(&mut self, session: &mut Session, names: &[Vec<u8>]) {
         let found = names.iter().any(|name| self.log_in_if(session, name, User::is_on));
         if !found && let Some(last) = names.last() {
-            self.note(session, Refusal::Certificate, b"", last);
+            self.note(session, DenialReason::Certificate, b"", last);
         }
     }
 
-    fn note(&mut self, session: &Session, refusal: Refusal, object: &[u8], user: &[u8]) {
+    fn note(&mut self, session: &Session, refusal: DenialReason, object: &[u8], user: &[u8]) {
         let mut entry = Entry::new(refusal, Context::TopLevel, object, user);
         entry.client = session.line(session.active_ms).trim_end().into();
         self.log.add(entry, LOG_LEN_MAX);
     }
 
-    /// Whether the session's user may send this request.
+    /// Checks whether the session's user may send this request.
     ///
     /// # Errors
-    /// The text that refuses it.
+    /// Returns the error reply.
     pub(super) fn permit(&mut self, session: &Session, args: &[Vec<u8>]) -> Result<(), String> {
         if self.config.opens_discovery == Some(true) && is_discovery(args) {
             return Ok(());
         }
-        let asked = Asked::new(&self.commands, args);
-        // Whose user is gone is about to be closed.
+        let request = AclRequest::new(&self.commands, args);
+        // A session whose user was deleted is about to be closed.
         let checked =
-            self.users.get(&session.user).map_or(Err(Denial::Command), |user| user.check(asked));
+            self.users.get(&session.user).map_or(Err(Denial::Command), |user| user.check(request));
         let Err(denial) = checked else { return Ok(()) };
-        let name = self.commands.name(asked.at).to_owned();
+        let name = self.commands.name(request.at).to_owned();
         let (refusal, object, what) = match denial {
             Denial::Channel(channel) => {
                 let what = "access one of the channels used as arguments".to_owned();
-                (Refusal::Channel, channel, what)
+                (DenialReason::Channel, channel, what)
             }
-            _ => (Refusal::Command, name.as_bytes(), format!("run the '{name}' command")),
+            _ => (DenialReason::Command, name.as_bytes(), format!("run the '{name}' command")),
         };
         self.note(session, refusal, object, &session.user);
         Err(format!("NOPERM this user has no permissions to {what}"))
@@ -240,42 +240,42 @@ impl Accounts {
             Some(user) if server.permits(&user, args) => Ok(()),
             // NOAUTH makes another sentinel authenticate, also if `default` needs no password but is restricted.
             Some(user) if (user.name() != acl::DEFAULT || !user.is_open()) && !is_vote(args) => {
-                let name = self.commands.name(Asked::new(&self.commands, args).at).to_owned();
-                self.note(session, Refusal::Command, name.as_bytes(), user.name());
+                let name = self.commands.name(AclRequest::new(&self.commands, args).at).to_owned();
+                self.note(session, DenialReason::Command, name.as_bytes(), user.name());
                 Err(format!("NOPERM this user has no permissions to run the '{name}' command"))
             }
             _ => Err("NOAUTH Authentication required.".to_owned()),
         }
     }
 
-    /// Whether a session keeps what it stands on: its user, and the right to listen to what it listens to.
+    /// Returns whether the session's user still exists and may use all of the session's subscriptions.
     pub(super) fn keeps(&self, session: &Session) -> bool {
         self.users.get(&session.user).is_some_and(|user| {
-            session.channels.iter().all(|name| user.may_listen(name, false))
-                && session.patterns.iter().all(|name| user.may_listen(name, true))
+            session.channels.iter().all(|name| user.may_subscribe(name, false))
+                && session.patterns.iter().all(|name| user.may_subscribe(name, true))
         })
     }
 
-    /// Answers ACL with these arguments.
+    /// Handles the ACL command.
     pub(super) fn answer(
         &mut self,
         session: &Session,
         writer: &mut Writer<'_>,
         args: &[Vec<u8>],
     ) -> Verdict {
-        let words: Vec<&[u8]> = args.iter().skip(1).map(Vec::as_slice).collect();
+        let arguments: Vec<&[u8]> = args.iter().skip(1).map(Vec::as_slice).collect();
         let subcommand = args.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
-        match (&subcommand[..], &words[..]) {
+        match (&subcommand[..], &arguments[..]) {
             (b"setuser" | b"deluser", [_, ..]) | (b"load", []) => {
-                return self.change(&subcommand, writer, &words);
+                return self.change(&subcommand, writer, &arguments);
             }
             (b"whoami", []) => writer.bulk(session.user_name()),
-            (b"list", []) => answer::lines(writer, &self.users),
-            (b"users", []) => answer::names(writer, &self.users),
+            (b"list", []) => replies::lines(writer, &self.users),
+            (b"users", []) => replies::names(writer, &self.users),
             (b"getuser", [name]) => {
-                answer::user(writer, self.users.get(name).map(|user| &**user));
+                replies::user(writer, self.users.get(name).map(|user| &**user));
             }
-            (b"genpass", [] | [_]) => match answer::password(words.first().copied()) {
+            (b"genpass", [] | [_]) => match replies::password(arguments.first().copied()) {
                 Ok(password) => writer.bulk(password),
                 Err(text) => writer.error(format!("ERR {text}")),
             },
@@ -303,7 +303,7 @@ impl Accounts {
     }
 
     fn show_log(&self, writer: &mut Writer<'_>, count: usize) {
-        answer::entries(writer, self.log.entries().take(count), clock::unix());
+        replies::entries(writer, self.log.entries().take(count), clock::unix());
     }
 
     fn save(&self) -> Result<(), String> {
@@ -311,13 +311,18 @@ impl Accounts {
             return Err(NO_FILE.to_owned());
         }
         conf::rewrite::file::replace(Path::new(&self.config.file), &self.users.text())
-            .map_err(|error| format!("cannot save the users: {}", base::reason(&error)))
+            .map_err(|error| format!("cannot save the ACL file: {}", base::reason(&error)))
     }
 
-    /// SETUSER, DELUSER and LOAD: all of it or nothing.
-    fn change(&mut self, subcommand: &[u8], writer: &mut Writer<'_>, words: &[&[u8]]) -> Verdict {
+    /// Applies SETUSER, DELUSER or LOAD atomically.
+    fn change(
+        &mut self,
+        subcommand: &[u8],
+        writer: &mut Writer<'_>,
+        arguments: &[&[u8]],
+    ) -> Verdict {
         let mut users = self.users.clone();
-        let changed = match (subcommand, words) {
+        let changed = match (subcommand, arguments) {
             (b"setuser", [name, rules @ ..]) => users
                 .set(name, rules, &self.book())
                 .map(|()| None)
@@ -345,20 +350,20 @@ impl Accounts {
     }
 }
 
-/// A request, as rules look at it. A sentinel has no keys.
+/// A request as seen by ACL checks. A sentinel has no keys.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct AclRequest<'a> {
     at: usize,
     args: &'a [Vec<u8>],
 }
 
-impl<'a> Asked<'a> {
-    pub(super) fn new(commands: &Commands, args: &'a [Vec<u8>]) -> Asked<'a> {
+impl<'a> AclRequest<'a> {
+    pub(super) fn new(commands: &Commands, args: &'a [Vec<u8>]) -> AclRequest<'a> {
         let name = args.first().map_or(&[][..], Vec::as_slice);
-        let whole = args.get(1).and_then(|word| commands.find(&[name, b"|", word].concat()));
-        // What no rule can name, nobody but the free may do.
-        let at = whole.or_else(|| commands.find(name)).unwrap_or(usize::MAX);
-        Asked { at, args }
+        let subcommand = args.get(1).and_then(|word| commands.find(&[name, b"|", word].concat()));
+        // Only unrestricted users may run a command that no rule can name.
+        let at = subcommand.or_else(|| commands.find(name)).unwrap_or(usize::MAX);
+        AclRequest { at, args }
     }
 
     fn is(self, names: &[&str]) -> bool {
@@ -367,12 +372,12 @@ impl<'a> Asked<'a> {
     }
 }
 
-impl<'a> Demand<'a> for Asked<'a> {
+impl<'a> AccessCheck<'a> for AclRequest<'a> {
     fn command(self) -> usize {
         self.at
     }
 
-    fn is_for_everybody(self) -> bool {
+    fn is_allowed_without_auth(self) -> bool {
         self.is(&["auth", "hello", "quit", "reset"])
     }
 

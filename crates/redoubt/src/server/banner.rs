@@ -1,10 +1,10 @@
-//! The first lines of the log, which people and test harnesses look for.
+//! The first lines of the log, which users and test harnesses search for.
 
 use conf::Settings;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 
-/// The line of `--version`, in the shape that scripts parse.
+/// Returns the output of `--version`, in the format that scripts parse.
 pub(crate) fn version_line() -> String {
     format!(
         "Redis server v={} sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=redoubt-{}\n",
@@ -13,7 +13,7 @@ pub(crate) fn version_line() -> String {
     )
 }
 
-/// Says that the program starts, with which configuration, and who it is.
+/// Logs the startup message, the version and the configuration file.
 pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool) {
     let pid = std::process::id();
     tracing::info!("oO0OoO0OoO0Oo Redoubt is starting oO0OoO0OoO0Oo");
@@ -40,7 +40,7 @@ pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool)
             env!("CARGO_PKG_VERSION"),
             settings.own_port(),
         );
-        // A closed standard output is no reason not to serve.
+        // A closed standard output must not prevent startup.
         let _ = std::io::stdout().write_all(text.as_bytes());
     }
 }

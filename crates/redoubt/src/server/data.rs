@@ -1,19 +1,19 @@
-//! The data of a start: what lies in the directory, which of it is to be loaded, and loading that.
+//! Selects and loads the data files at startup.
 //!
-//! With `appendonly yes` that is the append-only file, with `appendonly no` never. Two snapshots are loaded
-//! all the same: one beside no append-only file, and one that somebody has put there since the server ran
-//! ([`restored`]); the old append-only file is kept then. A server never starts empty beside data that it
-//! does not understand, unless it is told to (`--allow-empty-start`).
+//! The append-only file is loaded with `appendonly yes`, and never with `appendonly no`. A snapshot is loaded despite
+//! `appendonly yes` in two cases: there is no append-only file, or a user has restored the snapshot since the server
+//! last ran ([`restored`]). In the second case, the old append-only file is preserved. A server never starts empty if
+//! the directory contains data that it cannot read, unless `--allow-empty-start` is given.
 
 mod restored;
 
-use ::sentinel::start::Head;
+use ::sentinel::start::DatasetHeader;
 use aof::Directory;
 use base::disk::{Disk, SystemDisk};
 use conf::Settings;
 use engine::Node;
-use persist::append_only::{self, Tail, load};
-use persist::known;
+use persist::append_only::{self, AofTail, load};
+use persist::inventory;
 use persist::snapshot::{Dataset, LoadOptions};
 use rdb::{Fields, LoadError};
 use std::fs::{self, File};
@@ -22,20 +22,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What the command line says about the data, for this start only.
+/// Command-line options that control loading for this start only.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StartOptions {
-    /// Start without data although there may be some that nobody can read.
+    /// Start without data even if the directory contains unreadable data.
     pub(crate) allow_empty: bool,
-    /// Load what the append-only file held at the end of this Unix second.
+    /// Load the append-only file up to the end of this Unix second.
     pub(crate) restore_to: Option<u64>,
 }
 
 impl StartOptions {
-    /// Takes the options out of `arguments`.
+    /// Removes these options from `arguments` and parses them.
     ///
     /// # Errors
-    /// A text, if one of them makes no sense.
+    /// Returns a message if an option is invalid.
     pub(crate) fn take(arguments: &mut Vec<String>) -> Result<StartOptions, String> {
         let mut options = StartOptions::default();
         if let Some(at) = arguments.iter().position(|word| word == "--allow-empty-start") {
@@ -47,7 +47,7 @@ impl StartOptions {
             let time = if at < arguments.len() { arguments.remove(at) } else { String::new() };
             let seconds = time.parse().ok();
             if seconds.is_none() {
-                return Err(format!("--restore-to wants a Unix time in seconds, not '{time}'"));
+                return Err(format!("--restore-to requires a Unix time in seconds, not '{time}'"));
             }
             options.restore_to = seconds;
         }
@@ -55,41 +55,44 @@ impl StartOptions {
     }
 }
 
-/// What lies in the directory, and what of it is to be loaded.
+/// The data in the directory that is to be loaded.
 #[derive(Debug)]
-pub(crate) enum Found {
-    /// Nothing.
+pub(crate) enum StartupData {
+    /// There is no data to load.
     Nothing,
     /// A snapshot.
     Snapshot {
-        /// What it says of itself.
-        head: Head,
-        /// It is loaded instead of the append-only file, which is set aside.
+        /// The snapshot's metadata.
+        head: DatasetHeader,
+        /// The snapshot is loaded instead of the append-only file, which is renamed and preserved.
         replaces_file: bool,
     },
     /// An append-only file.
     AppendOnly {
-        /// What is in it.
-        file: Box<load::Found>,
-        /// The Unix second up to which it counts, if one is given.
+        /// The result of scanning the file.
+        file: Box<load::ScannedAof>,
+        /// The Unix second up to which the file is loaded, if one is given.
         until: Option<u64>,
-        /// The snapshot beside it holds more: it is kept, for the next save takes its name.
+        /// The snapshot has newer data, and is preserved because the next save would replace it.
         spares_snapshot: bool,
     },
 }
 
-impl Found {
-    /// Looks into the directory.
+impl StartupData {
+    /// Inspects the data directory.
     ///
     /// # Errors
-    /// The text of what makes it impossible to start.
-    pub(crate) fn look(settings: &Settings, start: &StartOptions) -> Result<Found, String> {
-        let snapshot = Snapshot::look(settings)?;
+    /// Returns a message if the server cannot start.
+    pub(crate) fn inspect(
+        settings: &Settings,
+        start: &StartOptions,
+    ) -> Result<StartupData, String> {
+        let snapshot = Snapshot::inspect(settings)?;
         let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
         let directory = append_only::directory(settings, &disk);
         let until = start.restore_to;
         let unclear =
-            |error: io::Error| format!("Cannot tell where the snapshot comes from: {error}");
+            |error: io::Error| format!("Cannot determine the origin of the snapshot: {error}");
         let is_restored = match &snapshot {
             Some(snapshot) if until.is_none() => {
                 restored::is_restored(settings, &directory, &snapshot.fields).map_err(unclear)?
@@ -98,13 +101,13 @@ impl Found {
         };
         let found = |replaces_file| match &snapshot {
             Some(snapshot) => {
-                let head = Head { is_restored, ..snapshot.head() };
-                Found::Snapshot { head, replaces_file }
+                let head = DatasetHeader { is_restored, ..snapshot.head() };
+                StartupData::Snapshot { head, replaces_file }
             }
-            None => Found::Nothing,
+            None => StartupData::Nothing,
         };
         if until.is_none() && !settings.appendonly.get() {
-            if snapshot.is_none() && directory.look_at_manifest().is_some() {
+            if snapshot.is_none() && directory.manifest_metadata().is_some() {
                 let path = directory.path().display();
                 tracing::warn!("'appendonly no': the append-only file in {path} is not loaded.");
             }
@@ -123,32 +126,37 @@ impl Found {
             Some((replid, offset)) if file.histories.contains(&replid) => {
                 file.place.is_some_and(|(_, end)| offset > end)
             }
-            // It may have been saved while the append-only file was off.
+            // The snapshot may have been saved while the append-only file was disabled.
             Some(_) => restored::is_saved_since(settings, &directory).map_err(unclear)?,
             None => false,
         };
-        Ok(Found::AppendOnly { file: Box::new(file), until, spares_snapshot })
+        Ok(StartupData::AppendOnly { file: Box::new(file), until, spares_snapshot })
     }
 
-    /// What is to be loaded says this of itself.
-    pub(crate) fn head(&self) -> Head {
+    /// Returns the metadata of the data to load.
+    pub(crate) fn head(&self) -> DatasetHeader {
         match self {
-            Found::Nothing => Head::default(),
-            Found::Snapshot { head, .. } => head.clone(),
-            Found::AppendOnly { file, until, .. } => Head {
+            StartupData::Nothing => DatasetHeader::default(),
+            StartupData::Snapshot { head, .. } => head.clone(),
+            StartupData::AppendOnly { file, until, .. } => DatasetHeader {
                 history: file.place,
                 has_keys: file.has_data,
-                // Whoever names a time knows that there was more.
+                // With `--restore-to`, later data is discarded on purpose.
                 is_restored: until.is_some(),
             },
         }
     }
 
-    /// Loads it into `node`. Gives how the append-only file goes on, if it is to and can.
+    /// Loads the data into `node`. Returns the position at which the append-only file continues, if it can be
+    /// continued.
     ///
     /// # Errors
-    /// The text of what makes it impossible to start.
-    pub(crate) fn load(self, node: &Arc<Node>, will_follow: bool) -> Result<Option<Tail>, String> {
+    /// Returns a message if the server cannot start.
+    pub(crate) fn load(
+        self,
+        node: &Arc<Node>,
+        will_follow: bool,
+    ) -> Result<Option<AofTail>, String> {
         let settings = &node.settings;
         let directory = append_only::directory(settings, &node.disk);
         let began = base::clock::monotonic();
@@ -158,12 +166,12 @@ impl Found {
             format!("{}.{:03} seconds", took / 1000, took % 1000)
         };
         match self {
-            Found::Nothing => Ok(None),
-            Found::Snapshot { head, replaces_file } => {
+            StartupData::Nothing => Ok(None),
+            StartupData::Snapshot { head, replaces_file } => {
                 if replaces_file {
                     tracing::warn!(
-                        "{} was put there since the append-only file was written: it is loaded \
-                         instead.",
+                        "{} was replaced after the append-only file was last written; loading it instead of \
+                         the append-only file.",
                         settings.dbfilename.string()
                     );
                 }
@@ -175,8 +183,8 @@ impl Found {
                 }
                 Ok(None)
             }
-            Found::AppendOnly { file, until, spares_snapshot } => {
-                // A base keeps keys that have expired: what follows may speak of them.
+            StartupData::AppendOnly { file, until, spares_snapshot } => {
+                // Load the expired keys of the base file too, because later commands may refer to them.
                 let options = LoadOptions { expired_before: None, ..options };
                 node.load.begin(file.bytes);
                 let loaded = load::load(node, &directory, *file, options);
@@ -185,8 +193,8 @@ impl Found {
                 adopt(node, loaded.dataset);
                 tracing::info!("DB loaded from append only file: {}", took());
                 if until.is_some() {
-                    // Until it is written anew, the data is in the old file alone.
-                    save_beside(node)?;
+                    // Until the append-only file is rewritten, only the old file contains the data.
+                    save_preserving_old(node)?;
                     set_aside(&directory)?;
                     return Ok(None);
                 }
@@ -202,10 +210,10 @@ impl Found {
     }
 }
 
-/// Whether the files to load are smaller than `loading-process-events-interval-bytes`. Redis loads that much before it
-/// replies to any client, so its clients never see LOADING for such a data set.
+/// Returns whether the files to load are smaller than `loading-process-events-interval-bytes`. Redis loads that much
+/// before it replies to any client, so its clients never see LOADING for such a data set.
 pub(crate) fn is_small(settings: &Settings) -> bool {
-    let mut paths = vec![known::snapshot(settings)];
+    let mut paths = vec![inventory::snapshot(settings)];
     if settings.appendonly.get() {
         let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
         let directory = append_only::directory(settings, &disk);
@@ -219,14 +227,17 @@ pub(crate) fn is_small(settings: &Settings) -> bool {
         && sizes.sum::<u64>() < settings.loading_process_events_interval_bytes.count()
 }
 
-/// The append-only file in `directory`, if there is one.
-fn find_file(directory: &Directory, start: &StartOptions) -> Result<Option<load::Found>, String> {
+/// Returns the append-only file in `directory`, if there is one.
+fn find_file(
+    directory: &Directory,
+    start: &StartOptions,
+) -> Result<Option<load::ScannedAof>, String> {
     match load::find(directory, start.restore_to) {
         Err(load::AofError::Directory(error @ aof::DirectoryError::NoManifest { .. }))
             if start.allow_empty =>
         {
-            let kept = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
-            tracing::warn!("{error}. It is kept as {}.", kept.display());
+            let preserved = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
+            tracing::warn!("{error}. The directory is preserved as {}.", preserved.display());
             Ok(None)
         }
         found => found.map_err(|error| error.to_string()),
@@ -238,120 +249,121 @@ fn now_s() -> u64 {
 }
 
 fn set_aside(directory: &Directory) -> Result<(), String> {
-    let kept = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
-    tracing::warn!("The old append-only file is kept as {}.", kept.display());
+    let preserved = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
+    tracing::warn!("The old append-only file is preserved as {}.", preserved.display());
     Ok(())
 }
 
-/// Gives the file at `path` a second name, under which it stays when another takes the first. Gives that name,
-/// if there is such a file.
+/// Creates a hard link to the file at `path`, so that its contents survive when it is replaced. Returns the new path,
+/// or `None` if the file does not exist.
 fn keep(path: &Path) -> Result<Option<PathBuf>, String> {
     let mut number = now_s();
     loop {
-        let mut kept = path.as_os_str().to_owned();
-        kept.push(format!(".kept-{number}"));
-        let kept = PathBuf::from(kept);
-        let named = fs::hard_link(path, &kept).or_else(|error| match error.kind() {
+        let mut preserved = path.as_os_str().to_owned();
+        preserved.push(format!(".kept-{number}"));
+        let preserved = PathBuf::from(preserved);
+        let named = fs::hard_link(path, &preserved).or_else(|error| match error.kind() {
             ErrorKind::AlreadyExists | ErrorKind::NotFound => Err(error),
-            // A file system without second names.
-            _ => copy(path, &kept),
+            // The file system does not support hard links.
+            _ => copy(path, &preserved),
         });
         match named {
-            Ok(()) => return Ok(Some(kept)),
+            Ok(()) => return Ok(Some(preserved)),
             Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                let (path, kept) = (path.display(), kept.display());
-                return Err(format!("Cannot keep {path} as {kept}: {error}"));
+                let (path, preserved) = (path.display(), preserved.display());
+                return Err(format!("Cannot preserve {path} as {preserved}: {error}"));
             }
         }
     }
 }
 
-/// Copies a file to a name that is free: what has it might be the same file, which copying would empty.
+/// Copies a file to a path that must not exist. An existing path might be the same file, which copying would truncate.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     File::create_new(to)?;
     fs::copy(from, to).map(drop).inspect_err(|_| {
-        // Half a copy is of no use.
+        // A partial copy is useless.
         let _ = fs::remove_file(to);
     })
 }
 
-/// As [`keep`], unless it has a second name already, such as that of the start before.
+/// Like [`keep`], but does nothing if the file already has another hard link, for example from the previous start.
 fn keep_once(path: &Path) -> Result<Option<PathBuf>, String> {
     let has_other_names = fs::metadata(path).is_ok_and(|facts| facts.nlink() > 1);
     if has_other_names { Ok(None) } else { keep(path) }
 }
 
-/// Keeps a snapshot that holds more than what was loaded.
+/// Preserves a snapshot that is newer than the loaded data.
 fn spare_snapshot(settings: &Settings) -> Result<(), String> {
     let name = settings.dbfilename.string();
-    if let Some(kept) = keep_once(&known::snapshot(settings))? {
+    if let Some(preserved) = keep_once(&inventory::snapshot(settings))? {
         tracing::warn!(
-            "{name} holds more than the append-only file, which 'appendonly yes' loads. It is kept \
-             as {}; to have it loaded, stop the server and copy that to {name}.",
-            kept.display()
+            "{name} has newer data than the append-only file, which 'appendonly yes' loads. It is preserved \
+             as {}; to load it, stop the server and copy that file to {name}.",
+            preserved.display()
         );
     }
     Ok(())
 }
 
-/// Keeps the file at `path`, of which `count` keys could not be loaded: the next save or rewrite replaces it.
+/// Preserves the file at `path` if `count` of its keys could not be loaded, because the next save or rewrite replaces
+/// it.
 fn spare_lost(path: &Path, count: u64) {
     if count == 0 {
         return;
     }
     match keep_once(path) {
-        Ok(Some(kept)) => tracing::warn!(
-            "{count} keys of {} could not be loaded. Since it will be replaced, it is kept as {}.",
+        Ok(Some(preserved)) => tracing::warn!(
+            "{count} keys of {} could not be loaded. The file will be replaced, so it is preserved as {}.",
             path.display(),
-            kept.display()
+            preserved.display()
         ),
         Ok(None) => {}
-        // Where no file can be made none is replaced.
+        // If no file can be created, this one cannot be replaced either.
         Err(error) => tracing::warn!("{error}"),
     }
 }
 
-/// Saves the data; a snapshot that is there already is kept.
-fn save_beside(node: &Node) -> Result<(), String> {
-    if let Some(kept) = keep(&known::snapshot(&node.settings))? {
-        tracing::warn!("The old snapshot is kept as {}.", kept.display());
+/// Saves the data, and preserves the existing snapshot.
+fn save_preserving_old(node: &Node) -> Result<(), String> {
+    if let Some(preserved) = keep(&inventory::snapshot(&node.settings))? {
+        tracing::warn!("The old snapshot is preserved as {}.", preserved.display());
     }
-    let alone = node.keyspace.gate.exclusive();
-    let saved = persist::snapshot::save_now(node, &alone);
-    saved.map_err(|error| format!("Cannot save what was restored: {error}"))
+    let exclusive = node.keyspace.global_lock.exclusive();
+    let saved = persist::snapshot::save_now(node, &exclusive);
+    saved.map_err(|error| format!("Cannot save the restored data: {error}"))
 }
 
 fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), String> {
     let name = node.settings.dbfilename.string();
-    node.load.begin(node.disk.look(Path::new(&name)).map_or(0, |facts| facts.bytes));
+    node.load.begin(node.disk.metadata(Path::new(&name)).map_or(0, |facts| facts.bytes));
     let loaded = persist::snapshot::load_file(&*node.disk, Path::new(&name), options, |bytes| {
         node.load.note(bytes);
     });
     let loaded = loaded.map_err(|error| {
-        // The checker's report names keys.
+        // The checker's report contains key names.
         if !options.hides_keys {
-            tell_of_damage(&name, &error);
+            log_corruption(&name, &error);
         }
         tracing::error!("Terminating server after rdb file reading failure.");
         format!("Fatal error loading the DB, check server logs. {name}: {error}")
     })?;
     let Some(dataset) = loaded else { return Ok(()) };
     dataset.log_loaded();
-    spare_lost(&known::snapshot(&node.settings), dataset.lost + dataset.left_out);
+    spare_lost(&inventory::snapshot(&node.settings), dataset.lost + dataset.left_out);
     adopt(node, dataset);
     Ok(())
 }
 
-/// Logs what the checker says of a snapshot that could not be loaded.
-fn tell_of_damage(name: &str, error: &LoadError) {
+/// Logs the `check-rdb` report for a snapshot that could not be loaded.
+fn log_corruption(name: &str, error: &LoadError) {
     if matches!(error, LoadError::Io { .. }) {
         return;
     }
-    let mut said = Vec::new();
-    crate::check::check_rdb("", &[name.to_owned()], &mut said, &crate::check::Bar::default());
-    for line in String::from_utf8_lossy(&said).lines() {
+    let mut output = Vec::new();
+    crate::check::check_rdb("", &[name.to_owned()], &mut output, &crate::check::Bar::default());
+    for line in String::from_utf8_lossy(&output).lines() {
         tracing::warn!("{line}");
     }
 }
@@ -361,19 +373,19 @@ fn adopt(node: &Arc<Node>, dataset: Dataset) {
     dataset.adopt(node);
 }
 
-/// What a snapshot says of itself before its first key.
+/// The metadata of a snapshot, which precedes its first key.
 struct Snapshot {
     fields: Fields,
     has_keys: bool,
 }
 
 impl Snapshot {
-    /// The one that is there, if any. One that is damaged says nothing here, and stops the start when it is
-    /// loaded.
+    /// Reads the metadata of the snapshot, if there is one. A damaged snapshot gives no error at this point, and fails
+    /// later when it is loaded.
     ///
     /// # Errors
-    /// The text of why a snapshot that is there cannot be read.
-    fn look(settings: &Settings) -> Result<Option<Snapshot>, String> {
+    /// Returns a message if the snapshot exists but cannot be read.
+    fn inspect(settings: &Settings) -> Result<Option<Snapshot>, String> {
         let name = settings.dbfilename.string();
         let mut input = match File::open(Path::new(&settings.dir.string()).join(&name)) {
             Ok(file) => BufReader::new(file),
@@ -390,9 +402,9 @@ impl Snapshot {
         Ok(Some(Snapshot { fields, has_keys }))
     }
 
-    fn head(&self) -> Head {
+    fn head(&self) -> DatasetHeader {
         let history = self.fields.replication().map(|place| (place.id, place.offset));
-        Head { history, has_keys: self.has_keys, is_restored: false }
+        DatasetHeader { history, has_keys: self.has_keys, is_restored: false }
     }
 }
 

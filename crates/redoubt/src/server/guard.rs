@@ -1,15 +1,16 @@
-//! The driver of a start's questions (`sentinel::start`): who may serve is decided there, and asked here.
+//! The driver of the startup check (`sentinel::start`). That state machine decides the node's role, and this module
+//! sends its queries.
 //!
-//! The server is deaf meanwhile, so that nothing else is to be done, and one question follows the other.
+//! The server is not listening yet and has nothing else to do, so the queries are sent sequentially.
 
 mod own;
 
 use crate::sentinel::from_value;
 use ::sentinel::Reply;
-use ::sentinel::start::{ANSWER_MAX, Head, Peer, Question, Start, Step, Verdict};
+use ::sentinel::start::{DatasetHeader, Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
 use base::{HostPort, RunId};
 use conf::Settings;
-use own::Own;
+use own::OwnAddresses;
 pub(crate) use own::interfaces;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,19 +19,19 @@ use std::time::Duration;
 use wireclient::tls::Connector;
 use wireclient::{Client, ClientError};
 
-/// What the guard wants to know of the sentinel that runs beside the server.
+/// The information needed to connect to the embedded sentinel.
 #[derive(Clone, Debug)]
-pub(crate) struct Beside {
-    /// Where our sentinel listens.
+pub(crate) struct EmbeddedSentinel {
+    /// The listening addresses of the embedded sentinel.
     pub(crate) addresses: Vec<SocketAddr>,
     /// The settings of the server, which determine the credentials.
     pub(crate) settings: Arc<Settings>,
-    /// What encrypts the links between nodes, if anything does.
+    /// The TLS connector, if links between nodes are encrypted.
     pub(crate) encryption: Option<Connector>,
 }
 
-impl Beside {
-    /// Connects to it, if it answers.
+impl EmbeddedSentinel {
+    /// Connects to the embedded sentinel. Returns `None` if it does not respond.
     pub(crate) fn connect(&self) -> Option<Client> {
         let mut addresses = self.addresses.iter().map(|&address| reachable(address));
         addresses.find_map(|address| self.connect_to(&address))
@@ -52,12 +53,12 @@ impl Beside {
     }
 }
 
-/// Asks until it is clear what this node is to be. `head` is what its data says of itself, and `group` the
-/// replica group that it belongs to, with the newest epoch of that.
+/// Sends queries until this node's role is determined. `head` is the metadata of its data, and `group` is its
+/// replication group with that group's latest epoch.
 pub(crate) fn ask(
     settings: &Settings,
-    beside: &Beside,
-    head: Head,
+    embedded: &EmbeddedSentinel,
+    head: DatasetHeader,
     group: (RunId, u64),
 ) -> Verdict {
     let configured = settings.replicaof.get().as_deref().cloned();
@@ -65,37 +66,37 @@ pub(crate) fn ask(
     loop {
         let now = base::clock::monotonic();
         match start.next(now) {
-            Step::Ask(question) => {
-                let answer = answer(settings, beside, &question);
-                start.handle_answer(question, answer);
+            Step::SendQuery(question) => {
+                let answer = answer(settings, embedded, &question);
+                start.handle_reply(question, answer);
             }
             Step::LookUp(address) => {
-                let is_own = Own::look(settings).is(&address);
+                let is_own = OwnAddresses::current(settings).is(&address);
                 start.handle_own(address, is_own);
             }
             Step::Warn(text) => tracing::warn!("{text}"),
-            // Nothing here can be waited for but time.
+            // There are no events to wait for, only the deadline.
             Step::Wait(until) => thread::sleep(Duration::from_millis(until.since(now).0)),
             Step::Begin(verdict) => return verdict,
         }
     }
 }
 
-fn answer(settings: &Settings, beside: &Beside, question: &Question) -> Option<Reply> {
+fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) -> Option<Reply> {
     let connect = |address: &HostPort, user: &str, password: &str| {
-        connect(address, beside.encryption.as_ref(), (user, password))
+        connect(address, embedded.encryption.as_ref(), (user, password))
     };
     let mut client = match &question.to {
-        Peer::OwnSentinel => beside.connect(),
-        Peer::Sentinel(address) => beside.connect_to(address),
+        Peer::OwnSentinel => embedded.connect(),
+        Peer::Sentinel(address) => embedded.connect_to(address),
         Peer::Server(address) => {
             connect(address, &settings.masteruser.string(), &settings.masterauth.string())
         }
     }?;
-    client.call(&question.words).ok().map(from_value)
+    client.call(&question.command).ok().map(from_value)
 }
 
-/// Where to connect to what listens on `address`.
+/// Returns the address for connecting to a listener that is bound to `address`.
 fn reachable(address: SocketAddr) -> HostPort {
     let host = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -112,8 +113,8 @@ fn connect(
 ) -> Option<Client> {
     let target = wireclient::Address::Tcp(address.clone());
     let encryption = encryption.map(|connector| (connector, None));
-    let patience = Duration::from_millis(ANSWER_MAX.0);
-    let mut client = Client::connect_over(&target, patience, encryption).ok()?;
+    let timeout = Duration::from_millis(REPLY_TIMEOUT.0);
+    let mut client = Client::connect_over(&target, timeout, encryption).ok()?;
     if !password.is_empty() {
         match client.log_in((!user.is_empty()).then_some(user), password) {
             // A sentinel that rejects the password may still serve discovery; otherwise the query fails.
@@ -131,14 +132,14 @@ mod tests {
     use conf::LoadRequest;
     use std::net::TcpListener;
 
-    /// Ports that nobody else gets while the test holds them, and where nobody answers.
+    /// Reserves ports for the duration of the test. Nothing replies on them.
     fn ports<const N: usize>() -> ([TcpListener; N], [u16; N]) {
         let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let ports = held.each_ref().map(|listener| listener.local_addr().unwrap().port());
         (held, ports)
     }
 
-    /// The verdict for a node with these settings and the sentinel of these lines.
+    /// Returns the verdict for a node with these settings and these sentinel lines.
     fn verdict(settings: &str, lines: &[&str]) -> Verdict {
         let request = LoadRequest { stdin: Some(settings.to_owned()), ..LoadRequest::default() };
         let settings = Settings::load(&request).unwrap().settings;
@@ -146,12 +147,12 @@ mod tests {
         let options = Options::embedded(dir.path(), 0, sentinel::tests::config(lines));
         let options = Options { bind: vec!["127.0.0.1".into()], ..options };
         let handle = sentinel::start(options).unwrap();
-        let beside = Beside {
+        let embedded = EmbeddedSentinel {
             addresses: handle.addresses().to_vec(),
             settings: Arc::default(),
             encryption: None,
         };
-        let verdict = ask(&settings, &beside, Head::default(), (RunId::zero(), 0));
+        let verdict = ask(&settings, &embedded, DatasetHeader::default(), (RunId::zero(), 0));
         handle.stop();
         verdict
     }
@@ -159,7 +160,7 @@ mod tests {
     #[test]
     fn a_node_does_not_follow_itself_by_any_of_its_names() {
         let (_held, [own, other]) = ports();
-        // Of this machine, but not where the node listens.
+        // Local addresses on which the node does not listen.
         let (here, there) = ("127.0.0.8", "127.0.0.9");
         let told = format!("replica-announce-port {other}");
         for (announced, told, host, port, expected) in [

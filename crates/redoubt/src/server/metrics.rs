@@ -1,12 +1,12 @@
-//! The pages of a server with `metrics-port`: its metrics, and the live page of its group.
+//! The HTTP pages on `metrics-port`: the server's metrics and the live status page of its group.
 //!
-//! Whoever asks is a client of the server, with the name and the password that the browser or Prometheus gives: what a
-//! page tells is what that client may ask for. The pages have threads of their own; loops see one more client, which
-//! connects from within the process.
+//! Each request runs as a client of the server, with the credentials that the browser or Prometheus sends, so a page
+//! shows only what that user may query. The pages are served by their own threads. To the event loops, a request is an
+//! ordinary client that connects from within the process.
 //!
-//! Without the port the server serves all the same: a page is not worth the data.
+//! If the port cannot be opened, the server still starts, because serving data matters more than the pages.
 
-use super::guard::Beside;
+use super::guard::EmbeddedSentinel;
 use super::{addresses, sentinel_mode};
 use crate::sentinel;
 use crate::tls::Tls;
@@ -14,7 +14,7 @@ use base::HostPort;
 use engine::Node;
 use exporter::live::timeline::Timeline;
 use exporter::live::{self, PAGE, POLICY};
-use exporter::{Asker, CONTENT_TYPE};
+use exporter::{CONTENT_TYPE, Connection};
 use net::{Listener, LoopHandle};
 use std::net::{IpAddr, TcpListener};
 use std::os::fd::AsFd;
@@ -25,25 +25,25 @@ use web::{Encrypt, Request, Response};
 use wireclient::{Address, Client};
 
 const REALM: &str = "redoubt";
-/// Connections that may wait to be accepted.
+/// Listen backlog of the metrics port.
 const BACKLOG: i32 = 511;
-/// How long this server may take to answer a question.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The same for the other nodes: the page is to show soon that one is gone.
-const PATIENCE_FOR_OTHERS: Duration = Duration::from_millis(500);
+/// The timeout for queries to this server.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for queries to other nodes. It is short so that the page shows a failed node quickly.
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the pages are made from.
+/// The state needed to render the pages.
 struct Pages {
     node: Arc<Node>,
     entrance: Arc<LoopHandle>,
     tls: Arc<Tls>,
-    sentinel: Option<Beside>,
+    sentinel: Option<EmbeddedSentinel>,
     timeline: Arc<Timeline>,
     /// Dropping a listener shuts its socket down, including the duplicate that the HTTP server uses.
     listeners: Vec<Listener>,
 }
 
-/// Serves the pages, if the settings name a port for them.
+/// Starts serving the pages if `metrics-port` is set.
 pub(super) fn start(
     node: &Arc<Node>,
     entrance: Option<&Arc<LoopHandle>>,
@@ -56,7 +56,7 @@ pub(super) fn start(
     let listeners = match net::listen(&addresses(settings), port, false, BACKLOG) {
         Ok(listeners) => listeners,
         Err(error) => {
-            tracing::warn!("There are no metrics: {error}");
+            tracing::warn!("Cannot serve metrics on port {port}: {error}");
             return;
         }
     };
@@ -64,12 +64,12 @@ pub(super) fn start(
         node: Arc::clone(node),
         entrance: Arc::clone(entrance),
         tls: Arc::clone(tls),
-        sentinel: sentinel.map(|sentinel| sentinel_mode::beside(settings, sentinel, tls)),
+        sentinel: sentinel.map(|sentinel| sentinel_mode::embedded(settings, sentinel, tls)),
         timeline: Arc::default(),
         listeners,
     };
     pages.follow_sentinel();
-    // A server that speaks TLS alone does so here, too.
+    // A TLS-only server also uses TLS on this port.
     let encrypt = (settings.port.get() == 0 && settings.tls_port.get() > 0).then(|| {
         let keeper = Arc::clone(tls.keeper());
         Arc::new(move |socket| keeper.accept(socket)) as Arc<Encrypt>
@@ -90,16 +90,18 @@ pub(super) fn start(
 
 fn spawn(name: &str, body: impl FnOnce() + Send + 'static) {
     if let Err(error) = thread::Builder::new().name(name.to_owned()).spawn(body) {
-        tracing::warn!("There are no metrics: cannot start a thread: {error}");
+        tracing::warn!("Cannot start a metrics thread: {error}");
     }
 }
 
 impl Pages {
-    /// Keeps the events of the sentinel beside this server.
+    /// Records the events of the embedded sentinel.
     fn follow_sentinel(&self) {
-        let Some(beside) = self.sentinel.clone() else { return };
+        let Some(embedded) = self.sentinel.clone() else { return };
         let timeline = Arc::clone(&self.timeline);
-        let connect = move || beside.connect().ok_or_else(|| "no sentinel answers".to_owned());
+        let connect = move || {
+            embedded.connect().ok_or_else(|| "cannot connect to the embedded sentinel".to_owned())
+        };
         spawn("metrics-events", move || timeline.follow(&connect));
     }
 
@@ -129,61 +131,62 @@ impl Pages {
         made.unwrap_or_else(|text| refusal(&text))
     }
 
-    /// Turns those away whom the server would turn away for where they come from: other machines, and pages of others
-    /// in a browser on this one, whose names lead here only since their owner says so.
+    /// Applies protected mode. Rejects requests from other hosts, and requests from a local browser under a foreign
+    /// host name (DNS rebinding).
     fn protects(&self, request: &Request) -> Option<Response> {
         let is_open = || {
             let user = self.node.accounts.user(b"default");
             user.is_some_and(|user| user.needs_no_password())
         };
-        let is_local = request.peer.ip().to_canonical().is_loopback() && is_here(&request.host);
+        let is_local =
+            request.peer.ip().to_canonical().is_loopback() && is_local_host(&request.host);
         let refuses = self.node.settings.protected_mode.get() && !is_local && is_open();
-        let text = "DENIED Redis is running in protected mode: its pages are only for this machine until the default \
+        let text = "DENIED Redis is running in protected mode: these pages are only served locally until the default \
                     user has a password";
         refuses.then(|| Response::text(403, text))
     }
 
-    /// Connects to this server as whoever asks.
-    fn enter(&self, request: &Request) -> Result<Asker, String> {
+    /// Connects to this server with the credentials of the request.
+    fn enter(&self, request: &Request) -> Result<Connection, String> {
         let socket = self.entrance.connect().and_then(|socket| {
-            socket.set_read_timeout(Some(PATIENCE))?;
-            socket.set_write_timeout(Some(PATIENCE))?;
+            socket.set_read_timeout(Some(TIMEOUT))?;
+            socket.set_write_timeout(Some(TIMEOUT))?;
             Ok(socket)
         });
         let client = Client::over(socket.map_err(|error| error.to_string())?);
         let mut asker = log_in(client, request)?;
-        match asker.ask(&["PING"]) {
+        match asker.query(&["PING"]) {
             Err(text) if text.starts_with("NOAUTH") => Err(text),
             _ => Ok(asker),
         }
     }
 
-    /// Connects to another node in the same way.
-    fn reach(&self, node: &HostPort, request: &Request) -> Result<Asker, String> {
+    /// Connects to another node with the credentials of the request.
+    fn reach(&self, node: &HostPort, request: &Request) -> Result<Connection, String> {
         let encrypts = self.node.settings.tls_replication.get();
         let connector = encrypts.then(|| self.tls.keeper().connector()).transpose();
         let connector = connector.map_err(|error| error.to_string())?;
         let tls = connector.as_ref().map(|connector| (connector, None));
         let address = Address::Tcp(node.clone());
-        let client = Client::connect_over(&address, PATIENCE_FOR_OTHERS, tls);
+        let client = Client::connect_over(&address, PEER_TIMEOUT, tls);
         log_in(client.map_err(|error| exporter::reason(&error))?, request)
     }
 
-    fn ask_sentinel(&self) -> Option<Asker> {
-        self.sentinel.as_ref()?.connect().map(Asker::new)
+    fn ask_sentinel(&self) -> Option<Connection> {
+        self.sentinel.as_ref()?.connect().map(Connection::new)
     }
 }
 
-fn log_in(mut client: Client, request: &Request) -> Result<Asker, String> {
+fn log_in(mut client: Client, request: &Request) -> Result<Connection, String> {
     if let Some((user, password)) = &request.login {
         let user = Some(user.as_str()).filter(|user| !user.is_empty());
         client.auth(user, password).map_err(|error| error.to_string())?;
     }
-    Ok(Asker::new(client))
+    Ok(Connection::new(client))
 }
 
-/// Whether the host that a browser believes to speak to is named by an address, or as this machine.
-fn is_here(host: &str) -> bool {
+/// Returns whether the Host header is empty, an IP address or `localhost`.
+fn is_local_host(host: &str) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
@@ -192,10 +195,10 @@ fn is_here(host: &str) -> bool {
     name.is_empty() || name == "localhost" || name.parse::<IpAddr>().is_ok()
 }
 
-/// What the server says to one who may not ask, as a browser understands it.
+/// Converts an error reply of the server to an HTTP response.
 fn refusal(text: &str) -> Response {
     match text.split(' ').next() {
-        Some("NOAUTH" | "WRONGPASS") => Response::wants_login(REALM, text),
+        Some("NOAUTH" | "WRONGPASS") => Response::unauthorized(REALM, text),
         Some("NOPERM") => Response::text(403, text),
         _ => Response::text(503, text),
     }
@@ -206,14 +209,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_is_named_by_address_or_as_localhost() {
+    fn a_local_host_header_is_an_address_or_localhost() {
         for host in ["", "localhost", "localhost:16379", "127.0.0.1:1", "[::1]", "[::1]:7"] {
-            assert!(is_here(host), "{host}");
+            assert!(is_local_host(host), "{host}");
         }
         for host in
             ["example.com", "example.com:16379", "localhost.example.com", "127.0.0.1.nip.io"]
         {
-            assert!(!is_here(host), "{host}");
+            assert!(!is_local_host(host), "{host}");
         }
     }
 }

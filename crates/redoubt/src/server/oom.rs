@@ -1,25 +1,25 @@
-//! The OOM score: how gladly the kernel kills this process when memory runs out, by its role.
+//! Sets the OOM score according to the node's role. The score determines how readily the kernel kills the process when
+//! memory runs out.
 //!
-//! `oom-score-adj` says whether and how: the values of `oom-score-adj-values` are added to the score that
-//! the process had before (`relative`, `yes`), or stand for themselves (`absolute`). The score from before
-//! is kept while the setting is on and restored when it is switched off. There is no background process:
-//! the third value is not used.
+//! `oom-score-adj` selects the mode. The values of `oom-score-adj-values` are added to the original score (`relative`,
+//! `yes`) or replace it (`absolute`). The original score is saved while the setting is enabled, and restored when it is
+//! disabled. There is no background process, so the third value is unused.
 
 use base::lock::{Mutex, Rank};
 use conf::{OomScoreAdj, Settings};
 use std::io;
 
 const FILE: &str = "/proc/self/oom_score_adj";
-/// The kernel's bounds.
+/// The kernel's limit on the magnitude of the score.
 const BOUND: i64 = 1000;
 
-/// What is known of the process's score.
+/// The state of the process's OOM score.
 #[derive(Debug)]
 pub(crate) struct OomScore(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The score before it was first changed, while it is.
+    /// The original score, while it is overridden.
     before: Option<i64>,
     is_replica: bool,
 }
@@ -31,7 +31,7 @@ impl Default for OomScore {
 }
 
 impl OomScore {
-    /// The role has changed.
+    /// Updates the score after a role change.
     pub(crate) fn set_role(&self, settings: &Settings, is_replica: bool) {
         self.0.lock().is_replica = is_replica;
         if let Err(error) = self.apply(settings) {
@@ -39,10 +39,10 @@ impl OomScore {
         }
     }
 
-    /// Sets the score that the settings ask for.
+    /// Sets the score according to the settings.
     ///
     /// # Errors
-    /// What the kernel answers; the score and what is known of it stay as they were.
+    /// Returns the kernel's error. The score and the saved state are then unchanged.
     pub(crate) fn apply(&self, settings: &Settings) -> io::Result<()> {
         let values = settings.oom_score_adj_values.get();
         let mut state = self.0.lock();
@@ -62,7 +62,7 @@ impl OomScore {
     }
 }
 
-/// A value that the setting's check has let through.
+/// Parses a value that has already been validated.
 fn number(word: &[u8]) -> i64 {
     std::str::from_utf8(word).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }

@@ -1,42 +1,42 @@
-//! The sentinel of a server process: beside the server, or instead of it.
+//! Starts the sentinel of a server process, either embedded or standalone.
 
-use super::{Ready, addresses, guard, last_words, write_pid_file};
+use super::{PreparedConfig, addresses, guard, report_fatal, write_pid_file};
 use crate::descriptors::{self, SENTINEL_CLIENTS};
 use crate::sentinel::{self, Exit, Options, ServerUsers, UserConfig};
 use crate::tls::Tls;
 use conf::{Settings, TlsClientUser};
 use engine::accounts::Accounts;
-use engine::vigil::Vigil;
+use engine::stale_primary::StalePrimaryGuard;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 
-/// The exit status of a sentinel that was told to fail.
+/// The exit status after `SENTINEL SIMULATE-FAILURE`.
 const CRASH_STATUS: i32 = 99;
 
-/// What the guard must know of the sentinel that runs beside this server.
-pub(crate) fn beside(
+/// Returns the information needed to connect to the embedded sentinel.
+pub(crate) fn embedded(
     settings: &Arc<Settings>,
     handle: &sentinel::Handle,
     tls: &Tls,
-) -> guard::Beside {
+) -> guard::EmbeddedSentinel {
     let encrypts = settings.tls_replication.get();
-    guard::Beside {
+    guard::EmbeddedSentinel {
         addresses: handle.addresses().to_vec(),
         settings: Arc::clone(settings),
         encryption: encrypts.then(|| tls.keeper().connector().ok()).flatten(),
     }
 }
 
-/// Starts the sentinel beside a server, if the configuration asks for one.
+/// Starts the embedded sentinel, if one is configured.
 ///
 /// # Errors
-/// A line for the log.
-pub(crate) fn start_beside(
-    ready: &Ready,
+/// Returns a message for the log.
+pub(crate) fn start_embedded(
+    ready: &PreparedConfig,
     tls: &Tls,
-    vigil: &Arc<Vigil>,
+    primary_guard: &Arc<StalePrimaryGuard>,
     accounts: &Arc<Accounts>,
 ) -> Result<Option<sentinel::Handle>, String> {
     let settings = &ready.settings;
@@ -44,32 +44,36 @@ pub(crate) fn start_beside(
     if port == 0 {
         return Ok(None);
     }
-    // Absolute, for CONFIG SET dir changes the directory of the process.
+    // The path must be absolute, because CONFIG SET dir changes the working directory.
     let dir = std::env::current_dir()
         .map_err(|error| format!("cannot use the data directory: {error}"))?;
     let options = Options::embedded(&dir, port, ready.loaded.sentinel.clone());
     let options = Options {
         supervised_by: ready.supervisor.name(),
-        renamed: renamed_beside(&ready.loaded.renamed),
+        renamed: embedded_renames(&ready.loaded.renamed),
         tls: Arc::clone(tls.keeper()),
-        vigil: Some(Arc::clone(vigil)),
-        ..options_beside(settings, accounts, options)
+        primary_guard: Some(Arc::clone(primary_guard)),
+        ..embedded_options(settings, accounts, options)
     };
     sentinel::start(options).map(Some).map_err(|error| error.to_string())
 }
 
-/// What the server's `rename-command` means for the sentinel beside it: SHUTDOWN alone. The rest of what a sentinel
-/// serves is called by the other sentinels, and by clients that look for the primary, under its usual name.
-fn renamed_beside(renamed: &[(Vec<u8>, Vec<u8>)]) -> Vec<(Vec<u8>, Vec<u8>)> {
+/// Returns the server's `rename-command` entries that apply to the embedded sentinel: only SHUTDOWN. Other sentinels
+/// and discovery clients call the remaining commands by their original names.
+fn embedded_renames(renamed: &[(Vec<u8>, Vec<u8>)]) -> Vec<(Vec<u8>, Vec<u8>)> {
     let is_shutdown = |(old, _): &&(Vec<u8>, Vec<u8>)| old.eq_ignore_ascii_case(b"shutdown");
     renamed.iter().filter(is_shutdown).cloned().collect()
 }
 
-/// What the settings of a server say about the sentinel beside it.
-fn options_beside(settings: &Arc<Settings>, accounts: &Arc<Accounts>, options: Options) -> Options {
+/// Derives the options of the embedded sentinel from the server's settings.
+fn embedded_options(
+    settings: &Arc<Settings>,
+    accounts: &Arc<Accounts>,
+    options: Options,
+) -> Options {
     let password = settings.sentinel_requirepass.get().to_vec();
     let server = ServerUsers { accounts: Arc::clone(accounts), settings: Arc::clone(settings) };
-    let shares = descriptors::beside_sentinel(settings);
+    let shares = descriptors::of_server(settings);
     Options {
         clients_max: count(SENTINEL_CLIENTS),
         descriptors: count(shares.sentinel),
@@ -77,7 +81,7 @@ fn options_beside(settings: &Arc<Settings>, accounts: &Arc<Accounts>, options: O
         keepalive_s: settings.tcp_keepalive.count(),
         sources: net::sources(&settings.bind_source_addr.string()),
         bind: addresses(settings),
-        // Sentinels reach each other as nodes do.
+        // Sentinels use the same TLS setting as replication links.
         is_encrypted: settings.tls_replication.get(),
         encrypts_links: settings.tls_replication.get(),
         // Certificates name users of the server, which do not apply with a sentinel password.
@@ -101,23 +105,23 @@ fn opens_discovery(settings: &Settings) -> Option<bool> {
     (value != conf::OpenDiscovery::Auto).then_some(value == conf::OpenDiscovery::Yes)
 }
 
-/// Runs a stand-alone sentinel until it is told to stop; gives the exit code.
-pub(crate) fn run(ready: &Ready) -> i32 {
+/// Runs a standalone sentinel until it is stopped, and returns the exit code.
+pub(crate) fn run(ready: &PreparedConfig) -> i32 {
     let settings = &ready.settings;
     let Some(path) = &ready.loaded.path else {
-        last_words("Sentinel needs config file on disk to save state. Exiting...");
+        report_fatal("Sentinel needs config file on disk to save state. Exiting...");
         return 1;
     };
     let started = Tls::start(settings).map_err(|text| super::start::not_encrypting(&text));
     let started = started.and_then(|tls| {
-        let options = options_alone(ready, path, &tls)?;
+        let options = standalone_options(ready, path, &tls)?;
         let handle = sentinel::start(options).map_err(|error| error.to_string())?;
         Ok((handle, tls))
     });
     let (handle, _tls) = match started {
         Ok(started) => started,
         Err(text) => {
-            last_words(&text);
+            report_fatal(&text);
             return 1;
         }
     };
@@ -135,7 +139,7 @@ pub(crate) fn run(ready: &Ready) -> i32 {
             thread::Builder::new().name("signals".into()).spawn(body)
         });
     if let Err(error) = watching {
-        last_words(&format!("cannot watch signals: {error}"));
+        report_fatal(&format!("Cannot install signal handlers: {error}"));
         return 1;
     }
     let code = match handle.wait() {
@@ -147,8 +151,8 @@ pub(crate) fn run(ready: &Ready) -> i32 {
     code
 }
 
-/// What the settings of a sentinel alone say; `path` is their file.
-fn options_alone(ready: &Ready, path: &Path, tls: &Tls) -> Result<Options, String> {
+/// Derives the options of a standalone sentinel from its settings. `path` is the configuration file.
+fn standalone_options(ready: &PreparedConfig, path: &Path, tls: &Tls) -> Result<Options, String> {
     let settings = &ready.settings;
     let Ports { port, is_encrypted, other } = ports(settings);
     let mut others = Vec::new();
@@ -189,8 +193,8 @@ fn options_alone(ready: &Ready, path: &Path, tls: &Tls) -> Result<Options, Strin
     })
 }
 
-/// The ports of a sentinel alone: the one that it tells others, whether TLS is spoken there, and perhaps another one
-/// for the other way to speak.
+/// The ports of a standalone sentinel: the announced port, whether it uses TLS, and an optional second port with the
+/// opposite TLS mode.
 #[derive(Debug, PartialEq, Eq)]
 struct Ports {
     port: u16,
@@ -218,7 +222,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn others_are_told_the_port_that_links_use() {
+    fn the_announced_port_is_the_one_that_links_use() {
         for (text, port, is_encrypted, other) in [
             ("port 1", 1, false, None),
             ("port 1\ntls-port 2", 1, false, Some(2)),
@@ -232,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn who_may_not_stop_the_server_may_not_stop_its_sentinel() {
+    fn renaming_shutdown_applies_to_the_embedded_sentinel() {
         let pair = |old: &str, new: &str| (old.as_bytes().to_vec(), new.as_bytes().to_vec());
         let renamed = [pair("PING", ""), pair("Shutdown", "")];
-        assert_eq!(renamed_beside(&renamed), [pair("Shutdown", "")]);
+        assert_eq!(embedded_renames(&renamed), [pair("Shutdown", "")]);
     }
 
     #[test]
-    fn the_sentinels_of_a_group_with_a_password_let_each_other_in() {
+    fn sentinels_of_a_group_with_a_password_accept_each_other() {
         let elsewhere: IpAddr = "198.51.100.7".parse().unwrap();
         let here: IpAddr = "::ffff:127.0.0.1".parse().unwrap();
         for (text, refuses) in [
@@ -254,7 +258,7 @@ mod tests {
             let settings = Arc::new(Settings::load(&request).unwrap().settings);
             let accounts = crate::server::users::load(&settings, Vec::new()).unwrap();
             let options = Options::embedded(Path::new("."), 0, sentinel::Config::default());
-            let options = options_beside(&settings, &accounts, options);
+            let options = embedded_options(&settings, &accounts, options);
             assert_eq!(options.refuses(elsewhere), refuses, "{text}");
             assert!(!options.refuses(here), "{text}");
         }

@@ -1,10 +1,10 @@
-//! What the engine asks of the program around it: role changes, replicas, the end.
+//! The services that the server process provides to the engine, such as role changes, replication and shutdown.
 
 use super::oom::OomScore;
-use super::shutdown::Stops;
-use crate::claims::Claims;
+use super::shutdown::ShutdownRequests;
 use crate::cluster;
-use crate::follow::Followers;
+use crate::debugger::DebugSessions;
+use crate::file_locks::FileLocks;
 use crate::forwarder::Forwarder;
 use crate::migrate::Migrator;
 use crate::replication;
@@ -14,13 +14,13 @@ use crate::tls::Tls;
 use ::cluster::wire::Publication;
 use ::cluster::{Client, SlotSet};
 use base::{HostPort, RunId};
-use conf::{ProgramAction, Settings};
-use engine::blocking::Waiting;
+use conf::{ServerAction, Settings};
+use engine::blocking::Waiter;
 use engine::forward::Forward;
 use engine::migration::Migration;
 use engine::placement::Slices;
-use engine::services::{Data, Held, ShutdownRequest};
-use engine::session::ReplicaFacts;
+use engine::services::{Data, DataLock, ShutdownRequest};
+use engine::session::ReplicaHandshake;
 use engine::{Node, Services, Session};
 use keyspace::Exclusive;
 use net::LoopHandle;
@@ -31,30 +31,30 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use transport::Socket;
 
-/// What the main thread is told.
+/// A message to the main thread.
 #[derive(Debug)]
-pub(crate) enum Order {
-    /// Stop, for the stop of that number.
+pub(crate) enum ControlMessage {
+    /// A shutdown request with its sequence number.
     Stop(u64, ShutdownRequest),
-    /// A thread has ended by itself: its name and why.
+    /// A thread has failed. The text contains its name and the cause.
     ThreadFailed(String),
 }
 
 /// The services of a server.
 pub(crate) struct ServerServices {
     pub(crate) node: Weak<Node>,
-    pub(crate) orders: Sender<Order>,
+    pub(crate) orders: Sender<ControlMessage>,
     pub(crate) replication: Arc<OnceLock<replication::Handle>>,
     pub(crate) cluster: Arc<OnceLock<cluster::Handle>>,
-    pub(crate) stops: Arc<Stops>,
+    pub(crate) stops: Arc<ShutdownRequests>,
     pub(crate) listening: Arc<Settings>,
     pub(crate) migrator: Migrator,
-    pub(crate) followers: Followers,
+    pub(crate) debug_sessions: DebugSessions,
     pub(crate) forwarder: Forwarder,
     pub(crate) oom: OomScore,
     pub(crate) title: Arc<Title>,
     pub(crate) supervisor: Supervisor,
-    pub(crate) claims: Claims,
+    pub(crate) file_locks: FileLocks,
     pub(crate) tls: Arc<Tls>,
     pub(crate) first_loop: Option<Arc<LoopHandle>>,
 }
@@ -79,14 +79,14 @@ impl Services for ServerServices {
         }
     }
 
-    fn adopt_replica(&self, client: u64, facts: ReplicaFacts, socket: Socket, unread: Vec<u8>) {
+    fn adopt_replica(&self, client: u64, facts: ReplicaHandshake, socket: Socket, unread: Vec<u8>) {
         if let Some(replication) = self.replication.get() {
             replication.adopt_replica(client, facts, socket, unread);
         }
     }
 
-    fn follow_script(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>) {
-        self.followers.follow(session, socket, unread);
+    fn debug_script(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>) {
+        self.debug_sessions.debug(session, socket, unread);
     }
 
     fn kill_link(&self, client: u64) {
@@ -97,26 +97,26 @@ impl Services for ServerServices {
 
     fn cluster(
         &self,
-        words: &[&[u8]],
+        arguments: &[&[u8]],
         asker: &Client,
-        alone: Option<&Exclusive<'_>>,
-    ) -> Option<::cluster::Answer> {
-        Some(self.cluster.get()?.answer(words, asker, alone))
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> Option<::cluster::CommandOutput> {
+        Some(self.cluster.get()?.answer(arguments, asker, exclusive))
     }
 
-    fn answer_when_saved(&self, waiting: Arc<Waiting>, reply: Value) {
+    fn answer_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
         if let Some(cluster) = self.cluster.get() {
             cluster.answer_when_saved(waiting, reply);
         }
     }
 
-    fn save_cluster(&self, alone: &Exclusive<'_>) -> Result<(), String> {
-        self.cluster.get().map_or(Ok(()), |cluster| cluster.finish(alone))
+    fn save_cluster(&self, exclusive: &Exclusive<'_>) -> Result<(), String> {
+        self.cluster.get().map_or(Ok(()), |cluster| cluster.finish(exclusive))
     }
 
     fn sleep(&self, how_long: Duration) {
         if let Some(replication) = self.replication.get() {
-            replication.stand_still(how_long);
+            replication.pause(how_long);
         }
         match self.cluster.get() {
             Some(cluster) => cluster.sleep(how_long),
@@ -155,7 +155,7 @@ impl Services for ServerServices {
     }
 
     fn thread_failed(&self, name: &str) {
-        let _ = self.orders.send(Order::ThreadFailed(format!("{name} panicked")));
+        let _ = self.orders.send(ControlMessage::ThreadFailed(format!("{name} panicked")));
     }
 
     fn shut_down(&self, request: ShutdownRequest) {
@@ -165,17 +165,17 @@ impl Services for ServerServices {
             tracing::warn!("User requested shutdown during loading, exiting now.");
             super::signals::leave(&node, 0);
         }
-        // The main thread is gone only when the process ends anyway.
+        // The send fails only if the main thread is gone and the process is exiting anyway.
         let number = self.stops.ask(request.force);
-        let _ = self.orders.send(Order::Stop(number, request));
+        let _ = self.orders.send(ControlMessage::Stop(number, request));
     }
 
     fn abort_shutdown(&self) -> bool {
-        let calls_off = self.stops.call_off();
-        if calls_off {
+        let aborts = self.stops.abort();
+        if aborts {
             tracing::warn!("Shutdown manually aborted.");
         }
-        calls_off
+        aborts
     }
 
     fn supervised_by(&self) -> &'static str {
@@ -186,20 +186,20 @@ impl Services for ServerServices {
         net::take_slices(slices);
     }
 
-    fn hold(&self, data: Data) -> Result<Option<Held>, String> {
-        let claim = self.claims.hold(&self.listening, data)?;
-        Ok(claim.map(|claim| -> Held { claim }))
+    fn hold(&self, data: Data) -> Result<Option<DataLock>, String> {
+        let file_lock = self.file_locks.hold(&self.listening, data)?;
+        Ok(file_lock.map(|file_lock| -> DataLock { file_lock }))
     }
 
-    fn act(&self, action: ProgramAction) -> Result<(), String> {
+    fn act(&self, action: ServerAction) -> Result<(), String> {
         let settings = &self.listening;
         match action {
-            ProgramAction::Directory => {
+            ServerAction::Directory => {
                 super::enter_directory(settings).map_err(|error| base::reason(&error))
             }
-            ProgramAction::Files => self.claims.follow(settings),
-            ProgramAction::Clients => {
-                let most = crate::descriptors::beside_sentinel(settings).clients;
+            ServerAction::Files => self.file_locks.update(settings),
+            ServerAction::Clients => {
+                let most = crate::descriptors::of_server(settings).clients;
                 if most >= settings.maxclients.count() {
                     return Ok(());
                 }
@@ -208,44 +208,46 @@ impl Services for ServerServices {
                      with {most}"
                 ))
             }
-            ProgramAction::OomScore => self.oom.apply(settings).map_err(|error| {
+            ServerAction::OomScore => self.oom.apply(settings).map_err(|error| {
                 tracing::warn!("Unable to write the OOM score: {error}");
                 "Failed to set current oom_score_adj. Check server logs.".to_owned()
             }),
-            ProgramAction::Purging => {
+            ServerAction::Purging => {
                 super::start::purge_in_background(settings);
                 Ok(())
             }
-            ProgramAction::Certificates => self.tls.follow().map_err(|text| {
+            ServerAction::Certificates => self.tls.reload().map_err(|text| {
                 tracing::warn!("{text}");
                 "Unable to update TLS configuration. Check server logs.".to_owned()
             }),
-            ProgramAction::Port => {
-                self.listen_anew("Unable to listen on this port. Check server logs.")
+            ServerAction::Port => {
+                self.update_listeners("Unable to listen on this port. Check server logs.")
             }
-            ProgramAction::Addresses => self.listen_anew("Failed to bind to specified addresses."),
-            ProgramAction::Title => {
+            ServerAction::Addresses => {
+                self.update_listeners("Failed to bind to specified addresses.")
+            }
+            ServerAction::Title => {
                 self.title.show(settings);
                 Ok(())
             }
         }
     }
 
-    fn settings_changed(&self, alone: Option<&Exclusive<'_>>) {
+    fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
         if let Some(replication) = self.replication.get() {
             replication.settings_changed();
         }
         if let Some(cluster) = self.cluster.get() {
-            cluster.settings_changed(alone);
+            cluster.settings_changed(exclusive);
         }
     }
 }
 
 impl ServerServices {
-    /// Listens where the settings say; `refusal` is the text if that cannot be.
-    fn listen_anew(&self, refusal: &str) -> Result<(), String> {
+    /// Reopens the listeners according to the settings. Returns `refusal` as the error on failure.
+    fn update_listeners(&self, refusal: &str) -> Result<(), String> {
         let Some(first) = &self.first_loop else { return Ok(()) };
-        first.listen_anew(&self.listening).map_err(|error| {
+        first.update_listeners(&self.listening).map_err(|error| {
             tracing::warn!("{error}");
             refusal.to_owned()
         })

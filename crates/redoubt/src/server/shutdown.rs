@@ -1,4 +1,4 @@
-//! The end of a server: wait for the replicas, save, stop.
+//! Graceful shutdown: wait for the replicas, save, and stop.
 
 use crate::sentinel;
 use base::Millis;
@@ -12,62 +12,63 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::Duration;
 
-/// How often the replicas' progress is looked at.
-const LOOK_MS: u64 = 10;
-/// How long clients may take to get their last answers when the role was handed over.
-const PARTING_MAX: Millis = Millis(500);
+/// Polling interval during shutdown, in milliseconds.
+const POLL_INTERVAL_MS: u64 = 10;
+/// Time allowed for clients to receive their last replies after a switchover.
+const DRAIN_TIMEOUT: Millis = Millis(500);
 
-/// The stops that were asked for, by number, and which of them were called off (SHUTDOWN ABORT).
+/// Tracks shutdown requests by sequence number, and which of them were aborted (SHUTDOWN ABORT).
 #[derive(Debug, Default)]
-pub(crate) struct Stops {
-    asked: AtomicU64,
+pub(crate) struct ShutdownRequests {
+    requested: AtomicU64,
     ended: AtomicU64,
-    called_off: AtomicU64,
+    aborted: AtomicU64,
 }
 
-impl Stops {
-    /// Gives the number of one more. None that waits for something holds up a forced one.
+impl ShutdownRequests {
+    /// Registers a request and returns its number. A forced request aborts earlier ones, so that it never waits for
+    /// them.
     pub(crate) fn ask(&self, is_forced: bool) -> u64 {
-        let before = self.asked.fetch_add(1, Ordering::AcqRel);
+        let before = self.requested.fetch_add(1, Ordering::AcqRel);
         if is_forced {
-            self.called_off.fetch_max(before, Ordering::AcqRel);
+            self.aborted.fetch_max(before, Ordering::AcqRel);
         }
         before + 1
     }
 
-    /// Whether one is under way, or about to be.
+    /// Returns whether a shutdown is in progress or about to start.
     pub(crate) fn are_pending(&self) -> bool {
-        let over = [&self.ended, &self.called_off].map(|number| number.load(Ordering::Acquire));
-        over.iter().all(|&number| number < self.asked.load(Ordering::Acquire))
+        let over = [&self.ended, &self.aborted].map(|number| number.load(Ordering::Acquire));
+        over.iter().all(|&number| number < self.requested.load(Ordering::Acquire))
     }
 
-    /// Calls off all that are; false if none is.
-    pub(crate) fn call_off(&self) -> bool {
+    /// Aborts all pending requests. Returns false if there are none.
+    pub(crate) fn abort(&self) -> bool {
         let pending = self.are_pending();
         if pending {
-            self.called_off.fetch_max(self.asked.load(Ordering::Acquire), Ordering::AcqRel);
+            self.aborted.fetch_max(self.requested.load(Ordering::Acquire), Ordering::AcqRel);
         }
         pending
     }
 
-    /// Whether that one was called off.
-    pub(crate) fn is_called_off(&self, number: u64) -> bool {
-        self.called_off.load(Ordering::Acquire) >= number
+    /// Returns whether the request `number` was aborted.
+    pub(crate) fn is_aborted(&self, number: u64) -> bool {
+        self.aborted.load(Ordering::Acquire) >= number
     }
 
-    /// That one has come to nothing.
+    /// Records that the request `number` ended without a shutdown.
     pub(crate) fn end(&self, number: u64) {
         self.ended.fetch_max(number, Ordering::AcqRel);
     }
 }
 
-/// Has a primary hand its role over to a replica, so that clients need not wait until it is missed. It takes part in
-/// no election: its sentinel orders this as a user would.
+/// Performs a switchover from this primary to a replica, so that clients need not wait for failure detection. There is
+/// no election; the embedded sentinel starts it like a manual failover.
 fn hand_over(
     node: &Node,
     sentinel: &sentinel::Handle,
     deadline: Millis,
-    is_called_off: &dyn Fn() -> bool,
+    is_aborted: &dyn Fn() -> bool,
 ) {
     let is_time_left = || base::clock::monotonic() < deadline;
     if node.replication.is_replica() || !is_time_left() {
@@ -75,52 +76,53 @@ fn hand_over(
     }
     let over = sentinel.hand_over(node.run_id);
     let goes_on = || {
-        let told = over.recv_timeout(Duration::from_millis(LOOK_MS));
-        told == Err(RecvTimeoutError::Timeout)
+        let result = over.recv_timeout(Duration::from_millis(POLL_INTERVAL_MS));
+        result == Err(RecvTimeoutError::Timeout)
     };
-    // When a whole group stops, nobody is left who could take over.
-    let has_heir = || node.replication.is_replica() || node.replication.state().is_followed();
-    while has_heir() && goes_on() && is_time_left() && !is_called_off() {}
-    part_from_clients(node);
+    // When the entire group shuts down, no replica remains to take over.
+    let has_failover_target =
+        || node.replication.is_replica() || node.replication.state().is_followed();
+    while has_failover_target() && goes_on() && is_time_left() && !is_aborted() {}
+    disconnect_forwarded_clients(node);
 }
 
-/// Ends the connections of clients whose writes the new primary runs, each behind its answer: else that would go with the
-/// process.
-fn part_from_clients(node: &Node) {
-    for client in node.clients.all().iter().filter(|client| node.relieves(client)) {
+/// Disconnects clients whose writes are forwarded to the new primary, each after its pending reply. That reply would
+/// otherwise be lost when the process exits.
+fn disconnect_forwarded_clients(node: &Node) {
+    for client in node.clients.all().iter().filter(|client| node.allows_last_request(client)) {
         client.leaves.store(true, Ordering::Relaxed);
     }
     let began = base::clock::monotonic();
     let are_there =
         || node.clients.all().iter().any(|client| client.leaves.load(Ordering::Relaxed));
-    while are_there() && base::clock::monotonic().since(began) < PARTING_MAX {
-        thread::sleep(Duration::from_millis(LOOK_MS));
+    while are_there() && base::clock::monotonic().since(began) < DRAIN_TIMEOUT {
+        thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
 }
 
-/// Brings the data to safety. True if the server may end now.
+/// Makes the data safe before shutdown. Returns whether the server may exit.
 pub(crate) fn prepare(
     node: &Arc<Node>,
     sentinel: Option<&sentinel::Handle>,
     request: &ShutdownRequest,
-    is_called_off: &dyn Fn() -> bool,
+    is_aborted: &dyn Fn() -> bool,
 ) -> bool {
     tracing::warn!("User requested shutdown...");
     if request.save == Some(false) {
-        // Nobody waits for a program that may run for ever: nothing of it is kept.
-        node.long_programs.halt();
+        // Do not wait for a script that may never finish; its changes are not saved anyway.
+        node.long_scripts.halt();
     } else {
-        node.long_programs.kill_harmless();
+        node.long_scripts.kill_harmless();
     }
-    // A signal is for cron to take up, which DEBUG PAUSE-CRON holds.
+    // Signals count as handled by cron, so DEBUG PAUSE-CRON delays them.
     let is_signal = request.asked_by.is_none();
-    while is_signal && node.cron_paused.load(Ordering::Relaxed) && !is_called_off() {
-        thread::sleep(Duration::from_millis(LOOK_MS));
+    while is_signal && node.cron_paused.load(Ordering::Relaxed) && !is_aborted() {
+        thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
     if is_signal && !request.force {
-        wait_for_first_file(node, is_called_off);
+        wait_for_first_file(node, is_aborted);
     }
-    if is_called_off() {
+    if is_aborted() {
         return false;
     }
     let timeout = Millis(node.settings.shutdown_timeout.get().unsigned_abs() * 1000);
@@ -128,12 +130,12 @@ pub(crate) fn prepare(
     if !request.now
         && let Some(sentinel) = sentinel
     {
-        hand_over(node, sentinel, deadline, is_called_off);
+        hand_over(node, sentinel, deadline, is_aborted);
     }
-    if !request.now && !wait_for_replicas(node, deadline, is_called_off) {
+    if !request.now && !wait_for_replicas(node, deadline, is_aborted) {
         return false;
     }
-    tell_of_replicas(node);
+    log_replica_status(node);
     let (is_open, begins, lost_to) = append_only_file(node);
     if begins && !request.force {
         tracing::warn!("Writing initial AOF, can't exit.");
@@ -141,7 +143,7 @@ pub(crate) fn prepare(
         return false;
     }
     if is_open && !begins {
-        // Nothing may be acknowledged that the file lacks.
+        // No write may be acknowledged that is missing from the file.
         begin_pause(node);
         tracing::info!("Calling fsync() on the AOF file.");
     }
@@ -160,12 +162,12 @@ pub(crate) fn prepare(
     save(node, request)
 }
 
-/// Saves a last snapshot, if there is to be one. False if the server cannot end because of it.
+/// Saves the final snapshot, if one is required. Returns false if a failure prevents the exit.
 fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
     let wanted = request.save.unwrap_or_else(|| !node.settings.save.get().is_empty());
     if wanted {
         tracing::info!("Saving the final RDB snapshot before exiting.");
-        // Nothing may be acknowledged that the snapshot lacks.
+        // No write may be acknowledged that is missing from the snapshot.
         begin_pause(node);
         if let Err(text) = persist::snapshot::save_at_exit(node) {
             tracing::error!("Error trying to save the DB, can't exit: {text}");
@@ -178,33 +180,33 @@ fn save(node: &Arc<Node>, request: &ShutdownRequest) -> bool {
     true
 }
 
-/// Waits while the first version of the append-only file is written: who sends a signal, such as systemd, does not
-/// ask again. Clients are served meanwhile.
-fn wait_for_first_file(node: &Node, is_called_off: &dyn Fn() -> bool) {
+/// Waits while the initial append-only file is written, because the sender of a signal, such as systemd, does not
+/// retry. Clients are served in the meantime.
+fn wait_for_first_file(node: &Node, is_aborted: &dyn Fn() -> bool) {
     let failures = node.append_only.facts().failures;
     let goes_on = || append_only_file(node).1 && node.append_only.facts().failures == failures;
     if goes_on() {
-        tracing::info!("Writing initial AOF, can't exit before it is there.");
+        tracing::info!("Writing initial AOF, can't exit until it is complete.");
     }
-    while goes_on() && !is_called_off() {
-        thread::sleep(Duration::from_millis(LOOK_MS));
+    while goes_on() && !is_aborted() {
+        thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
 }
 
-/// Whether the append-only file is open, whether its first version is not whole yet, and the error to which it
-/// was lost.
+/// Returns whether the append-only file is open, whether its initial version is still incomplete, and the error that
+/// closed it, if any.
 fn append_only_file(node: &Node) -> (bool, bool, Option<String>) {
     let facts = node.append_only.facts();
-    // A file that waits for a save to end has not begun either.
+    // A file that is waiting for a save to finish is also incomplete.
     let waits = facts.scheduled.is_some() && facts.error.is_none();
     let waits = waits && !facts.is_open && node.settings.appendonly.get();
-    // What memory has is not in the file that is there.
+    // After such an error, the existing file does not contain all data in memory.
     let lost_to = facts.error.clone().filter(|_| !facts.is_open);
     (facts.is_open, waits || facts.is_open && !facts.is_listed, lost_to)
 }
 
-/// Says which replicas hold everything.
-fn tell_of_replicas(node: &Node) {
+/// Logs the lagging replicas, and the number of replicas that are in sync.
+fn log_replica_status(node: &Node) {
     let end = node.log.end();
     let state = node.replication.state();
     let lagging = state.replicas.iter().filter(|row| row.offset < end);
@@ -225,7 +227,7 @@ fn tell_of_replicas(node: &Node) {
     }
 }
 
-/// Tells the client that asked that nothing came of it.
+/// Reports a failed shutdown to the client that requested it.
 pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
     tracing::warn!("Errors trying to shut down the server. Check the logs for more information.");
     if let Some((client, home)) = request.asked_by
@@ -235,8 +237,8 @@ pub(crate) fn report_failure(node: &Node, request: &ShutdownRequest) {
     }
 }
 
-/// Pauses writes until the replicas have everything or the time is up; false if it was called off.
-fn wait_for_replicas(node: &Node, deadline: Millis, is_called_off: &dyn Fn() -> bool) -> bool {
+/// Pauses writes until the replicas have caught up or the deadline passes. Returns false if the shutdown was aborted.
+fn wait_for_replicas(node: &Node, deadline: Millis, is_aborted: &dyn Fn() -> bool) -> bool {
     let lagging = || {
         let end = node.log.end();
         let state = node.replication.state();
@@ -247,17 +249,17 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_called_off: &dyn Fn() -> 
     }
     tracing::info!("Waiting for replicas before shutting down.");
     begin_pause(node);
-    // Before anybody asks whether replicas are still to be asked.
+    // Set this before the replicas thread checks whether it may still request acknowledgements.
     node.stops_at_ms.store(deadline.0, Ordering::Release);
     node.replication.note_waiting(true);
     let mut go_on = true;
     while lagging() && base::clock::monotonic() < deadline {
-        if is_called_off() {
+        if is_aborted() {
             go_on = false;
             break;
         }
-        // Acknowledgements come at their own time; this thread has nothing else to do.
-        thread::sleep(Duration::from_millis(LOOK_MS));
+        // Polling is sufficient, because this thread has nothing else to do.
+        thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
     node.replication.note_waiting(false);
     node.stops_at_ms.store(0, Ordering::Release);
@@ -267,19 +269,19 @@ fn wait_for_replicas(node: &Node, deadline: Millis, is_called_off: &dyn Fn() -> 
     go_on
 }
 
-/// From here on nothing is written: what was about to be has been.
+/// Pauses writes, and waits for the writes in progress to finish.
 fn begin_pause(node: &Node) {
     node.pause.begin_stop();
     node.refresh();
-    // Whoever had passed the gates before is inside until its command has run.
-    if node.long_programs.is_halted() {
-        node.keyspace.gate.settle();
+    // A command that has already passed the admission checks holds its reader slot until it finishes.
+    if node.long_scripts.is_halted() {
+        node.keyspace.global_lock.settle();
     } else {
-        drop(node.keyspace.gate.exclusive());
+        drop(node.keyspace.global_lock.exclusive());
     }
 }
 
-/// The stop has come to nothing. A pause of clients goes on.
+/// Resumes writes after a failed or aborted shutdown. A CLIENT PAUSE stays in effect.
 fn end_pause(node: &Node) {
     node.pause.end_stop();
     node.refresh();
@@ -292,14 +294,14 @@ mod tests {
     use conf::Settings;
 
     #[test]
-    fn a_stop_goes_on_when_nobody_is_in_the_middle_of_a_command() {
+    fn shutdown_waits_for_running_commands() {
         let settings = Arc::new(Settings::default());
         let node = Node::new(settings, None, &commands::all(), &[], 1, None);
-        let writer = node.keyspace.gate.seat().expect("a thread's place");
+        let writer = node.keyspace.global_lock.reader_slot().expect("a reader slot is free");
         writer.enter();
         thread::scope(|scope| {
             let stopping = scope.spawn(|| begin_pause(&node));
-            while !node.keyspace.gate.is_closed() && !stopping.is_finished() {
+            while !node.keyspace.global_lock.is_closed() && !stopping.is_finished() {
                 thread::yield_now();
             }
             let is_early = stopping.is_finished();
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_lost_to_an_error_keeps_the_server_from_ending() {
+    fn a_failed_append_only_file_prevents_shutdown() {
         let settings = Arc::new(Settings::default());
         settings.appendonly.set(true);
         settings.save.set(Arc::default());
@@ -320,10 +322,10 @@ mod tests {
         };
         assert!(prepared(false));
         node.append_only.facts().error = Some("Input/output error".to_owned());
-        // It is about to begin anew.
+        // The file is about to be rewritten.
         node.append_only.schedule(base::clock::monotonic() + Millis(1000));
         assert!(!prepared(false));
-        assert!(!node.pause.is_running(base::clock::monotonic()), "writes go on");
+        assert!(!node.pause.is_running(base::clock::monotonic()), "writes continue");
         assert!(prepared(true));
     }
 
@@ -346,26 +348,26 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_is_called_off_with_those_before_it() {
-        let stops = Stops::default();
-        assert!(!stops.call_off());
+    fn an_abort_cancels_all_pending_requests() {
+        let stops = ShutdownRequests::default();
+        assert!(!stops.abort());
         let (first, second) = (stops.ask(false), stops.ask(false));
-        assert!(stops.call_off() && !stops.call_off());
+        assert!(stops.abort() && !stops.abort());
         let third = stops.ask(false);
-        assert!(stops.is_called_off(first) && stops.is_called_off(second));
-        assert!(!stops.is_called_off(third) && stops.are_pending());
+        assert!(stops.is_aborted(first) && stops.is_aborted(second));
+        assert!(!stops.is_aborted(third) && stops.are_pending());
         stops.end(first);
         assert!(stops.are_pending());
         stops.end(third);
-        assert!(!stops.are_pending() && !stops.call_off());
+        assert!(!stops.are_pending() && !stops.abort());
     }
 
     #[test]
-    fn a_forced_stop_waits_for_none_before_it() {
-        let stops = Stops::default();
+    fn a_forced_shutdown_does_not_wait_for_earlier_requests() {
+        let stops = ShutdownRequests::default();
         let waiting = stops.ask(false);
         let forced = stops.ask(true);
-        assert!(stops.is_called_off(waiting) && !stops.is_called_off(forced));
+        assert!(stops.is_aborted(waiting) && !stops.is_aborted(forced));
         assert!(stops.are_pending());
     }
 }

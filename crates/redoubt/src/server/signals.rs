@@ -1,10 +1,10 @@
-//! SIGTERM and SIGINT: a stop as `shutdown-on-sigterm` and `shutdown-on-sigint` want it.
+//! Handles SIGTERM and SIGINT according to `shutdown-on-sigterm` and `shutdown-on-sigint`.
 //!
-//! A second SIGINT while a stop is under way ends the process at once, and so does either while the
-//! data is loaded at the start, of which nothing can be lost. So does SHUTDOWN then.
+//! A second SIGINT during a shutdown exits immediately. So does either signal, or SHUTDOWN, while data is loaded at
+//! startup, because nothing can be lost then.
 
-use super::services::Order;
-use super::shutdown::Stops;
+use super::services::ControlMessage;
+use super::shutdown::ShutdownRequests;
 use conf::ShutdownOn;
 use engine::Node;
 use engine::services::ShutdownRequest;
@@ -16,25 +16,25 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::{process, thread};
 
-/// Lets the end of a terminal, and rotators of logs, that send SIGHUP go by, as stock does.
+/// Ignores SIGHUP, which closing terminals and log rotation tools send, as Redis does.
 ///
 /// # Errors
-/// Those of the system.
+/// Returns an error if the handler cannot be installed.
 pub(super) fn ignore_hangups() -> io::Result<()> {
-    // Nobody looks whether one has come.
+    // The flag is never read.
     signal_hook::flag::register(SIGHUP, Arc::default()).map(drop)
 }
 
 /// Starts the thread that waits for signals.
 ///
 /// # Errors
-/// The text of what went wrong.
+/// Returns a message if the handlers or the thread cannot be set up.
 pub(super) fn watch(
     node: &Arc<Node>,
-    stops: &Arc<Stops>,
-    orders: Sender<Order>,
+    stops: &Arc<ShutdownRequests>,
+    orders: Sender<ControlMessage>,
 ) -> Result<(), String> {
-    let cannot = |error| format!("cannot watch signals: {error}");
+    let cannot = |error| format!("Cannot install signal handlers: {error}");
     let mut signals = signal_hook::iterator::Signals::new([SIGTERM, SIGINT]).map_err(cannot)?;
     let (node, stops) = (Arc::clone(node), Arc::clone(stops));
     let body = move || {
@@ -55,7 +55,7 @@ pub(super) fn watch(
             };
             tracing::warn!("Received {name} scheduling shutdown...");
             let request = request_of(on);
-            if orders.send(Order::Stop(stops.ask(request.force), request)).is_err() {
+            if orders.send(ControlMessage::Stop(stops.ask(request.force), request)).is_err() {
                 return;
             }
         }
@@ -63,15 +63,14 @@ pub(super) fn watch(
     thread::Builder::new().name("signals".into()).spawn(body).map(drop).map_err(cannot)
 }
 
-/// Ends the process without saving; the snapshot that may be half written goes, and so do the files that
-/// say that the server runs.
+/// Exits without saving. Removes the PID file, the Unix socket and any partly written snapshot.
 pub(super) fn leave(node: &Node, code: i32) -> ! {
     for path in [super::pid_path(&node.settings), Some(node.settings.unixsocket.string())] {
-        // They need not be there.
+        // The files may not exist.
         let _ = path.filter(|path| !path.is_empty()).map(std::fs::remove_file);
     }
     let (dir, name) = (node.settings.dir.string(), node.settings.dbfilename.string());
-    // It is there only while somebody saves.
+    // This file exists only during a save.
     let _ = node.disk.remove(&Path::new(&dir).join(rdb::temporary_name(process::id(), &name)));
     process::exit(code)
 }

@@ -1,16 +1,18 @@
-//! Starting a server, serving, stopping it.
+//! Starts, runs and stops a server.
 
-use super::data::{Found, is_small};
+use super::data::{StartupData, is_small};
 use super::guard;
 use super::oom::OomScore;
-use super::services::{Order, ServerServices};
-use super::shutdown::{self, Stops};
-use super::{Ready, last_words, leftovers, metrics, sentinel_mode, signals, write_pid_file};
-use crate::claims::Claims;
+use super::services::{ControlMessage, ServerServices};
+use super::shutdown::{self, ShutdownRequests};
+use super::{
+    PreparedConfig, leftovers, metrics, report_fatal, sentinel_mode, signals, write_pid_file,
+};
 use crate::cluster;
 use crate::daemon::PidFile;
+use crate::debugger::DebugSessions;
 use crate::descriptors;
-use crate::follow::Followers;
+use crate::file_locks::FileLocks;
 use crate::forwarder::Forwarder;
 use crate::identity::Identity;
 use crate::migrate::Migrator;
@@ -19,12 +21,12 @@ use crate::sentinel;
 use crate::supervisor::Supervisor;
 use crate::tls::Tls;
 use ::sentinel::start::Verdict;
-use base::{HostPort, Processors};
+use base::{CpuList, HostPort};
 use conf::Settings;
 use engine::Node;
 use engine::accounts::Accounts;
 use engine::placement::{Slices, place};
-use engine::vigil::Vigil;
+use engine::stale_primary::StalePrimaryGuard;
 use net::{LoopHandle, Loops};
 use persist::append_only;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,25 +35,25 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 
-/// Loops that are run at most.
+/// Maximum number of event loops.
 const LOOPS_MAX: usize = 128;
 
-/// A server under way.
-struct Running {
+/// A running server.
+struct RunningServer {
     node: Arc<Node>,
-    orders: Receiver<Order>,
+    orders: Receiver<ControlMessage>,
     loops: Vec<Arc<LoopHandle>>,
     threads: Vec<JoinHandle<()>>,
     replication: Arc<OnceLock<replication::Handle>>,
     cluster: Arc<OnceLock<cluster::Handle>>,
-    stops: Arc<Stops>,
+    stops: Arc<ShutdownRequests>,
     sentinel: Option<sentinel::Handle>,
     supervisor: Supervisor,
     _pid_file: Option<PidFile>,
 }
 
-/// Runs a server until it is told to stop; gives the exit code.
-pub(crate) fn run(ready: &Ready) -> i32 {
+/// Runs a server until it is stopped, and returns the exit code.
+pub(crate) fn run(ready: &PreparedConfig) -> i32 {
     let busy = ready.supervisor.busy("Redoubt is loading...");
     let started = start(ready);
     drop(busy);
@@ -63,41 +65,41 @@ pub(crate) fn run(ready: &Ready) -> i32 {
             code
         }
         Err(text) => {
-            last_words(&text);
+            report_fatal(&text);
             1
         }
     }
 }
 
-fn start(ready: &Ready) -> Result<Running, String> {
+fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let settings = &ready.settings;
     let tls = encrypt(settings)?;
-    // Held from here on; nobody can connect before it is clear that this node may serve.
+    // The ports are reserved now, but clients cannot connect until this node's role is determined.
     let listeners = bind(settings)?;
-    let (claims, identity) = take_folder(settings)?;
+    let (file_locks, identity) = lock_directory(settings)?;
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
-    let vigil = Arc::default();
+    let primary_guard = Arc::default();
     let accounts = super::users::load(settings, ready.loaded.users.clone())?;
-    let sentinel = sentinel_mode::start_beside(ready, &tls, &vigil, &accounts)?;
+    let sentinel = sentinel_mode::start_embedded(ready, &tls, &primary_guard, &accounts)?;
     tracing::info!("Server initialized");
-    let (looked, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
-    lower_maxclients(settings, descriptors::beside_sentinel(settings).clients);
-    mind_filters(settings);
+    let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
+    lower_maxclients(settings, descriptors::of_server(settings).clients);
+    check_syscall_filter(settings);
     purge_in_background(settings);
-    let count = loop_count(settings, ready.loaded.says_io_threads);
-    let node = make_node(ready, count, &identity, &tls, vigil, accounts);
+    let count = loop_count(settings, ready.loaded.has_io_threads);
+    let node = make_node(ready, count, &identity, &tls, primary_guard, accounts);
     if cluster.is_some() {
         node.enter_cluster();
     }
     let (sender, orders) = channel();
-    let stops = Arc::new(Stops::default());
-    // Whoever can connect can also stop this server, and it leaves nothing behind.
+    let stops = Arc::new(ShutdownRequests::default());
+    // Install the handlers before listening, so that a server that accepts connections can also be stopped cleanly.
     signals::watch(&node, &stops, sender.clone())?;
     listeners.listen(settings).map_err(|error| not_listening(settings, &error))?;
     let Loops { loops, mailboxes, handles } = net::make_loops(count, listeners)
-        .map_err(|error| format!("cannot make the loops: {error}"))?;
-    let mut running = Running {
+        .map_err(|error| format!("Cannot create the event loops: {error}"))?;
+    let mut running = RunningServer {
         node: Arc::clone(&node),
         orders,
         loops: handles,
@@ -113,12 +115,12 @@ fn start(ready: &Ready) -> Result<Running, String> {
     node.set_services(Box::new(ServerServices {
         node: Arc::downgrade(&node),
         migrator: Migrator::new(&node),
-        followers: Followers::new(&node),
+        debug_sessions: DebugSessions::new(&node),
         forwarder: Forwarder::new(&node, &running.cluster),
         oom: oom_score(settings),
         title: Arc::clone(&ready.title),
         supervisor: ready.supervisor.clone(),
-        claims,
+        file_locks,
         tls: Arc::clone(&tls),
         orders: sender.clone(),
         replication: Arc::clone(&running.replication),
@@ -132,8 +134,8 @@ fn start(ready: &Ready) -> Result<Running, String> {
     running.threads = run_loops(&node, early, &sender)?;
     metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
     let primary = primary_to_follow(settings, &verdict);
-    let found = looked.map_or_else(|| Found::look(settings, &ready.start), Ok)?;
-    take_up(&running, found, identity, primary, cluster)?;
+    let found = inspected.map_or_else(|| StartupData::inspect(settings, &ready.start), Ok)?;
+    load_and_activate(&running, found, identity, primary, cluster)?;
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
@@ -149,13 +151,13 @@ fn bind(settings: &Settings) -> Result<net::Listeners, String> {
     Ok(listeners)
 }
 
-/// The node, which has its users and says that it loads.
+/// Creates the node with its users, in the loading state.
 fn make_node(
-    ready: &Ready,
+    ready: &PreparedConfig,
     loops: usize,
     identity: &Identity,
     tls: &Tls,
-    vigil: Arc<Vigil>,
+    primary_guard: Arc<StalePrimaryGuard>,
     accounts: Arc<Accounts>,
 ) -> Arc<Node> {
     let mut node = Node::new(
@@ -167,98 +169,100 @@ fn make_node(
         Some(identity.node),
     );
     node.tls = Arc::clone(tls.keeper());
-    node.vigil = vigil;
+    node.primary_guard = primary_guard;
     node.accounts = accounts;
     let node = Arc::new(node);
-    node.keep_vigil();
+    node.attach_primary_guard();
     node.loading.store(true, Ordering::Release);
     node.refresh();
     node
 }
 
-/// Asks who may serve, if there is a sentinel. Whoever asks must know what data there is; whoever does not
-/// looks later, while clients are told to wait.
+/// Queries the sentinels for this node's role, if there is an embedded sentinel. That requires inspecting the data
+/// first. Without a sentinel, the data is inspected later, while clients receive LOADING.
 fn ask_sentinels(
-    ready: &Ready,
+    ready: &PreparedConfig,
     sentinel: Option<&sentinel::Handle>,
     identity: &Identity,
     tls: &Tls,
-) -> Result<(Option<Found>, Verdict), String> {
+) -> Result<(Option<StartupData>, Verdict), String> {
     let Some(sentinel) = sentinel else { return Ok((None, Verdict::AsConfigured)) };
-    let beside = sentinel_mode::beside(&ready.settings, sentinel, tls);
-    let found = Found::look(&ready.settings, &ready.start)?;
+    let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
+    let found = StartupData::inspect(&ready.settings, &ready.start)?;
     let verdict =
-        guard::ask(&ready.settings, &beside, found.head(), (identity.group, identity.epoch));
+        guard::ask(&ready.settings, &embedded, found.head(), (identity.group, identity.epoch));
     Ok((Some(found), verdict))
 }
 
-/// Makes the data directory this server's own, before any file of another one is touched.
-fn take_folder(settings: &Settings) -> Result<(Claims, Identity), String> {
-    let claims = Claims::default();
-    claims.follow(settings)?;
+/// Locks the data directory before touching any file that may belong to another server.
+fn lock_directory(settings: &Settings) -> Result<(FileLocks, Identity), String> {
+    let file_locks = FileLocks::default();
+    file_locks.update(settings)?;
     leftovers::remove(settings);
-    // Absolute, for CONFIG SET dir changes the directory of the process.
+    // The path must be absolute, because CONFIG SET dir changes the working directory.
     let identity = std::env::current_dir()
         .and_then(|dir| Identity::load_or_create(&dir, settings.own_port().into()))
-        .map_err(|error| format!("cannot read the node's id: {error}"))?;
-    Ok((claims, identity))
+        .map_err(|error| format!("Cannot read the node ID: {error}"))?;
+    Ok((file_locks, identity))
 }
 
-/// Loads the data, begins to keep it and to replicate it, and lets clients in.
-fn take_up(
-    running: &Running,
-    found: Found,
+/// Loads the data, starts persistence and replication, and starts serving clients.
+fn load_and_activate(
+    running: &RunningServer,
+    found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
-    cluster: Option<cluster::Prepared>,
+    cluster: Option<cluster::StartupResources>,
 ) -> Result<(), String> {
     let node = &running.node;
-    let follows = primary.is_some() || cluster.as_ref().is_some_and(cluster::Prepared::follows);
+    let follows =
+        primary.is_some() || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
     let is_restored = !follows && found.head().is_restored;
     if is_restored {
-        // Replicas and sentinels know by that that what they have, however much it is, is to be replaced.
+        // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
         identity.advance(identity.group, identity.epoch + 1)?;
     }
     let tail = found.load(node, follows)?;
     if is_restored {
-        // It continues a history even if its file names none: one that does not is taken to have lost its data.
+        // Restored data counts as having a replication history even if its file names none. A node without one is
+        // assumed to have lost its data.
         node.replication.state().link.ever_synced = true;
     }
-    // The file first: nothing is in the log yet that it would not get.
+    // Start the append-only file first, so that it misses nothing in the log.
     append_only::start(node, tail)?;
     let handle = replication::start(Arc::clone(node), identity);
-    let handle = handle.map_err(|error| format!("cannot start replication: {error}"))?;
+    let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
     let _only_here = running.replication.set(handle);
     if primary.is_some() {
-        let alone = node.keyspace.gate.exclusive();
-        node.change_role(&alone, primary);
+        let exclusive = node.keyspace.global_lock.exclusive();
+        node.change_role(&exclusive, primary);
     }
     if let Some(cluster) = cluster {
         let handle = cluster::start(Arc::clone(node), cluster);
-        let handle = handle.map_err(|error| format!("cannot join the cluster: {error}"))?;
+        let handle = handle.map_err(|error| format!("Cannot join the cluster: {error}"))?;
         let _only_here = running.cluster.set(handle);
     }
     if !follows && running.sentinel.is_some() && !node.settings.cluster_enabled.get() {
-        node.vigil.doubt(base::clock::monotonic());
+        node.primary_guard.request_recheck(base::clock::monotonic());
     }
     node.loading.store(false, Ordering::Release);
     node.refresh();
-    // They may not listen yet.
+    // The event loops may not be accepting connections yet.
     node.wake_loops();
     Ok(())
 }
 
-/// What a service manager shows of a server that serves.
+/// Returns the status text of a running server for the service manager.
 fn status(node: &Node) -> String {
     let primary = node.replication.state().primary.clone();
     status_as(primary.as_ref())
 }
 
-/// The same of one that follows `primary`, or nobody.
+/// Returns the status text of a replica of `primary`, or of a primary if that is `None`.
 pub(super) fn status_as(primary: Option<&HostPort>) -> String {
     match primary {
         Some(HostPort { host, port }) => {
-            // A line end would begin another message to the service manager.
+            // A newline would start another message to the service manager.
             let host = host.replace(char::is_control, "?");
             format!("Ready to accept connections, as a replica of {host}:{port}")
         }
@@ -266,7 +270,7 @@ pub(super) fn status_as(primary: Option<&HostPort>) -> String {
     }
 }
 
-/// The keeper of the process's OOM score, which is set here for the first time.
+/// Sets the initial OOM score of the process, and returns its state.
 fn oom_score(settings: &Settings) -> OomScore {
     let oom = OomScore::default();
     if let Err(error) = oom.apply(settings) {
@@ -275,8 +279,8 @@ fn oom_score(settings: &Settings) -> OomScore {
     oom
 }
 
-/// Gives up on the processors that the settings name, if asking for them would end this process.
-fn mind_filters(settings: &Settings) {
+/// Disables CPU pinning if a system call filter would kill the process for attempting it.
+fn check_syscall_filter(settings: &Settings) {
     let lists = [
         &settings.server_cpulist,
         &settings.bio_cpulist,
@@ -285,21 +289,23 @@ fn mind_filters(settings: &Settings) {
     ];
     if lists.iter().any(|list| !list.get().is_empty()) && !net::may_bind_threads() {
         tracing::warn!(
-            "A filter of system calls forbids what server-cpulist and similar settings need; under systemd, \
-             CPUAffinity= does the same"
+            "Ignoring server-cpulist and related settings: a system call filter forbids CPU pinning. Under systemd, \
+             use CPUAffinity= instead"
         );
-        Processors::forbid_binding();
+        CpuList::forbid_binding();
     }
 }
 
-/// Does as `jemalloc-bg-thread` says.
+/// Applies `jemalloc-bg-thread`.
 pub(super) fn purge_in_background(settings: &Settings) {
     if !engine::memory::purge_in_background(settings.jemalloc_bg_thread.get()) {
-        tracing::warn!("The allocator cannot have threads of its own");
+        tracing::warn!(
+            "Cannot apply jemalloc-bg-thread: the allocator's background threads are unavailable"
+        );
     }
 }
 
-/// Lowers `maxclients` to the clients that the process can have.
+/// Lowers `maxclients` to the number that the open file limit allows.
 pub(super) fn lower_maxclients(settings: &Settings, clients: u64) {
     if clients < settings.maxclients.count() {
         tracing::warn!(
@@ -310,18 +316,18 @@ pub(super) fn lower_maxclients(settings: &Settings, clients: u64) {
     }
 }
 
-fn loop_count(settings: &Settings, said: bool) -> usize {
+fn loop_count(settings: &Settings, is_configured: bool) -> usize {
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let named = Processors::parse(&settings.server_cpulist.get()).map(|named| named.count());
+    let named = CpuList::parse(&settings.server_cpulist.get()).map(|named| named.count());
     let cores = named.map_or(cores, |named| named.min(cores));
-    let asked = usize::try_from(settings.io_threads.get()).unwrap_or(1);
-    if said { asked.clamp(1, LOOPS_MAX) } else { cores.clamp(1, LOOPS_MAX) }
+    let requested = usize::try_from(settings.io_threads.get()).unwrap_or(1);
+    if is_configured { requested.clamp(1, LOOPS_MAX) } else { cores.clamp(1, LOOPS_MAX) }
 }
 
 fn run_loops(
     node: &Arc<Node>,
     loops: Vec<net::EventLoop>,
-    orders: &Sender<Order>,
+    orders: &Sender<ControlMessage>,
 ) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = Vec::new();
     for (index, event_loop) in loops.into_iter().enumerate() {
@@ -332,22 +338,23 @@ fn run_loops(
             let ran = catch_unwind(AssertUnwindSafe(|| event_loop.run(&node)));
             let failed = match ran {
                 Ok(ended) => ended.err().map(|error| error.to_string()),
-                Err(_) => Some("it panicked".to_owned()),
+                Err(_) => Some("the thread panicked".to_owned()),
             };
             if let Some(text) = failed {
-                // The main thread is gone only when the process ends anyway.
-                let _ = orders.send(Order::ThreadFailed(format!("loop-{index}: {text}")));
+                // The send fails only if the main thread is gone and the process is exiting anyway.
+                let _ = orders.send(ControlMessage::ThreadFailed(format!("loop-{index}: {text}")));
             }
         };
         let thread = thread::Builder::new().name(format!("loop-{index}")).spawn(body);
-        threads.push(thread.map_err(|error| format!("cannot start a loop: {error}"))?);
+        threads
+            .push(thread.map_err(|error| format!("Cannot start an event loop thread: {error}"))?);
     }
     Ok(threads)
 }
 
 fn primary_to_follow(settings: &Settings, verdict: &Verdict) -> Option<HostPort> {
     match verdict {
-        // The cluster says so later.
+        // The cluster driver sets the role later.
         _ if settings.cluster_enabled.get() => None,
         Verdict::Primary => None,
         Verdict::Follow(primary) => Some(primary.clone()),
@@ -365,37 +372,38 @@ fn not_listening(settings: &Settings, error: &net::BindError) -> String {
     format!("{error}\nFailed listening on port {port} ({kind}), aborting.")
 }
 
-/// What is said when a server that is to encrypt cannot.
+/// Returns the message for a failed TLS setup.
 pub(super) fn not_encrypting(text: &str) -> String {
     format!("{text}\nFailed to configure TLS. Check logs for more info.")
 }
 
-/// Reads certificates, if there are to be encrypted connections.
+/// Loads the certificates if TLS is enabled.
 fn encrypt(settings: &Arc<Settings>) -> Result<Arc<Tls>, String> {
     Tls::start(settings).map_err(|text| not_encrypting(&text))
 }
 
-/// Waits for the end; gives the exit code.
-fn serve(running: &mut Running) -> i32 {
+/// Waits for a shutdown, and returns the exit code.
+fn serve(running: &mut RunningServer) -> i32 {
     while let Ok(order) = running.orders.recv() {
         match order {
-            Order::ThreadFailed(text) => {
-                tracing::error!("a thread has failed, the server ends: {text}");
+            ControlMessage::ThreadFailed(text) => {
+                tracing::error!("Exiting because a thread has failed: {text}");
                 return 1;
             }
-            Order::Stop(number, request) => {
-                let is_called_off = || running.stops.is_called_off(number);
-                let busy = running.supervisor.busy("Saving the data before the end");
+            ControlMessage::Stop(number, request) => {
+                let is_aborted = || running.stops.is_aborted(number);
+                let busy = running.supervisor.busy("Saving data before shutdown");
                 let may_end = shutdown::prepare(
                     &running.node,
                     running.sentinel.as_ref(),
                     &request,
-                    &is_called_off,
+                    &is_aborted,
                 );
                 drop(busy);
                 if may_end {
                     running.supervisor.stopping();
-                    // Before the sockets close, so that our own end is no reason to call anybody down.
+                    // Stop the sentinel before the sockets close, so that this shutdown does not make it report
+                    // instances as down.
                     if let Some(sentinel) = running.sentinel.take() {
                         sentinel.stop();
                     }
@@ -404,7 +412,7 @@ fn serve(running: &mut Running) -> i32 {
                 }
                 running.supervisor.status(&status(&running.node));
                 running.stops.end(number);
-                running.node.long_programs.go_on();
+                running.node.long_scripts.resume();
                 shutdown::report_failure(&running.node, &request);
             }
         }
@@ -412,13 +420,13 @@ fn serve(running: &mut Running) -> i32 {
     0
 }
 
-fn end(running: Running) {
+fn end(running: RunningServer) {
     if let Err(error) = append_only::stop(&running.node) {
         tracing::error!("Error writing the AOF file: {error}");
     }
     running.loops.iter().for_each(|handle| handle.stop());
     for thread in running.threads {
-        // A loop that panicked has said so.
+        // A panic has already been reported.
         let _ = thread.join();
     }
     if let Some(cluster) = running.cluster.get() {

@@ -1,24 +1,24 @@
-//! The `user` lines of a configuration. They are tried before anything else happens, so that a wrong one is
-//! told as other wrong lines are.
+//! The `user` lines of a configuration. They are validated before startup, so that an invalid one is reported like any
+//! other configuration error.
 
 use crate::sentinel;
-use acl::{Commands, Rulebook, SetError, Users};
+use acl::{Commands, RuleContext, SetError, Users};
 use base::disk::SystemDisk;
 use conf::{ForeignLine, LoadError, Loaded, Settings};
 use engine::accounts::{Accounts, UserLine};
 use engine::command::CommandTable;
 use std::sync::Arc;
 
-/// The lines, a name and rules each.
+/// Returns the `user` lines, each with a name and rules.
 ///
 /// # Errors
-/// The first that makes no user.
+/// Returns an error for the first invalid line.
 pub(super) fn lines(loaded: &Loaded) -> Result<Vec<UserLine>, LoadError> {
     if loaded.users.is_empty() {
         return Ok(Vec::new());
     }
     let commands = if loaded.sentinel_mode { sentinel::commands() } else { commands_of_servers() };
-    let book = Rulebook { commands: &commands, all_channels: false };
+    let book = RuleContext { commands: &commands, all_channels: false };
     let mut seen: Vec<(&conf::Origin, &[u8])> = Vec::new();
     for line in &loaded.users {
         let Some((name, rules)) = line.arguments.split_first() else { continue };
@@ -52,8 +52,8 @@ pub(super) fn load(
     let file = settings.aclfile.string();
     if !file.is_empty() && !lines.is_empty() {
         tracing::warn!(
-            "Users are defined in the configuration and in the ACL file '{file}': where both define one, \
-             the file counts. ACL SAVE writes all of them to the file"
+            "Users are defined in the configuration and in the ACL file '{file}': if both define the same user, \
+             the ACL file takes precedence. ACL SAVE writes all users to the file"
         );
     }
     let accounts = Accounts::new(commands_of_servers(), Arc::clone(settings));

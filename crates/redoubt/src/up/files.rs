@@ -1,14 +1,13 @@
-//! The files of one node: `redoubt.conf`, which the node rewrites itself when roles change, and
-//! `sentinel-PORT.conf`, in which its sentinel remembers the group.
+//! The configuration files of one node: `redoubt.conf`, which the node rewrites when roles change, and
+//! `sentinel-PORT.conf`, in which its sentinel stores the state of the group.
 //!
-//! A node is started in its own folder, and no path in its files is absolute, so that the group's folder
-//! can be moved. CONFIG REWRITE writes an absolute `dir` all the same: [`NodeFiles::settle`] takes it out
-//! again while the node rests. Files of earlier versions say where they lie, and keep that as long as it is
-//! true.
+//! A node runs in its own directory and its files contain no absolute paths, so the group directory can be moved.
+//! `CONFIG REWRITE` does write an absolute `dir`; [`NodeFiles::apply_plan`] removes it while the node is stopped. Files
+//! from earlier versions contain absolute paths, which are preserved as long as they are correct.
 
-use super::papers;
-use super::plan::{Moves, Plan, told_address};
-use super::shared::Shared;
+use super::certificates;
+use super::plan::{AddressChanges, Plan, announced_address};
+use super::shared::SharedConfig;
 use crate::sentinel::{configured, remember, remembered};
 use base::HostPort;
 use conf::{LoadError, LoadRequest, Loaded, Origin, RewriteContext, SentinelState, Settings};
@@ -19,47 +18,47 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The name of a node's configuration in its folder.
+/// The name of the configuration file in a node's directory.
 pub(super) const CONFIG: &str = "redoubt.conf";
-/// Where a node finds the settings that all share.
+/// The path of the shared configuration, relative to a node's directory.
 const SHARED: &str = "../shared.conf";
 const HEAD: &str =
     "# Written by `redoubt up`; run it by hand, in this folder, with: redoubt server redoubt.conf";
-/// How the first line begins that earlier versions have written.
+/// The prefix of the first line that earlier versions wrote.
 const OLD_HEAD: &str = "# Written by `redoubt up`; run it by hand with: ";
 const OWNER_ONLY: u32 = 0o600;
 const DOWN_AFTER_MS: u64 = 1_000;
 const FAILOVER_TIMEOUT_MS: u64 = 10_000;
-/// A node's metrics are at its own port and so many more.
-const METRICS_ABOVE: u16 = 10_000;
-/// The offset of the metrics port in a cluster, where the bus uses the usual one.
+/// The offset of a node's metrics port from its server port.
+const METRICS_OFFSET: u16 = 10_000;
+/// The offset of the metrics port in a cluster, where the bus uses the default offset.
 const CLUSTER_METRICS_OFFSET: u16 = 20_000;
 /// The default `cluster-node-timeout`.
 const NODE_TIMEOUT_MS: u64 = 2_000;
 
-/// What the files of a node say.
+/// The parsed configuration of a node.
 #[derive(Debug)]
 pub(super) struct NodeFiles {
-    folder: PathBuf,
+    directory: PathBuf,
     loaded: Loaded,
 }
 
 impl NodeFiles {
-    /// Reads them; `None` if there is no such node.
+    /// Reads the files in `directory`. Returns `None` if the node does not exist.
     ///
     /// # Errors
-    /// One line.
-    pub(super) fn load(folder: &Path) -> Result<Option<NodeFiles>, String> {
-        if !folder.join(CONFIG).exists() {
+    /// Returns an error if the configuration cannot be read or is invalid.
+    pub(super) fn load(directory: &Path) -> Result<Option<NodeFiles>, String> {
+        if !directory.join(CONFIG).exists() {
             return Ok(None);
         }
-        enter(folder)?;
-        let loaded = load(&folder.join(CONFIG))?;
-        Ok(Some(NodeFiles { folder: folder.to_owned(), loaded }))
+        enter(directory)?;
+        let loaded = load(&directory.join(CONFIG))?;
+        Ok(Some(NodeFiles { directory: directory.to_owned(), loaded }))
     }
 
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     pub(super) fn settings(&self) -> &Settings {
@@ -70,7 +69,7 @@ impl NodeFiles {
         self.settings().own_port()
     }
 
-    /// Whether the node speaks TLS alone.
+    /// Returns whether the node accepts only TLS connections.
     pub(super) fn is_encrypted(&self) -> bool {
         self.settings().port.get() == 0 && self.settings().tls_port.get() > 0
     }
@@ -79,11 +78,11 @@ impl NodeFiles {
         u16::try_from(self.settings().sentinel_port.get()).unwrap_or(0)
     }
 
-    /// Where the node shows its metrics when it serves at `port`: where it did, unless that was the usual place.
+    /// Returns the metrics port for the new server port `port`. A non-default metrics port is preserved.
     fn metrics_port(&self, port: u16) -> u16 {
         let now = u16::try_from(self.settings().metrics_port.get()).unwrap_or(0);
-        let is_usual = !self.loaded.says("metrics-port") || now == metrics_port(self.port());
-        if is_usual { metrics_port(port) } else { now }
+        let is_default = !self.loaded.is_set("metrics-port") || now == metrics_port(self.port());
+        if is_default { metrics_port(port) } else { now }
     }
 
     pub(super) fn bind(&self) -> Vec<String> {
@@ -91,29 +90,29 @@ impl NodeFiles {
         self.settings().bind.get().iter().map(text).collect()
     }
 
-    /// The address under which the others know the node.
+    /// Returns the address that the other nodes use for this node.
     ///
     /// # Errors
-    /// One line: a name that cannot be looked up.
+    /// Returns an error if the host name cannot be resolved.
     pub(super) fn host(&self) -> Result<String, String> {
         let announced = self.settings().replica_announce_ip.string();
-        if announced.is_empty() { told_address(&self.bind()) } else { Ok(announced) }
+        if announced.is_empty() { announced_address(&self.bind()) } else { Ok(announced) }
     }
 
-    /// Of the server and of its sentinel.
+    /// Returns the passwords of the server and of its sentinel.
     pub(super) fn passwords(&self) -> (String, String) {
         (self.settings().requirepass.string(), self.settings().sentinel_requirepass.string())
     }
 
-    /// The ACL user of `--user`; empty for the default user. A `masteruser` with a password of its own is the
-    /// operator's, and may lack the permissions that `up` requires.
+    /// Returns the ACL user from `--user`, or an empty string for the default user. A `masteruser` with a separate
+    /// password was configured manually, and may not have the permissions that `up` requires.
     pub(super) fn user(&self) -> String {
         let settings = self.settings();
         let is_from_option = settings.masterauth.get() == settings.requirepass.get();
         if is_from_option { settings.masteruser.string() } else { String::new() }
     }
 
-    /// The name of the group that its sentinel watches.
+    /// Returns the name of the group that the node's sentinel monitors.
     pub(super) fn group_name(&self) -> Option<String> {
         self.loaded.sentinel.iter().find_map(|line| match line.arguments.as_slice() {
             [monitor, name, ..] if monitor.eq_ignore_ascii_case(b"monitor") => {
@@ -123,25 +122,25 @@ impl NodeFiles {
         })
     }
 
-    /// What its sentinel knows of the group `name`.
+    /// Returns the sentinel's configuration of the group `name`.
     ///
     /// # Errors
-    /// One line.
+    /// Returns an error if the sentinel configuration cannot be read or is invalid.
     pub(super) fn group(&self, name: &str) -> Result<Option<GroupConfig>, String> {
         Ok(self.known()?.groups.get(name).cloned())
     }
 
-    /// What its sentinel knows.
+    /// Returns the sentinel's saved state, or its initial configuration if it has never run.
     fn known(&self) -> Result<Config, String> {
         self.remembered()?.map_or_else(|| self.configured(), Ok)
     }
 
-    /// What the sentinel lines of `redoubt.conf` say.
+    /// Parses the `sentinel` directives of `redoubt.conf`.
     fn configured(&self) -> Result<Config, String> {
         configured(&self.loaded).map_err(one_line)
     }
 
-    /// What the sentinel remembers, if it has ever run.
+    /// Reads the sentinel's saved state, if it has ever run.
     fn remembered(&self) -> Result<Option<Config>, String> {
         let path = self.sentinel_file();
         let known = path.exists().then(|| remembered(&path)).transpose();
@@ -149,96 +148,96 @@ impl NodeFiles {
     }
 
     fn sentinel_file(&self) -> PathBuf {
-        self.folder.join(format!("sentinel-{}.conf", self.sentinel_port()))
+        self.directory.join(format!("sentinel-{}.conf", self.sentinel_port()))
     }
 
-    /// Whether the files say that they lie elsewhere.
+    /// Returns whether `dir` in the configuration differs from the node's actual directory.
     pub(super) fn is_moved(&self) -> bool {
-        *self.settings().dir.get() != *self.folder.as_os_str().as_encoded_bytes()
+        *self.settings().dir.get() != *self.directory.as_os_str().as_encoded_bytes()
     }
 
-    /// Whether the files go with the folder when it is moved.
+    /// Returns whether the files remain valid when the directory is moved.
     pub(super) fn is_portable(&self) -> bool {
         self.loaded.includes.iter().any(|path| path == Path::new(SHARED))
     }
 
-    /// Whether the node's address, its passwords and its sentinel are as `plan` wants them.
-    pub(super) fn are_settled(&self, plan: &Plan, moves: &Moves) -> Result<bool, String> {
+    /// Returns whether the node's address, credentials and sentinel configuration already match `plan`.
+    pub(super) fn matches_plan(&self, plan: &Plan, moves: &AddressChanges) -> Result<bool, String> {
         let known = self.known()?;
         let is_same = (plan.is_cluster || moves.is_empty())
             && plan.passwords == self.passwords()
             && plan.user == self.user()
             && plan.is_encrypted == self.is_encrypted();
-        Ok(is_same && settled(&known, plan, moves) == known)
+        Ok(is_same && with_plan(&known, plan, moves) == known)
     }
 
-    /// Makes the files of node `index`, which rests, say what `plan` wants. `shared` is what all share, if that
-    /// is given anew.
+    /// Updates the files of the stopped node `index` to match `plan`. `shared` is the new shared configuration, if
+    /// `--conf` was given.
     ///
     /// # Errors
-    /// One line.
-    pub(super) fn settle(
+    /// Returns an error if a file cannot be read or written.
+    pub(super) fn apply_plan(
         &self,
         plan: &Plan,
         index: usize,
-        moves: &Moves,
+        moves: &AddressChanges,
         is_portable: bool,
-        shared: Option<&Shared>,
+        shared: Option<&SharedConfig>,
     ) -> Result<(), String> {
-        let path = self.folder.join(CONFIG);
+        let path = self.directory.join(CONFIG);
         let cannot = |error: io::Error| cannot("write", &path, &error);
         let (configured, remembered) = (self.configured()?, self.remembered()?);
         let old_file = self.sentinel_file();
-        enter(&self.folder)?;
+        enter(&self.directory)?;
         if is_portable {
             self.include_shared(shared).map_err(cannot)?;
         }
-        // What all share may be another than before.
-        let files = NodeFiles { folder: self.folder.clone(), loaded: load(&path)? };
+        // Reload, because the shared configuration may have changed.
+        let files = NodeFiles { directory: self.directory.clone(), loaded: load(&path)? };
         if is_portable {
-            files.forget_folder();
+            files.make_paths_relative();
         }
         files.set(plan, index, moves);
         if !plan.passwords.0.is_empty() {
             fs::set_permissions(&path, Permissions::from_mode(OWNER_ONLY)).map_err(cannot)?;
         }
         files.settings().rewrite(&path, &RewriteContext::default()).map_err(cannot)?;
-        let wanted = settled(&configured, plan, moves);
-        if wanted != configured {
-            conf::sentinel_file(&path, &lines(&wanted)).map_err(cannot)?;
+        let desired = with_plan(&configured, plan, moves);
+        if desired != configured {
+            conf::sentinel_file(&path, &lines(&desired)).map_err(cannot)?;
         }
         let Some(remembered) = remembered else { return Ok(()) };
         let new_file = files.sentinel_file();
         if old_file != new_file {
             fs::rename(&old_file, &new_file).map_err(cannot)?;
         }
-        remember(&new_file, &wanted, &settled(&remembered, plan, moves)).map_err(cannot)
+        remember(&new_file, &desired, &with_plan(&remembered, plan, moves)).map_err(cannot)
     }
 
-    /// Takes out of a node's files, while it rests, what a rewrite has put there about its folder.
+    /// Removes the absolute paths that `CONFIG REWRITE` has added to the files of a stopped node.
     ///
     /// # Errors
-    /// One line.
-    pub(super) fn forget_place(folder: &Path) -> Result<(), String> {
-        let Some(files) = NodeFiles::load(folder)?.filter(NodeFiles::is_portable) else {
+    /// Returns an error if the configuration cannot be read or written.
+    pub(super) fn remove_absolute_paths(directory: &Path) -> Result<(), String> {
+        let Some(files) = NodeFiles::load(directory)?.filter(NodeFiles::is_portable) else {
             return Ok(());
         };
-        let path = folder.join(CONFIG);
-        files.forget_folder();
+        let path = directory.join(CONFIG);
+        files.make_paths_relative();
         let rewritten = files.settings().rewrite(&path, &RewriteContext::default());
         rewritten.map_err(|error| cannot("write", &path, &error))
     }
 
-    /// Lets the node's own file include what all share, and say nothing that `shared` says: a rewrite may have
-    /// put there what a client has set.
-    fn include_shared(&self, shared: Option<&Shared>) -> io::Result<()> {
+    /// Makes the node's file include the shared configuration, and removes the directives that `shared` sets. A rewrite
+    /// may have stored values there that a client set at run time.
+    fn include_shared(&self, shared: Option<&SharedConfig>) -> io::Result<()> {
         if self.is_portable() && shared.is_none() {
             return Ok(());
         }
-        let path = self.folder.join(CONFIG);
+        let path = self.directory.join(CONFIG);
         let old = fs::read_to_string(&path)?;
-        let is_kept = |line: &&str| shared.is_none_or(|shared| !shared.says(line));
-        let mut lines: Vec<&str> = old.lines().filter(is_kept).collect();
+        let is_retained = |line: &&str| shared.is_none_or(|shared| !shared.is_set(line));
+        let mut lines: Vec<&str> = old.lines().filter(is_retained).collect();
         let include = format!("include {SHARED}");
         if !self.is_portable() {
             let has_head = lines.first().is_some_and(|first| first.starts_with(OLD_HEAD));
@@ -247,8 +246,8 @@ impl NodeFiles {
         conf::rewrite::file::replace(&path, (lines.join("\n") + "\n").as_bytes())
     }
 
-    /// Takes the folder out of the settings.
-    fn forget_folder(&self) {
+    /// Makes the paths in the settings relative to the node's directory.
+    fn make_paths_relative(&self) {
         let settings = self.settings();
         let own = format!("{}/", settings.dir.string());
         for file in [&settings.pidfile, &settings.logfile] {
@@ -259,7 +258,7 @@ impl NodeFiles {
         settings.dir.set(Arc::from(&b"."[..]));
     }
 
-    fn set(&self, plan: &Plan, index: usize, moves: &Moves) {
+    fn set(&self, plan: &Plan, index: usize, moves: &AddressChanges) {
         let settings = self.settings();
         if !plan.is_cluster {
             self.set_addresses(plan, index, moves);
@@ -269,7 +268,7 @@ impl NodeFiles {
             settings.tls_port.set(plan.ports[index].0.into());
             let files =
                 [&settings.tls_cert_file, &settings.tls_key_file, &settings.tls_ca_cert_file];
-            for (setting, (_, path)) in files.into_iter().zip(papers::FILES) {
+            for (setting, (_, path)) in files.into_iter().zip(certificates::FILES) {
                 setting.set(Arc::from(path.as_bytes()));
             }
             settings.tls_replication.set(true);
@@ -286,7 +285,7 @@ impl NodeFiles {
         }
     }
 
-    fn set_addresses(&self, plan: &Plan, index: usize, moves: &Moves) {
+    fn set_addresses(&self, plan: &Plan, index: usize, moves: &AddressChanges) {
         let settings = self.settings();
         let (port, sentinel_port) = plan.ports[index];
         settings.metrics_port.set(self.metrics_port(port).into());
@@ -296,7 +295,7 @@ impl NodeFiles {
         let bind: Vec<Vec<u8>> = plan.bind.iter().map(|word| word.clone().into_bytes()).collect();
         settings.bind.set(Arc::new(bind));
         if !moves.is_empty() {
-            let announced = if plan.is_here_alone() { "" } else { &plan.host };
+            let announced = if plan.is_loopback_only() { "" } else { &plan.host };
             settings.replica_announce_ip.set(Arc::from(announced.as_bytes()));
         }
         if let Some(primary) = settings.replicaof.get() {
@@ -305,64 +304,64 @@ impl NodeFiles {
     }
 }
 
-/// Writes the configuration of a node that is new. `group` is what the other nodes know of the group, if
-/// it has run before. The settings in `shared` replace the defaults of `up`.
+/// Writes the configuration of a new node. `group` is the other nodes' configuration of the group, if it has run
+/// before. The settings in `shared` override the defaults of `up`.
 ///
 /// # Errors
-/// One line.
+/// Returns an error if the directory or the file cannot be created.
 pub(super) fn create(
-    folder: &Path,
+    directory: &Path,
     plan: &Plan,
     index: usize,
     group: Option<&GroupConfig>,
-    shared: Option<&Shared>,
+    shared: Option<&SharedConfig>,
 ) -> Result<(), String> {
     let port = plan.ports[index].0;
     let mut text =
         format!("{HEAD}\ninclude {SHARED}\ndir .\npidfile redoubt.pid\nlogfile redoubt.log\n");
-    let mut say = |words: &[&str]| {
+    let mut add = |words: &[&str]| {
         text.push_str(&conf::line(words));
         text.push('\n');
     };
-    let is_shared = |name: &str| shared.is_some_and(|shared| shared.says(name));
+    let is_shared = |name: &str| shared.is_some_and(|shared| shared.is_set(name));
     let port_text = port.to_string();
     if plan.is_encrypted {
-        say(&["port", "0"]);
-        say(&["tls-port", &port_text]);
-        say(&["tls-replication", "yes"]);
-        for (setting, path) in papers::FILES {
-            say(&[setting, path]);
+        add(&["port", "0"]);
+        add(&["tls-port", &port_text]);
+        add(&["tls-replication", "yes"]);
+        for (setting, path) in certificates::FILES {
+            add(&[setting, path]);
         }
     } else {
-        say(&["port", &port_text]);
+        add(&["port", &port_text]);
     }
-    say(&[vec!["bind"], plan.bind.iter().map(String::as_str).collect()].concat());
+    add(&[vec!["bind"], plan.bind.iter().map(String::as_str).collect()].concat());
     if !plan.passwords.0.is_empty() {
-        say(&["requirepass", &plan.passwords.0]);
-        say(&["masterauth", &plan.passwords.0]);
+        add(&["requirepass", &plan.passwords.0]);
+        add(&["masterauth", &plan.passwords.0]);
     }
     if !plan.user.is_empty() {
-        say(&["masteruser", &plan.user]);
+        add(&["masteruser", &plan.user]);
     }
     if !is_shared("repl-diskless-sync-delay") {
-        say(&["repl-diskless-sync-delay", "0"]);
+        add(&["repl-diskless-sync-delay", "0"]);
     }
     if plan.is_cluster {
-        say(&["metrics-port", &port.checked_add(CLUSTER_METRICS_OFFSET).unwrap_or(0).to_string()]);
-        say(&["cluster-enabled", "yes"]);
-        say(&["cluster-config-file", "nodes.conf"]);
+        add(&["metrics-port", &port.checked_add(CLUSTER_METRICS_OFFSET).unwrap_or(0).to_string()]);
+        add(&["cluster-enabled", "yes"]);
+        add(&["cluster-config-file", "nodes.conf"]);
         if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
-            say(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
+            add(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
         }
         if plan.is_encrypted {
-            say(&["tls-cluster", "yes"]);
+            add(&["tls-cluster", "yes"]);
         }
     } else {
-        say(&["metrics-port", &metrics_port(port).to_string()]);
-        add_group_directives(&mut say, plan, index, group);
+        add(&["metrics-port", &metrics_port(port).to_string()]);
+        add_group_directives(&mut add, plan, index, group);
     }
-    fs::create_dir_all(folder).map_err(|error| cannot("make", folder, &error))?;
-    let path = folder.join(CONFIG);
+    fs::create_dir_all(directory).map_err(|error| cannot("create", directory, &error))?;
+    let path = directory.join(CONFIG);
     conf::rewrite::file::replace(&path, text.as_bytes())
         .map_err(|error| cannot("write", &path, &error))
 }
@@ -382,7 +381,7 @@ fn add_group_directives(
     let timeout =
         plan.failover_timeout.or_else(|| known(|group| group.settings.failover_timeout.0));
     let name = plan.name.as_str();
-    if !plan.is_here_alone() {
+    if !plan.is_loopback_only() {
         add(&["replica-announce-ip", &plan.host]);
     }
     if *primary != HostPort::new(plan.host.clone(), port) {
@@ -412,20 +411,21 @@ fn add_group_directives(
     }
 }
 
-/// Where the node at `port` usually shows its metrics; 0, which is nowhere, if that is no port.
+/// Returns the default metrics port for the server port `port`, or 0 (disabled) if it would exceed 65535.
 fn metrics_port(port: u16) -> u16 {
-    port.checked_add(METRICS_ABOVE).unwrap_or(0)
+    port.checked_add(METRICS_OFFSET).unwrap_or(0)
 }
 
-/// Goes to `folder`: what a file includes is looked for where its node is started.
-pub(super) fn enter(folder: &Path) -> Result<(), String> {
-    std::env::set_current_dir(folder).map_err(|error| cannot("use", folder, &error))
+/// Changes the working directory to `directory`, because `include` paths are relative to the directory in which the node
+/// starts.
+pub(super) fn enter(directory: &Path) -> Result<(), String> {
+    std::env::set_current_dir(directory).map_err(|error| cannot("use", directory, &error))
 }
 
-/// Reads a configuration.
+/// Reads a configuration file.
 ///
 /// # Errors
-/// One line that says where the mistake is.
+/// Returns a one-line message with the location of the error.
 pub(super) fn load(path: &Path) -> Result<Loaded, String> {
     let request = LoadRequest { path: Some(path.to_owned()), ..LoadRequest::default() };
     Settings::load(&request).map_err(one_line)
@@ -441,21 +441,22 @@ fn one_line(error: LoadError) -> String {
     }
 }
 
-/// What could not be done with a file, in one line.
+/// Formats a one-line error for a failed file operation.
 pub(super) fn cannot(what: &str, path: &Path, error: &io::Error) -> String {
     format!("cannot {what} {}: {}", path.display(), base::reason(error))
 }
 
-/// `config` as the lines of a file that its user could have written: epochs stand in the sentinel's own.
+/// Converts `config` to directives as a user would write them. Epochs are omitted, because they are stored in the
+/// sentinel's state file.
 fn lines(config: &Config) -> SentinelState {
     let is_set = |line: &&Line| !line.get(1).is_some_and(|option| option.ends_with(b"-epoch"));
     let texts = |lines: &[Line]| lines.iter().filter(is_set).map(|line| conf::line(line)).collect();
     let state = config.to_state();
-    SentinelState { lines: texts(&state.lines), usual: texts(&state.usual) }
+    SentinelState { lines: texts(&state.lines), usual: texts(&state.defaults) }
 }
 
-/// `config` as `plan` wants it.
-fn settled(config: &Config, plan: &Plan, moves: &Moves) -> Config {
+/// Returns `config` with the changes of `plan` applied.
+fn with_plan(config: &Config, plan: &Plan, moves: &AddressChanges) -> Config {
     let mut config = config.clone();
     let Some(group) = config.groups.get_mut(&plan.name) else { return config };
     group.primary = moves.server(&group.primary);

@@ -1,19 +1,19 @@
-//! The group or cluster on disk, made ready to run.
+//! Prepares the directory of a group or cluster.
 //!
 //!     DIR/clients.txt    connection examples
 //!     DIR/up.lock        locked while a supervisor runs
-//!     DIR/tls/           certificates, if everything is encrypted
-//!     DIR/shared.conf    the settings of all nodes
+//!     DIR/tls/           certificates, if TLS is enabled
+//!     DIR/shared.conf    settings shared by all nodes
 //!     DIR/node-i/        redoubt.conf, redoubt.log, redoubt.pid, sentinel-PORT.conf or nodes.conf, and the data
 
 use super::Options;
+use super::certificates::Certificates;
+use super::existing::ExistingNodes;
 use super::files::{self, NodeFiles, cannot, enter};
-use super::found::Found;
-use super::observe::Door;
-use super::papers::Papers;
-use super::plan::{BUS_OFFSET, Moves, Plan, told_address};
+use super::observe::Endpoint;
+use super::plan::{AddressChanges, BUS_OFFSET, Plan, announced_address};
 use super::process::Process;
-use super::shared::{self, Shared};
+use super::shared::{self, SharedConfig};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
@@ -21,52 +21,52 @@ use std::path::{Path, PathBuf};
 use wireclient::Address;
 use wireclient::tls::Connector;
 
-/// Ranges of ports that are tried for one that is free lie so far apart.
-const PORTS_APART: u16 = 1000;
+/// The distance between the port ranges that are probed to suggest a free one.
+const PORT_RANGE_STEP: u16 = 1000;
 
 /// A group or cluster that can be started.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// As sentinel clients ask for it.
+    /// The group name that Sentinel clients use.
     pub(super) name: String,
-    /// The absolute path of its directory.
+    /// The absolute path of the group directory.
     pub(super) dir: PathBuf,
     pub(super) nodes: Vec<Node>,
-    /// What the user should hear about.
+    /// Notices to print at startup.
     pub(super) notes: Vec<String>,
-    /// Its certificates, if everything is encrypted.
-    pub(super) papers: Option<Papers>,
-    /// Locked until it is dropped.
+    /// The certificates, if TLS is enabled.
+    pub(super) certificates: Option<Certificates>,
+    /// The lock on the directory, which is held until the group is dropped.
     _lock: File,
 }
 
-/// A node of it.
+/// A node of a group or cluster.
 #[derive(Debug)]
 pub(super) struct Node {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) server: Address,
-    /// Where its sentinel answers; a node of a cluster has none.
+    /// The address of the node's sentinel. A cluster node has none.
     pub(super) sentinel: Option<Address>,
-    /// Of the server and of the sentinel; empty for none.
+    /// The passwords of the server and of the sentinel; empty if not set.
     pub(super) passwords: (String, String),
     /// The ACL user for the server; empty for the default user.
     pub(super) user: String,
-    /// What clients connect with, if everything is encrypted.
+    /// The TLS connector for clients, if TLS is enabled.
     pub(super) tls: Option<Connector>,
-    /// Where its pages are; 0 for nowhere.
+    /// The port of the metrics endpoint and the live page; 0 if disabled.
     pub(super) metrics_port: u16,
 }
 
 impl Node {
-    /// A node as its files describe it.
+    /// Creates a node from its configuration files.
     ///
     /// # Errors
-    /// One line about where it listens.
+    /// Returns an error if the node's bind address cannot be resolved.
     pub(super) fn of(files: &NodeFiles, tls: Option<&Connector>) -> Result<Node, String> {
-        let host = told_address(&files.bind())?;
+        let host = announced_address(&files.bind())?;
         let sentinel = Some(files.sentinel_port()).filter(|port| *port > 0);
         Ok(Node {
-            folder: files.folder().to_owned(),
+            directory: files.directory().to_owned(),
             server: Address::tcp(&host, files.port()),
             sentinel: sentinel.map(|port| Address::tcp(&host, port)),
             passwords: files.passwords(),
@@ -76,8 +76,8 @@ impl Node {
         })
     }
 
-    pub(super) fn server_door(&self) -> Door<'_> {
-        Door {
+    pub(super) fn server_endpoint(&self) -> Endpoint<'_> {
+        Endpoint {
             address: &self.server,
             user: &self.user,
             password: &self.passwords.0,
@@ -85,33 +85,33 @@ impl Node {
         }
     }
 
-    pub(super) fn sentinel_door(&self) -> Option<Door<'_>> {
+    pub(super) fn sentinel_endpoint(&self) -> Option<Endpoint<'_>> {
         let address = self.sentinel.as_ref()?;
-        Some(Door { address, user: "", password: &self.passwords.1, tls: self.tls.as_ref() })
+        Some(Endpoint { address, user: "", password: &self.passwords.1, tls: self.tls.as_ref() })
     }
 }
 
-/// Makes or takes over the directory, checks the ports, brings the configuration up to date. Also gives
-/// what an `up` that was killed has left running, for each node.
+/// Creates or reuses the directory, checks the ports and updates the configuration. Also returns, for each node, the
+/// process that a killed `up` has left running.
 ///
 /// # Errors
-/// One line that says what is in the way; nothing is running then that did not run before.
+/// Returns a one-line error if the group cannot be prepared. No process has been started in that case.
 pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>), String> {
     let cannot = |what: &str, error: &io::Error| {
-        format!("{}; choose another folder with --dir", cannot(what, &options.dir, error))
+        format!("{}; choose another directory with --dir", cannot(what, &options.dir, error))
     };
-    fs::create_dir_all(&options.dir).map_err(|error| cannot("make", &error))?;
+    fs::create_dir_all(&options.dir).map_err(|error| cannot("create", &error))?;
     let dir = options.dir.canonicalize().map_err(|error| cannot("use", &error))?;
     let lock = lock(&dir, |error| cannot("write to", &error))?;
-    let shared = options.conf.as_deref().map(|path| Shared::read(path, &dir)).transpose()?;
-    let old = Found::load(&dir)?;
+    let shared = options.conf.as_deref().map(|path| SharedConfig::read(path, &dir)).transpose()?;
+    let old = ExistingNodes::load(&dir)?;
     enter(&dir)?;
     let plan = Plan::new(options, &old, shared.as_ref().map(|shared| &shared.settings))?;
-    let moves = Moves::new(&plan, &old);
-    let papers = Papers::of(&dir);
-    // Nodes that still run are asked with the certificates that there are.
+    let moves = AddressChanges::new(&plan, &old);
+    let certificates = Certificates::of(&dir);
+    // Nodes that are still running are queried with the existing certificates.
     let was_encrypted = old.first().is_some_and(NodeFiles::is_encrypted);
-    let tls = was_encrypted.then(|| papers.connector()).transpose()?;
+    let tls = was_encrypted.then(|| certificates.connector()).transpose()?;
     let is_same = shared.as_ref().is_none_or(|shared| shared.is_in(&dir));
     let mut running = left_behind(&plan, &moves, &old, is_same, tls.as_ref())?;
     // A node that was removed from a cluster is not created again: it would not be a member.
@@ -119,13 +119,13 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let members: Vec<u16> = (0..).take(plan.ports.len()).filter(is_member).collect();
     for index in members.iter().map(|&index| usize::from(index)) {
         if running[index].is_none() {
-            ports_must_be_free(&plan, index, old.count == 0)?;
+            check_ports_free(&plan, index, old.count == 0)?;
         }
     }
     if plan.is_encrypted {
-        papers.make(&plan)?;
+        certificates.generate(&plan)?;
     }
-    let tls = plan.is_encrypted.then(|| papers.connector()).transpose()?;
+    let tls = plan.is_encrypted.then(|| certificates.connector()).transpose()?;
     let is_portable = old.count == 0
         || plan.is_cluster
         || shared.is_some()
@@ -136,36 +136,37 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let known = old.first().map(|first| first.group(&plan.name)).transpose()?.flatten();
     let (mut nodes, mut left_behind) = (Vec::new(), Vec::new());
     for member in members {
-        let (folder, index) = (dir.join(format!("node-{member}")), usize::from(member));
+        let (directory, index) = (dir.join(format!("node-{member}")), usize::from(member));
         let process = running[index].take();
         match old.get(member) {
             Some(files) if process.is_none() => {
-                files.settle(&plan, index, &moves, is_portable, shared.as_ref())?;
+                files.apply_plan(&plan, index, &moves, is_portable, shared.as_ref())?;
             }
             Some(_) => {}
-            None => files::create(&folder, &plan, index, known.as_ref(), shared.as_ref())?,
+            None => files::create(&directory, &plan, index, known.as_ref(), shared.as_ref())?,
         }
         let files =
-            NodeFiles::load(&folder)?.ok_or_else(|| format!("node-{member} was removed"))?;
+            NodeFiles::load(&directory)?.ok_or_else(|| format!("node-{member} was removed"))?;
         nodes.push(Node::of(&files, tls.as_ref())?);
         left_behind.push(process);
     }
     enter(&dir)?;
-    let papers = plan.is_encrypted.then_some(papers);
+    let certificates = plan.is_encrypted.then_some(certificates);
     let note = shared.zip(options.conf.as_ref());
     let note = note.and_then(|(shared, path)| shared.note(path, options.password.is_some()));
     let notes = note.into_iter().collect();
-    Ok((Group { name: plan.name, dir, nodes, notes, papers, _lock: lock }, left_behind))
+    Ok((Group { name: plan.name, dir, nodes, notes, certificates, _lock: lock }, left_behind))
 }
 
-/// What still runs of the nodes `old`, for each node of `plan`. `is_same` says that what all share stays.
+/// Returns the process of `old` that is still running, if any, for each node of `plan`. `is_same` is true if the shared
+/// configuration is unchanged.
 ///
 /// # Errors
-/// One line if the plan changes anything of a node that runs.
+/// Returns an error if the plan would change a running node.
 fn left_behind(
     plan: &Plan,
-    moves: &Moves,
-    old: &Found,
+    moves: &AddressChanges,
+    old: &ExistingNodes,
     is_same: bool,
     tls: Option<&Connector>,
 ) -> Result<Vec<Option<Process>>, String> {
@@ -173,11 +174,12 @@ fn left_behind(
     let mut found = Vec::new();
     found.resize_with(plan.ports.len(), || None);
     for (index, files) in old.iter() {
-        let process = Process::left_behind(files.folder(), Node::of(files, tls)?.server_door())?;
-        if process.is_some() && !(is_same && files.are_settled(plan, moves)?) {
+        let process =
+            Process::left_behind(files.directory(), Node::of(files, tls)?.server_endpoint())?;
+        if process.is_some() && !(is_same && files.matches_plan(plan, moves)?) {
             return Err(
-                "the nodes of this group still run, since its `up` was killed: take them over \
-                        with --dir alone, and stop them before you change the group"
+                "cannot change the group: its nodes are still running because `up` was killed; \
+                 run `up` with only --dir to adopt them, and stop it first"
                     .to_owned(),
             );
         }
@@ -186,10 +188,10 @@ fn left_behind(
     Ok(found)
 }
 
-/// Locks the folder for this supervisor.
+/// Locks the directory for this supervisor.
 ///
 /// # Errors
-/// One line; another one runs.
+/// Returns an error if another supervisor is running or the lock file cannot be written.
 fn lock(dir: &Path, cannot: impl Fn(io::Error) -> String) -> Result<File, String> {
     let path = dir.join("up.lock");
     let mut file = OpenOptions::new()
@@ -199,9 +201,9 @@ fn lock(dir: &Path, cannot: impl Fn(io::Error) -> String) -> Result<File, String
         .truncate(false)
         .open(&path)
         .map_err(&cannot)?;
-    if !crate::claims::lock(&file) {
+    if !crate::file_locks::lock(&file) {
         let mut holder = String::new();
-        // The number is only there to help; without it the message still says what is wrong.
+        // The PID is only a hint; the message is still useful without it.
         let _ = file.read_to_string(&mut holder);
         return Err(format!(
             "the group in {} is already running (process {})",
@@ -214,15 +216,15 @@ fn lock(dir: &Path, cannot: impl Fn(io::Error) -> String) -> Result<File, String
     Ok(file)
 }
 
-/// Whether a supervisor runs the group in `dir`.
-pub(super) fn is_run(dir: &Path) -> bool {
+/// Returns whether a supervisor is running the group in `dir`.
+pub(super) fn is_running(dir: &Path) -> bool {
     let file = File::open(dir.join("up.lock"));
-    file.is_ok_and(|file| !crate::claims::lock(&file))
+    file.is_ok_and(|file| !crate::file_locks::lock(&file))
 }
 
-/// Sees to it that node `index` can listen. The message names the option that chooses other ports or
-/// another address, and ports that would do.
-fn ports_must_be_free(plan: &Plan, index: usize, is_new: bool) -> Result<(), String> {
+/// Checks that node `index` can listen on its ports. The error names the option that selects other ports or another
+/// address, and suggests free ports.
+fn check_ports_free(plan: &Plan, index: usize, is_new: bool) -> Result<(), String> {
     let listen = |port: u16| plan.bind.iter().try_for_each(|address| listen(address, port));
     let (port, sentinel_port) = plan.ports[index];
     let mut ports = vec![(port, 0, "--port")];
@@ -238,7 +240,7 @@ fn ports_must_be_free(plan: &Plan, index: usize, is_new: bool) -> Result<(), Str
         if error.kind() == io::ErrorKind::AddrNotAvailable {
             let bind = plan.bind.join(" ");
             return Err(format!(
-                "cannot listen on {bind}: {reason}; choose an address of this machine with --bind"
+                "cannot listen on {bind}: {reason}; choose an address of this host with --bind"
             ));
         }
         let first = port.saturating_sub(u16::try_from(index).unwrap_or(0));
@@ -248,26 +250,26 @@ fn ports_must_be_free(plan: &Plan, index: usize, is_new: bool) -> Result<(), Str
                 "cannot listen on port {port}: {reason}; stop the process that uses it"
             ));
         }
-        let example = others(&plan.ports, first, |port| listen(port).is_ok());
+        let example = find_free_ports(&plan.ports, first, |port| listen(port).is_ok());
         let example = example.map_or_else(String::new, |port| format!(", such as {option} {port}"));
         return Err(format!(
-            "cannot listen on port {port}: {reason}; choose others with {option}{example}"
+            "cannot listen on port {port}: {reason}; choose other ports with {option}{example}"
         ));
     }
     Ok(())
 }
 
-/// The first of as many ports as there are nodes, in place of those from `first` on: free, and none that the
-/// group has already.
-fn others(ports: &[(u16, u16)], first: u16, is_free: impl Fn(u16) -> bool) -> Option<u16> {
-    let is_ours = |port| ports.iter().any(|&(one, other)| port == one || port == other);
-    let would_do = |port| !is_ours(port) && is_free(port);
+/// Returns the start of a port range to use instead of the one at `first`. The range has one port per node, and its
+/// ports are free and not already assigned to the group.
+fn find_free_ports(ports: &[(u16, u16)], first: u16, is_free: impl Fn(u16) -> bool) -> Option<u16> {
+    let is_assigned = |port| ports.iter().any(|&(one, other)| port == one || port == other);
+    let is_usable = |port| !is_assigned(port) && is_free(port);
     let count = u16::try_from(ports.len()).ok()?;
-    let mut firsts = (1..10).filter_map(|step| first.checked_add(step * PORTS_APART));
-    firsts.find(|&first| first.checked_add(count).is_some_and(|end| (first..end).all(would_do)))
+    let mut firsts = (1..10).filter_map(|step| first.checked_add(step * PORT_RANGE_STEP));
+    firsts.find(|&first| first.checked_add(count).is_some_and(|end| (first..end).all(is_usable)))
 }
 
-/// Listens on an address of `bind` for an instant.
+/// Briefly listens on one address of the `bind` setting to test that it is available.
 fn listen(address: &str, port: u16) -> io::Result<()> {
     let host = address.strip_prefix('-').unwrap_or(address);
     let host = match host {
@@ -276,7 +278,7 @@ fn listen(address: &str, port: u16) -> io::Result<()> {
         host => host,
     };
     match TcpListener::bind((host, port)) {
-        // A `-` stands before an address that may be missing.
+        // A leading `-` marks an optional address.
         Err(error) if host != address && error.kind() != io::ErrorKind::AddrInUse => Ok(()),
         other => other.map(drop),
     }
@@ -286,10 +288,10 @@ fn listen(address: &str, port: u16) -> io::Result<()> {
 pub(super) mod tests {
     use super::*;
 
-    /// A group on loopback that nobody runs.
+    /// Returns a group on the loopback interface that is not running.
     pub(crate) fn group(port: u16, nodes: u16) -> Group {
         let node = |index: u16| Node {
-            folder: PathBuf::new(),
+            directory: PathBuf::new(),
             server: Address::tcp("127.0.0.1", port + index),
             sentinel: Some(Address::tcp("127.0.0.1", port + nodes + index)),
             metrics_port: 0,
@@ -303,17 +305,17 @@ pub(super) mod tests {
             dir: PathBuf::new(),
             nodes: (0..nodes).map(node).collect(),
             notes: Vec::new(),
-            papers: None,
+            certificates: None,
             _lock: lock,
         }
     }
 
     #[test]
-    fn other_ports_are_free_and_not_the_groups_own() {
+    fn suggested_ports_are_free_and_not_assigned_to_the_group() {
         let ports = [(6379, 7378), (6380, 7379), (6381, 7380)];
-        assert_eq!(others(&ports, 6379, |_| true), Some(8379));
-        assert_eq!(others(&ports, 6379, |port| port != 8381), Some(9379));
-        assert_eq!(others(&ports, 7378, |_| true), Some(8378));
-        assert_eq!(others(&ports, 64_600, |_| true), None);
+        assert_eq!(find_free_ports(&ports, 6379, |_| true), Some(8379));
+        assert_eq!(find_free_ports(&ports, 6379, |port| port != 8381), Some(9379));
+        assert_eq!(find_free_ports(&ports, 7378, |_| true), Some(8378));
+        assert_eq!(find_free_ports(&ports, 64_600, |_| true), None);
     }
 }

@@ -4,46 +4,45 @@ use lexopt::{Arg, Parser, ValueExt};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// What `--help` prints.
+/// The output of `--help`.
 pub(super) const HELP: &str = "\
-Runs a highly available group on this machine: every node is a server and its own sentinel.
+Run a highly available replication group on this host. Each node is a server with an embedded sentinel.
 
-Started again on the same folder, the group goes on with its data, its roles and its options, but not
-with --no-restart; an option that is given changes it.
+When restarted with the same directory, the group keeps its data, roles and options (except
+for --no-restart). Options on the command line override the stored values.
 
 Usage: redoubt up [OPTIONS]
 
 Options:
-  --dir DIR              where the group keeps its data (redoubt-group); the folder can be moved while
-                         the group is stopped
-  --port PORT            the first node's port (6379); node i serves on this plus i
-  --sentinel-port PORT   the first sentinel's port (26379); node i answers the Sentinel API on this
-                         plus i
-  --bind ADDRESS         the address to listen on (127.0.0.1), several in quotes; clients are told the
-                         first one
-  --password PASSWORD    the password of all servers and sentinels; empty for none
-  --user USER            the ACL user that the nodes log in as, with --password; required if --conf
+  --dir DIR              Data directory of the group; can be moved while the group is stopped
+                         [default: redoubt-group]
+  --port PORT            Port of the first node; node i uses PORT + i [default: 6379]
+  --sentinel-port PORT   Sentinel port of the first node; node i uses PORT + i [default: 26379]
+  --bind ADDRESS         Address to listen on, or a quoted list of addresses; the first one is
+                         announced to clients [default: 127.0.0.1]
+  --password PASSWORD    Password for all servers and sentinels; empty for no password
+  --user USER            ACL user that the nodes log in as, with --password; required if --conf
                          disables or restricts the default user
-  --tls                  encrypt everything, with certificates of the group's own in the folder tls
-                         of DIR; the ports are those of encrypted connections
-  --conf FILE            settings for every node, in redis.conf syntax; the group keeps a copy
-  --nodes NODES          how many nodes (3)
-  --name NAME            the group's name, as sentinel clients ask for it (mymaster)
-  --down-after MS        milliseconds without an answer after which a node is taken to be down (1000)
-  --failover-timeout MS  milliseconds that a failover may take (10000)
-  --cluster              run a Redis Cluster instead, in redoubt-cluster on ports from 7000; cannot be
+  --tls                  Use TLS on all ports, with certificates generated in DIR/tls
+  --conf FILE            Settings for every node, in redis.conf syntax; the file is copied to DIR
+  --nodes NODES          Number of nodes [default: 3]
+  --name NAME            Group name that Sentinel clients use [default: mymaster]
+  --down-after MS        Milliseconds without a reply before a node is considered down
+                         [default: 1000]
+  --failover-timeout MS  Failover timeout in milliseconds [default: 10000]
+  --cluster              Run a Redis Cluster instead, in redoubt-cluster on ports from 7000; cannot be
                          used with --nodes, --name, --sentinel-port or --failover-timeout
-  --shards SHARDS        how many primaries share its keys (3)
-  --replicas REPLICAS    how many replicas each of them has (1)
-  --no-restart           do not restart a node that dies
-  --roll                 rolling upgrade: restart the nodes of the running group or cluster in DIR one
+  --shards SHARDS        Number of shards in the cluster [default: 3]
+  --replicas REPLICAS    Number of replicas per shard [default: 1]
+  --no-restart           Do not restart nodes that exit
+  --roll                 Rolling upgrade: restart the nodes of the running group or cluster in DIR one
                          at a time, with this binary; no acknowledged write is lost
-  -h, --help             print this text
-  -V, --version          print the version
+  -h, --help             Print help
+  -V, --version          Print the version
 ";
 
-/// What a group is to be. What is `None` stays as it was, and is usual at first.
-#[allow(clippy::struct_excessive_bools, reason = "each is an option of its own")]
+/// The command-line options. An option that is `None` keeps its stored value, or takes its default in a new group.
+#[allow(clippy::struct_excessive_bools, reason = "each flag is a separate option")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
     pub(super) dir: PathBuf,
@@ -65,34 +64,34 @@ pub(super) struct Options {
     pub(super) replicas: Option<u16>,
 }
 
-/// What is asked for.
+/// The action that the command line requests.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum ParsedArgs {
     Group(Box<Options>),
     Help,
     Version,
 }
 
-/// Reads `words`, which stand behind `redoubt up`.
+/// Parses `args`, the arguments after `redoubt up`.
 ///
 /// # Errors
-/// One line about the word that cannot be used.
-pub(super) fn parse(words: &[OsString]) -> Result<Asked, String> {
+/// Returns a one-line error that names the invalid argument.
+pub(super) fn parse(args: &[OsString]) -> Result<ParsedArgs, String> {
     let mut options = Options::default();
-    let mut parser = Parser::from_args(words);
+    let mut parser = Parser::from_args(args);
     while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
         let Arg::Long(name) = argument else {
             match argument {
-                Arg::Short('h') => return Ok(Asked::Help),
-                Arg::Short('V' | 'v') => return Ok(Asked::Version),
+                Arg::Short('h') => return Ok(ParsedArgs::Help),
+                Arg::Short('V' | 'v') => return Ok(ParsedArgs::Version),
                 other => return Err(other.unexpected().to_string()),
             }
         };
         let name = name.to_owned();
         let mut text = || parser.value()?.string();
-        let taken = match name.as_str() {
-            "help" => return Ok(Asked::Help),
-            "version" => return Ok(Asked::Version),
+        let result = match name.as_str() {
+            "help" => return Ok(ParsedArgs::Help),
+            "version" => return Ok(ParsedArgs::Version),
             "no-restart" => {
                 options.no_restart = true;
                 Ok(())
@@ -124,17 +123,17 @@ pub(super) fn parse(words: &[OsString]) -> Result<Asked, String> {
             "failover-timeout" => number(&mut parser, &mut options.failover_timeout),
             _ => return Err(format!("invalid option '--{name}'")),
         };
-        taken.map_err(|error| match error {
-            lexopt::Error::MissingValue { .. } => format!("--{name} takes a value"),
+        result.map_err(|error| match error {
+            lexopt::Error::MissingValue { .. } => format!("--{name} requires a value"),
             error => format!("--{name}: {error}"),
         })?;
     }
-    options.settle().map(Box::new).map(Asked::Group)
+    options.validate().map(Box::new).map(ParsedArgs::Group)
 }
 
 impl Options {
-    /// Says which options do not fit each other, and where a cluster lies if nothing is said.
-    fn settle(mut self) -> Result<Options, String> {
+    /// Rejects conflicting options and applies the default directory.
+    fn validate(mut self) -> Result<Options, String> {
         let of_groups = [
             ("--nodes", self.nodes.is_some()),
             ("--name", self.name.is_some()),
@@ -145,7 +144,7 @@ impl Options {
             [("--shards", self.shards.is_some()), ("--replicas", self.replicas.is_some())];
         let others: &[(&str, bool)] = if self.cluster { &of_groups } else { &of_clusters };
         if let Some((name, _)) = others.iter().find(|(_, is_given)| *is_given) {
-            let with = if self.cluster { "has no use with" } else { "needs" };
+            let with = if self.cluster { "cannot be used with" } else { "requires" };
             return Err(format!("{name} {with} --cluster"));
         }
         if self.dir.as_os_str().is_empty() {
@@ -167,13 +166,13 @@ where
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Asked, String> {
-        let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        parse(&words)
+    fn read(line: &str) -> Result<ParsedArgs, String> {
+        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        parse(&args)
     }
 
     #[test]
-    fn every_option_that_the_help_names_is_known() {
+    fn every_option_in_the_help_is_accepted() {
         let names = HELP.lines().filter_map(|line| line.trim_start().strip_prefix("--"));
         let names: Vec<&str> = names.filter_map(|rest| rest.split(' ').next()).collect();
         assert_eq!(names.len(), 17);
@@ -182,14 +181,14 @@ mod tests {
                 if ["no-restart", "tls", "roll", "cluster"].contains(&name) { "" } else { "7" };
             let with = if ["shards", "replicas"].contains(&name) { "--cluster " } else { "" };
             let line = format!("{with}--{name} {value}");
-            assert!(matches!(read(&line), Ok(Asked::Group(_))), "{line}");
+            assert!(matches!(read(&line), Ok(ParsedArgs::Group(_))), "{line}");
         }
-        assert_eq!(read("--port 1 -h"), Ok(Asked::Help));
-        assert_eq!(read("--version"), Ok(Asked::Version));
+        assert_eq!(read("--port 1 -h"), Ok(ParsedArgs::Help));
+        assert_eq!(read("--version"), Ok(ParsedArgs::Version));
     }
 
     #[test]
-    fn values_stand_behind_a_blank_or_a_sign() {
+    fn values_follow_a_space_or_an_equals_sign() {
         let expected = Options {
             dir: "d".into(),
             port: Some(7),
@@ -198,11 +197,11 @@ mod tests {
             ..Options::default()
         };
         let found = read("--dir d --port=7 --password= --no-restart");
-        assert_eq!(found, Ok(Asked::Group(Box::new(expected))));
+        assert_eq!(found, Ok(ParsedArgs::Group(Box::new(expected))));
     }
 
     #[test]
-    fn a_word_that_cannot_be_used_is_named() {
+    fn the_error_names_the_invalid_argument() {
         for (line, word) in [
             ("--prot 7", "--prot"),
             ("--port x", "--port"),

@@ -1,13 +1,14 @@
-//! What a group is to be: as the options say, where they are silent as it was, and at first as usual.
+//! The desired configuration of a group. Each value comes from the options, otherwise from the existing files,
+//! otherwise from the defaults.
 
 use super::Options;
+use super::existing::ExistingNodes;
 use super::files::NodeFiles;
-use super::found::Found;
 use base::HostPort;
 use conf::Settings;
 use std::net::{IpAddr, ToSocketAddrs};
 
-/// The most nodes of a group.
+/// The maximum number of nodes in a group.
 pub(super) const NODES_MAX: u16 = 16;
 const NODES: u16 = 3;
 const PORT: u16 = 6379;
@@ -19,50 +20,50 @@ const SHARDS: u16 = 3;
 pub(super) const REPLICAS: u16 = 1;
 /// The cluster bus of a node listens on the node's port plus this offset.
 pub(super) const BUS_OFFSET: u16 = 10_000;
-const HERE: &str = "127.0.0.1";
+const LOOPBACK: &str = "127.0.0.1";
 
-/// A group as it is to run.
+/// The desired configuration of a group.
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     /// Whether the nodes form a cluster, which has no sentinels.
     pub(super) is_cluster: bool,
-    /// As sentinel clients ask for it.
+    /// The group name that Sentinel clients use.
     pub(super) name: String,
-    /// Where the nodes listen, as `bind` writes it.
+    /// The addresses on which the nodes listen, in the syntax of `bind`.
     pub(super) bind: Vec<String>,
-    /// The address under which the nodes know each other, and clients are told of them.
+    /// The address that the nodes announce to each other and to clients.
     pub(super) host: String,
     /// Each node's port, and that of its sentinel (0 in a cluster).
     pub(super) ports: Vec<(u16, u16)>,
-    /// What the servers and what the sentinels ask for; empty for nothing.
+    /// The passwords of the servers and of the sentinels; empty if not set.
     pub(super) passwords: (String, String),
     /// The ACL user that the nodes log in as; empty for the default user.
     pub(super) user: String,
-    /// Whether everything is encrypted.
+    /// Whether all connections use TLS.
     pub(super) is_encrypted: bool,
     /// Whether the passwords and the user are written to the files.
     pub(super) changes_passwords: bool,
-    /// Whether the group has had fewer nodes.
+    /// Whether nodes are added to an existing group.
     pub(super) adds_nodes: bool,
-    /// Milliseconds, if they are to change.
+    /// The new `down-after-milliseconds`, if it changes.
     pub(super) down_after: Option<u64>,
-    /// Milliseconds, if they are to change.
+    /// The new `failover-timeout` in milliseconds, if it changes.
     pub(super) failover_timeout: Option<u64>,
 }
 
 impl Plan {
-    /// The plan for the group of which `old` is there. `shared` are the settings that `--conf` gives.
+    /// Builds the plan for a group with the existing nodes `old`. `shared` contains the settings from `--conf`.
     ///
     /// # Errors
-    /// One line: options that do not fit each other, or the group.
+    /// Returns an error if the options conflict with each other or with the existing group.
     pub(super) fn new(
         options: &Options,
-        old: &Found,
+        old: &ExistingNodes,
         shared: Option<&Settings>,
     ) -> Result<Plan, String> {
         if options.down_after == Some(0) || options.failover_timeout == Some(0) {
-            return Err("--down-after and --failover-timeout take milliseconds above 0".to_owned());
+            return Err("--down-after and --failover-timeout must be at least 1 ms".to_owned());
         }
         let first = old.first();
         let shared_password = shared.map(|shared| shared.requirepass.string());
@@ -72,7 +73,7 @@ impl Plan {
             .or_else(|| shared_password.filter(|password| !password.is_empty()));
         let bind = match &options.bind {
             Some(text) => text.split_whitespace().map(str::to_owned).collect(),
-            None => first.map_or_else(|| vec![HERE.to_owned()], NodeFiles::bind),
+            None => first.map_or_else(|| vec![LOOPBACK.to_owned()], NodeFiles::bind),
         };
         let ports = match (options.cluster, old.is_cluster()) {
             (false, false) => ports(options, old)?,
@@ -91,7 +92,7 @@ impl Plan {
             is_cluster: options.cluster,
             user: options.user.clone().or_else(|| first.map(NodeFiles::user)).unwrap_or_default(),
             name: name(options, first)?,
-            host: told_address(&bind)?,
+            host: announced_address(&bind)?,
             bind,
             adds_nodes: old.count > 0 && ports.len() > usize::from(old.count),
             ports,
@@ -110,40 +111,40 @@ impl Plan {
         }
         let settings = shared.or_else(|| first.map(NodeFiles::settings));
         let is_protected = settings.is_none_or(|settings| settings.protected_mode.get());
-        if is_protected && !plan.is_here_alone() && plan.passwords.0.is_empty() {
+        if is_protected && !plan.is_loopback_only() && plan.passwords.0.is_empty() {
             return Err(format!(
-                "others can reach {}: give the group a --password, or `protected-mode no` by --conf",
+                "{} is reachable from other hosts: set --password, or set `protected-mode no` with --conf",
                 plan.host
             ));
         }
         Ok(plan)
     }
 
-    /// Whether only this machine can reach the group.
-    pub(super) fn is_here_alone(&self) -> bool {
+    /// Returns whether the group is reachable only from the local host.
+    pub(super) fn is_loopback_only(&self) -> bool {
         self.host.parse().is_ok_and(|host: IpAddr| host.is_loopback())
     }
 
-    /// How many sentinels must agree.
+    /// Returns the number of sentinels that must agree on a failover.
     pub(super) fn quorum(&self) -> u32 {
         u32::try_from(self.ports.len() / 2 + 1).unwrap_or(u32::MAX)
     }
 }
 
-/// From the addresses that the nodes had to those that they get.
+/// A mapping from the old addresses of the nodes to their new addresses.
 #[derive(Debug)]
-pub(super) struct Moves {
+pub(super) struct AddressChanges {
     old_host: Option<String>,
     host: String,
     servers: Vec<(u16, u16)>,
     sentinels: Vec<(u16, u16)>,
 }
 
-impl Moves {
-    /// What `plan` changes for the nodes `old`.
-    pub(super) fn new(plan: &Plan, old: &Found) -> Moves {
+impl AddressChanges {
+    /// Computes the address changes that `plan` makes to the nodes `old`.
+    pub(super) fn new(plan: &Plan, old: &ExistingNodes) -> AddressChanges {
         let both = || (0..old.count).filter_map(|index| old.ports(index)).zip(&plan.ports);
-        Moves {
+        AddressChanges {
             old_host: old.first().and_then(|first| first.host().ok()),
             host: plan.host.clone(),
             servers: both().map(|((old, _), (new, _))| (old, *new)).collect(),
@@ -151,18 +152,18 @@ impl Moves {
         }
     }
 
-    /// Whether nothing moves.
+    /// Returns whether all addresses stay the same.
     pub(super) fn is_empty(&self) -> bool {
         self.old_host.iter().all(|host| *host == self.host)
             && self.servers.iter().chain(&self.sentinels).all(|(old, new)| old == new)
     }
 
-    /// Where the server at `old` is from now on. One that is not of the group's own nodes stays.
+    /// Returns the new address of the server at `old`. An address outside the group is unchanged.
     pub(super) fn server(&self, old: &HostPort) -> HostPort {
         self.of(&self.servers, old)
     }
 
-    /// The same for a sentinel.
+    /// Returns the new address of the sentinel at `old`.
     pub(super) fn sentinel(&self, old: &HostPort) -> HostPort {
         self.of(&self.sentinels, old)
     }
@@ -181,10 +182,10 @@ fn name(options: &Options, first: Option<&NodeFiles>) -> Result<String, String> 
     let old = first.and_then(NodeFiles::group_name);
     match &options.name {
         Some(name) if name.is_empty() || !name.bytes().all(word) => {
-            Err("--name takes letters, digits, '.', '-' and '_'".to_owned())
+            Err("--name may contain only letters, digits, '.', '-' and '_'".to_owned())
         }
         Some(name) if old.as_ref().is_some_and(|old| old != name) => Err(format!(
-            "the group in {} is called {}; choose another --dir for {name}",
+            "the group in {} is named {}; choose another --dir for {name}",
             options.dir.display(),
             old.unwrap_or_default()
         )),
@@ -192,37 +193,37 @@ fn name(options: &Options, first: Option<&NodeFiles>) -> Result<String, String> 
     }
 }
 
-fn ports(options: &Options, old: &Found) -> Result<Vec<(u16, u16)>, String> {
+fn ports(options: &Options, old: &ExistingNodes) -> Result<Vec<(u16, u16)>, String> {
     let nodes = options.nodes.unwrap_or(if old.count == 0 { NODES } else { old.count });
     if nodes == 0 || nodes > NODES_MAX {
         return Err(format!("--nodes must be between 1 and {NODES_MAX}"));
     }
     if nodes < old.count {
-        return Err(format!("the group has {} nodes, and --nodes takes none away", old.count));
+        return Err(format!("the group has {} nodes; --nodes cannot remove any", old.count));
     }
     let (mut servers, mut sentinels) = (Vec::new(), Vec::new());
     for index in 0..nodes {
-        let usual = || (PORT + index, SENTINEL_PORT + index);
-        let (server, sentinel) = old.ports(index).unwrap_or_else(usual);
-        let asked = |first: u16| if first == 0 { None } else { first.checked_add(index) };
-        let port = |option: Option<u16>, old: u16| option.map_or((old > 0).then_some(old), asked);
+        let defaults = || (PORT + index, SENTINEL_PORT + index);
+        let (server, sentinel) = old.ports(index).unwrap_or_else(defaults);
+        let requested = |first: u16| if first == 0 { None } else { first.checked_add(index) };
+        let port =
+            |option: Option<u16>, old: u16| option.map_or((old > 0).then_some(old), requested);
         let both = port(options.port, server).zip(port(options.sentinel_port, sentinel));
         let (server, sentinel) = both.ok_or(
-            "the ports of all nodes must lie between 1 and 65535: see --port and --sentinel-port",
+            "the ports of all nodes must be between 1 and 65535: see --port and --sentinel-port",
         )?;
         servers.push(server);
         sentinels.push(sentinel);
     }
     if servers.iter().any(|port| sentinels.contains(port)) {
         return Err(
-            "the servers' and the sentinels' ports overlap: see --port and --sentinel-port"
-                .to_owned(),
+            "the server and sentinel ports overlap: see --port and --sentinel-port".to_owned()
         );
     }
     Ok(servers.into_iter().zip(sentinels).collect())
 }
 
-/// The number of nodes that `--shards` and `--replicas` specify.
+/// Returns the number of nodes that `--shards` and `--replicas` specify.
 fn cluster_size(options: &Options) -> u16 {
     let per_shard = options.replicas.unwrap_or(REPLICAS).saturating_add(1);
     options.shards.unwrap_or(SHARDS).saturating_mul(per_shard)
@@ -231,18 +232,19 @@ fn cluster_size(options: &Options) -> u16 {
 fn new_cluster_ports(options: &Options) -> Result<Vec<(u16, u16)>, String> {
     let (first, count) = (options.port.unwrap_or(CLUSTER_PORT), cluster_size(options));
     if !(1..=NODES_MAX).contains(&count) {
-        return Err(format!("--shards and --replicas must come to 1 to {NODES_MAX} nodes"));
+        return Err(format!("--shards and --replicas must result in 1 to {NODES_MAX} nodes"));
     }
     if first == 0 || first.checked_add(count + BUS_OFFSET).is_none() {
-        return Err("the ports of all nodes must lie between 1 and 55535: see --port".to_owned());
+        return Err("the ports of all nodes must be between 1 and 55535: see --port".to_owned());
     }
     Ok((first..first + count).map(|port| (port, 0)).collect())
 }
 
-/// The addresses and the size of a cluster are also in each node's `nodes.conf`, so options may only repeat them.
+/// Returns the ports of an existing cluster. Its addresses and size are also stored in each node's `nodes.conf`, so
+/// options may only repeat them.
 fn existing_cluster_ports(
     options: &Options,
-    old: &Found,
+    old: &ExistingNodes,
     bind: &[String],
 ) -> Result<Vec<(u16, u16)>, String> {
     let ports: Vec<(u16, u16)> = (0..old.count).filter_map(|index| old.ports(index)).collect();
@@ -261,7 +263,7 @@ fn existing_cluster_ports(
     }
 }
 
-/// The error for an `option` that would change an existing cluster.
+/// Formats the error for an `option` that would change an existing cluster.
 pub(super) fn fixed_in_cluster(option: &str, options: &Options) -> String {
     format!(
         "cannot change {option} of the existing cluster in {}: use redoubt cli --cluster, or edit the nodes' \
@@ -270,19 +272,19 @@ pub(super) fn fixed_in_cluster(option: &str, options: &Options) -> String {
     )
 }
 
-/// The address of `bind` that others are told: the first one. For all addresses it is the first of this
-/// machine that others can reach.
+/// Returns the address to announce, which is the first address of `bind`. For a wildcard, it is the host's first
+/// externally reachable address.
 ///
 /// # Errors
-/// One line: a name that cannot be looked up, or that the machine shows no such address.
-pub(super) fn told_address(bind: &[String]) -> Result<String, String> {
-    let first = bind.first().ok_or("--bind takes an address")?;
+/// Returns an error if a host name cannot be resolved or the host has no reachable address.
+pub(super) fn announced_address(bind: &[String]) -> Result<String, String> {
+    let first = bind.first().ok_or("--bind requires an address")?;
     let first = first.strip_prefix('-').unwrap_or(first);
     if matches!(first, "*" | "::*" | "0.0.0.0" | "::") {
         let own = crate::server::interfaces().unwrap_or_default();
         return reachable(first, &own).map(IpAddr::to_string).ok_or_else(|| {
             format!(
-                "--bind {first}: under which address others reach this machine is not known; name that \
+                "--bind {first}: cannot determine the external address of this host; specify that \
                  address instead"
             )
         });
@@ -291,11 +293,13 @@ pub(super) fn told_address(bind: &[String]) -> Result<String, String> {
         .to_socket_addrs()
         .map_err(|error| format!("--bind {first}: {}", base::reason(&error)))?;
     let found = found.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6);
-    found.map(|ip| ip.to_string()).ok_or_else(|| format!("--bind {first} is no address"))
+    found
+        .map(|ip| ip.to_string())
+        .ok_or_else(|| format!("--bind {first} does not resolve to an address"))
 }
 
-/// The first of this machine's `own` addresses that others can reach where `all` listens on every one of its
-/// protocol.
+/// Returns the first of the host's `own` addresses that is externally reachable and in the address family of the
+/// wildcard `all`.
 fn reachable<'a>(all: &str, own: &'a [IpAddr]) -> Option<&'a IpAddr> {
     own.iter().find(|ip| match ip {
         IpAddr::V4(ip) => !all.starts_with("::") && !ip.is_loopback(),
@@ -308,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_everywhere_is_told_by_an_address_that_others_reach() {
+    fn a_wildcard_bind_announces_a_reachable_address() {
         let all = ["127.0.0.1", "::1", "fe80::1", "192.0.2.1", "2001:db8::1", "192.0.2.2"];
         let all = all.map(|ip| ip.parse().unwrap());
         for (bind, own, expected) in [

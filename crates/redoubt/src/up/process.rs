@@ -1,11 +1,10 @@
-//! A node's process: a child of ours, or one that an `up` which was killed has left behind.
+//! The process of a node: either a child of the supervisor, or an orphan that a killed `up` has left running.
 //!
-//! What was left behind is taken over only if everything fits: the process of the pid file works in the
-//! node's folder, and what answers on the node's port is that process and has the folder's identity.
-//! From the first look on it is held by a descriptor (`pidfd_open`), so that whoever gets its number
-//! after its end is neither taken for it nor signalled.
+//! An orphan is adopted only if the process in the PID file runs in the node's directory, and the server on the node's
+//! port is that process and has the node ID stored in the directory. The process is held by a descriptor (`pidfd_open`)
+//! from the first check on, so another process that reuses its PID is never mistaken for it or signaled.
 
-use super::observe::{self, Door};
+use super::observe::{self, Endpoint};
 use base::Millis;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
@@ -17,109 +16,113 @@ use std::process::{Child, ExitStatus};
 use std::thread;
 use std::time::Duration;
 
-/// How long a node that was left behind may take to answer: it may be starting.
-const ANSWER_MAX: Millis = Millis(10_000);
-/// Between two questions to it.
-const QUESTIONS_MS: u64 = 50;
+/// How long an orphan may take to reply, because it may still be starting.
+const ADOPT_TIMEOUT: Millis = Millis(10_000);
+/// The interval between queries to an orphan.
+const POLL_INTERVAL_MS: u64 = 50;
 
-/// A running process, or one whose end nobody has noted yet.
+/// A process that is running, or whose exit has not been observed yet.
 #[derive(Debug)]
 pub(super) enum Process {
     Child(Child),
-    LeftBehind { id: Pid, handle: OwnedFd },
+    Orphan { id: Pid, handle: OwnedFd },
 }
 
 impl Process {
-    /// The process that works in `folder` and serves at `server`, if there is one.
+    /// Returns the process that runs in `directory` and serves at `server`, if there is one.
     ///
     /// # Errors
-    /// One line if something works there that does not serve: it can neither be used nor passed over.
-    pub(super) fn left_behind(folder: &Path, server: Door<'_>) -> Result<Option<Process>, String> {
-        let pid_file = fs::read_to_string(folder.join("redoubt.pid")).unwrap_or_default();
+    /// Returns an error if a process runs in the directory but does not respond, because it can be neither adopted nor
+    /// ignored.
+    pub(super) fn left_behind(
+        directory: &Path,
+        server: Endpoint<'_>,
+    ) -> Result<Option<Process>, String> {
+        let pid_file = fs::read_to_string(directory.join("redoubt.pid")).unwrap_or_default();
         let Some(id) = pid_file.trim().parse().ok().and_then(Pid::from_raw) else {
             return Ok(None);
         };
         let Ok(handle) = pidfd_open(id, PidfdFlags::empty()) else { return Ok(None) };
-        let is_ours = match fs::read_link(format!("/proc/{id}/cwd")) {
-            Ok(works_in) => works_in == folder,
-            // Somebody else's process does not tell, and without /proc none does.
+        let is_node = match fs::read_link(format!("/proc/{id}/cwd")) {
+            Ok(cwd) => cwd == directory,
+            // The link is unreadable for another user's process, and for all processes without /proc.
             Err(_) => !Path::new("/proc/self").exists(),
         };
-        if !is_ours {
+        if !is_node {
             return Ok(None);
         }
-        let mut process = Process::LeftBehind { id, handle };
-        let identity = fs::read_to_string(folder.join("redoubt.id")).unwrap_or_default();
+        let mut process = Process::Orphan { id, handle };
+        let identity = fs::read_to_string(directory.join("redoubt.id")).unwrap_or_default();
         let since = base::clock::monotonic();
-        while process.ended().is_none() {
-            let about = observe::who_serves(server);
+        while process.exit_status().is_none() {
+            let about = observe::server_identity(server);
             if about.is_some_and(|(serving, node)| {
                 serving == id.to_string()
                     && identity.lines().any(|line| line == format!("node {node}"))
             }) {
                 return Ok(Some(process));
             }
-            if base::clock::monotonic().since(since) > ANSWER_MAX {
+            if base::clock::monotonic().since(since) > ADOPT_TIMEOUT {
                 return Err(format!(
-                    "process {id} works in {} and does not answer on {}; end it first: kill {id}",
-                    folder.display(),
+                    "process {id} is running in {} but does not respond on {}; stop it first: kill {id}",
+                    directory.display(),
                     server.address
                 ));
             }
-            // Nothing here can be waited for but time: it is asked again.
-            thread::sleep(Duration::from_millis(QUESTIONS_MS));
+            // There is no event to wait for, so poll.
+            thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
         }
         Ok(None)
     }
 
-    /// Its number.
+    /// Returns the PID.
     pub(super) fn id(&self) -> u32 {
         match self {
             Process::Child(child) => child.id(),
-            Process::LeftBehind { id, .. } => id.as_raw_nonzero().get().unsigned_abs(),
+            Process::Orphan { id, .. } => id.as_raw_nonzero().get().unsigned_abs(),
         }
     }
 
-    /// How it ended, if it has.
-    pub(super) fn ended(&mut self) -> Option<End> {
+    /// Returns the exit status if the process has exited.
+    pub(super) fn exit_status(&mut self) -> Option<ProcessExit> {
         match self {
-            Process::Child(child) => child.try_wait().ok().flatten().map(End::new),
-            Process::LeftBehind { handle, .. } => {
+            Process::Child(child) => child.try_wait().ok().flatten().map(ProcessExit::new),
+            Process::Orphan { handle, .. } => {
                 let mut end = [PollFd::new(handle, PollFlags::IN)];
                 let found = poll(&mut end, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
-                // Only its parent is told how.
+                // Only the parent can obtain the exit status.
                 found
                     .is_ok_and(|found| found > 0)
-                    .then(|| End { how: "cause unknown".to_owned(), is_failure: false })
+                    .then(|| ProcessExit { how: "cause unknown".to_owned(), is_failure: false })
             }
         }
     }
 
-    /// Sends it `signal`; it may have ended by itself.
+    /// Sends `signal` to the process. Errors are ignored, because it may already have exited.
     pub(super) fn signal(&self, signal: Signal) {
         let _ = match self {
             Process::Child(child) => kill_process(Pid::from_child(child), signal),
-            Process::LeftBehind { handle, .. } => pidfd_send_signal(handle, signal),
+            Process::Orphan { handle, .. } => pidfd_send_signal(handle, signal),
         };
     }
 }
 
-/// How a process has ended.
+/// The exit status of a process.
 #[derive(Debug)]
-pub(super) struct End {
-    /// In words.
+pub(super) struct ProcessExit {
+    /// A description of the status for the log.
     pub(super) how: String,
-    /// It gave up by itself.
+    /// Whether the process exited with a non-zero code.
     pub(super) is_failure: bool,
 }
 
-impl End {
-    fn new(status: ExitStatus) -> End {
+impl ProcessExit {
+    fn new(status: ExitStatus) -> ProcessExit {
         let how = match (status.code(), status.signal()) {
             (Some(code), _) => format!("exit code {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
             (None, None) => "unknown".to_owned(),
         };
-        End { how, is_failure: status.code().is_some_and(|code| code != 0) }
+        ProcessExit { how, is_failure: status.code().is_some_and(|code| code != 0) }
     }
 }

@@ -1,17 +1,17 @@
-//! Primaries that are up but reject writes: when to report them.
+//! Decides when to report a primary that is up but rejects writes.
 //!
-//! A rejection is logged only after it has lasted for a few seconds, because a new primary normally returns NOREPLICAS until
-//! its replicas have connected. The table shows it at once.
+//! A rejection is logged only after it has lasted for a few seconds, because a new primary normally returns NOREPLICAS
+//! until its replicas have connected. The table shows it immediately.
 
 use super::observe::NodeView;
-use super::story::PATIENCE;
+use super::tracker::REPORT_DELAY;
 use base::Millis;
 
 /// The write state of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Accepting,
-    /// The node has rejected writes since this time, which is not logged yet.
+    /// The node has rejected writes since this time, but that has not been logged yet.
     Pending(Millis),
     Reported,
 }
@@ -31,7 +31,7 @@ impl Rejections {
         for (index, (state, view)) in self.0.iter_mut().zip(views).enumerate() {
             *state = match (*state, &view.rejection) {
                 (State::Accepting, Some(_)) => State::Pending(now),
-                (State::Pending(since), Some(reason)) if now.since(since) > PATIENCE => {
+                (State::Pending(since), Some(reason)) if now.since(since) > REPORT_DELAY => {
                     lines.push(line(index, reason));
                     State::Reported
                 }
@@ -46,13 +46,13 @@ impl Rejections {
         lines
     }
 
-    /// Whether a rejection has been observed but not logged yet.
+    /// Returns whether a rejection has been observed but not logged yet.
     pub(super) fn is_pending(&self) -> bool {
         self.0.iter().any(|state| matches!(state, State::Pending(_)))
     }
 }
 
-/// One table row for each node that rejects writes.
+/// Returns one table row for each node that rejects writes.
 pub(super) fn rows(views: &[NodeView]) -> impl Iterator<Item = String> {
     let rows = views.iter().enumerate();
     rows.filter_map(|(index, view)| Some(line(index, view.rejection.as_ref()?)))

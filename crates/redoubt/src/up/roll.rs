@@ -6,17 +6,17 @@
 //! Invariant: a primary that has a replica becomes a replica before it exits, so no acknowledged write is lost. In a group, the
 //! embedded sentinel performs that switchover on SIGTERM. In a cluster, this process runs CLUSTER FAILOVER first.
 
+use super::certificates::Certificates;
 use super::cluster;
-use super::crew::NEXT_BINARY;
+use super::existing::ExistingNodes;
 use super::files::{NodeFiles, cannot, enter};
-use super::found::Found;
 use super::group::{self, Node};
-use super::observe::{self, NodeView, Role, ask};
+use super::observe::{self, NodeView, Role, query};
 use super::options::Options;
-use super::papers::Papers;
 use super::process::Process;
+use super::process_set::NEXT_BINARY;
 use super::screen::Screen;
-use super::shared::{self, Shared};
+use super::shared::{self, SharedConfig};
 use base::Millis;
 use rustix::process::Signal;
 use std::fs;
@@ -25,35 +25,38 @@ use std::thread;
 use std::time::Duration;
 use wireclient::member::Member;
 
-/// How long a node may take to come back: it loads its data.
-const RETURN_MAX: Millis = Millis(600_000);
+/// How long a node may take to restart, including loading its data.
+const RESTART_TIMEOUT: Millis = Millis(600_000);
 /// How long a switchover in a cluster may take before it is requested again.
 const SWITCHOVER_MAX: Millis = Millis(10_000);
-/// How often a switchover is requested.
+/// The maximum number of switchover attempts.
 const SWITCHOVER_ATTEMPTS: usize = 3;
 /// How long a demoted primary keeps running, so that its clients receive MOVED instead of a connection error.
 const REDIRECT_PERIOD: Duration = Duration::from_millis(500);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Rolls the group or cluster in `options.dir`.
+/// Performs a rolling upgrade of the group or cluster in `options.dir`.
 ///
 /// # Errors
-/// One line; the nodes that are left go on as they were.
+/// Returns a one-line error if the upgrade cannot continue. The remaining nodes keep running unchanged.
 pub(super) fn run(options: &Options) -> Result<(), String> {
     let dir = options.dir.canonicalize().map_err(|error| cannot("use", &options.dir, &error))?;
-    if !group::is_run(&dir) {
-        return Err(format!("no `up` runs the group in {}; start it instead", dir.display()));
+    if !group::is_running(&dir) {
+        return Err(format!(
+            "cannot roll the group in {}: `up` is not running; start it instead",
+            dir.display()
+        ));
     }
-    let shared = options.conf.as_deref().map(|path| Shared::read(path, &dir)).transpose()?;
-    let found = Found::load(&dir)?;
+    let shared = options.conf.as_deref().map(|path| SharedConfig::read(path, &dir)).transpose()?;
+    let existing = ExistingNodes::load(&dir)?;
     enter(&dir)?;
-    check_unchanged(options, shared.as_ref(), &found, &dir)?;
-    let is_encrypted = found.first().is_some_and(NodeFiles::is_encrypted);
-    let tls = is_encrypted.then(|| Papers::of(&dir).connector()).transpose()?;
-    let nodes = found.iter().map(|(_, files)| Node::of(files, tls.as_ref()));
+    check_unchanged(options, shared.as_ref(), &existing, &dir)?;
+    let is_encrypted = existing.first().is_some_and(NodeFiles::is_encrypted);
+    let tls = is_encrypted.then(|| Certificates::of(&dir).connector()).transpose()?;
+    let nodes = existing.iter().map(|(_, files)| Node::of(files, tls.as_ref()));
     let nodes = nodes.collect::<Result<Vec<Node>, String>>()?;
-    let (is_cluster, mut screen) = (found.is_cluster(), Screen::default());
+    let (is_cluster, mut screen) = (existing.is_cluster(), Screen::default());
     observe::check_access(&nodes.iter().map(observe::server).collect::<Vec<_>>())?;
     let mut views = wait_until_healthy(&nodes, is_cluster)?;
     if is_cluster {
@@ -68,25 +71,25 @@ pub(super) fn run(options: &Options) -> Result<(), String> {
         if is_cluster && views[index].role == Role::Primary {
             switch_over(&nodes, index, &mut screen)?;
         }
-        screen.tell(&[format!("node-{index} is started again")]);
+        screen.log(&[format!("restarting node-{index}")]);
         views = restart(&nodes, index, is_cluster, &mut screen)?;
     }
-    screen.tell(&[format!("all {} nodes have been started again", nodes.len())]);
+    screen.log(&[format!("all {} nodes have been restarted", nodes.len())]);
     Ok(())
 }
 
-/// Refuses options that the roll would ignore. Repeating the options of the start is allowed.
+/// Rejects options that the roll would ignore. Repeating the options that `up` was started with is allowed.
 fn check_unchanged(
     options: &Options,
-    shared: Option<&Shared>,
-    found: &Found,
+    shared: Option<&SharedConfig>,
+    existing: &ExistingNodes,
     dir: &Path,
 ) -> Result<(), String> {
     if shared.is_some_and(|shared| !shared.is_in(dir)) {
         let copy = dir.join(shared::NAME);
         return Err(format!("--roll cannot change --conf: edit {}, then roll", copy.display()));
     }
-    let Some(first) = found.first() else { return Ok(()) };
+    let Some(first) = existing.first() else { return Ok(()) };
     let differs =
         |option: &Option<String>, value: String| option.as_ref().is_some_and(|new| *new != value);
     let changes = [
@@ -109,7 +112,7 @@ fn check_durable(nodes: &[Node], views: &[NodeView]) -> Result<(), String> {
             continue;
         }
         let is_set_to = |name: &str, value: &str| {
-            let reply = ask(&mut None, node.server_door(), &["CONFIG", "GET", name]);
+            let reply = query(&mut None, node.server_endpoint(), &["CONFIG", "GET", name]);
             reply.and_then(|reply| observe::field_of(&reply, name)).is_some_and(|set| set == value)
         };
         if is_set_to("save", "") && is_set_to("appendonly", "no") {
@@ -121,9 +124,9 @@ fn check_durable(nodes: &[Node], views: &[NodeView]) -> Result<(), String> {
     Ok(())
 }
 
-/// The index of a replica of the cluster's primary `index`, if one is among `nodes`.
+/// Returns the index of a replica of the cluster's primary `index`, if `nodes` contains one.
 fn replica_of(nodes: &[Node], index: usize) -> Result<Option<usize>, String> {
-    let members = poll(RETURN_MAX, || {
+    let members = poll(RESTART_TIMEOUT, || {
         let own =
             nodes.iter().map(|node| cluster::members(node)?.into_iter().find(Member::is_myself));
         own.collect::<Option<Vec<Member>>>()
@@ -135,15 +138,15 @@ fn replica_of(nodes: &[Node], index: usize) -> Result<Option<usize>, String> {
 /// Makes the cluster's primary `index` a replica of one of its replicas.
 fn switch_over(nodes: &[Node], index: usize, screen: &mut Screen) -> Result<(), String> {
     let Some(target) = replica_of(nodes, index)? else {
-        screen.tell(&[format!(
+        screen.log(&[format!(
             "node-{index} has no replica: its slots are unavailable while it restarts"
         )]);
         return Ok(());
     };
-    screen.tell(&[format!("switchover from node-{index} to node-{target}")]);
+    screen.log(&[format!("switchover from node-{index} to node-{target}")]);
     let mut cause = "timed out".to_owned();
     for _ in 0..SWITCHOVER_ATTEMPTS {
-        let reply = ask(&mut None, nodes[target].server_door(), &["CLUSTER", "FAILOVER"]);
+        let reply = query(&mut None, nodes[target].server_endpoint(), &["CLUSTER", "FAILOVER"]);
         if let Some(error) = reply.as_ref().and_then(resp::Value::as_error) {
             cause = error.into_owned();
         }
@@ -159,7 +162,7 @@ fn switch_over(nodes: &[Node], index: usize, screen: &mut Screen) -> Result<(), 
     ))
 }
 
-/// Has the supervisor restart a node with this binary, and returns the state once all nodes are healthy again.
+/// Makes the supervisor restart a node with this binary, and returns the state once all nodes are healthy again.
 fn restart(
     nodes: &[Node],
     index: usize,
@@ -167,21 +170,21 @@ fn restart(
     screen: &mut Screen,
 ) -> Result<Vec<NodeView>, String> {
     let node = &nodes[index];
-    let process = Process::left_behind(&node.folder, node.server_door())?;
-    let mut process = process.ok_or_else(|| format!("node-{index} does not run"))?;
-    let request = node.folder.join(NEXT_BINARY);
+    let process = Process::left_behind(&node.directory, node.server_endpoint())?;
+    let mut process = process.ok_or_else(|| format!("node-{index} is not running"))?;
+    let request = node.directory.join(NEXT_BINARY);
     // Without /proc the path is unknown, and the supervisor runs the binary by its own path.
     if let Ok(binary) = std::env::current_exe() {
         fs::write(&request, binary.as_os_str().as_encoded_bytes())
             .map_err(|error| cannot("write", &request, &error))?;
     }
     process.signal(Signal::TERM);
-    while process.ended().is_none() {
-        thread::sleep(LOOK);
+    while process.exit_status().is_none() {
+        thread::sleep(POLL_INTERVAL);
     }
     let views = wait_until_healthy(nodes, is_cluster);
     if fs::remove_file(&request).is_ok() && views.is_ok() {
-        screen.tell(&[format!(
+        screen.log(&[format!(
             "warning: node-{index} still runs its previous binary; restart `up` itself to upgrade it"
         )]);
     }
@@ -189,7 +192,7 @@ fn restart(
 }
 
 fn wait_until_healthy(nodes: &[Node], is_cluster: bool) -> Result<Vec<NodeView>, String> {
-    let healthy = poll(RETURN_MAX, || {
+    let healthy = poll(RESTART_TIMEOUT, || {
         let views: Vec<NodeView> = nodes.iter().map(observe::server).collect();
         find_problem(nodes, &views, is_cluster).map_or(Ok(views), Err)
     });
@@ -198,18 +201,18 @@ fn wait_until_healthy(nodes: &[Node], is_cluster: bool) -> Result<Vec<NodeView>,
     })
 }
 
-/// What makes it unsafe to stop a node now.
+/// Returns the reason why it is unsafe to stop a node now, if any.
 fn find_problem(nodes: &[Node], views: &[NodeView], is_cluster: bool) -> Option<String> {
     let is_primary = |view: &NodeView| view.role == Role::Primary;
     let is_missing = |view: &NodeView| !view.serves || !is_primary(view) && !view.is_linked;
     if let Some(index) = views.iter().position(is_missing) {
-        return Some(format!("node-{index} is missing"));
+        return Some(format!("node-{index} is down or disconnected"));
     }
     if !is_cluster {
         let primaries = views.iter().filter(|view| is_primary(view)).count();
         return (primaries != 1).then(|| format!("the group has {primaries} primaries"));
     }
-    // Every node votes in a switchover, and sends clients to the primaries that it has on record.
+    // Every node votes in a switchover, and redirects clients to the primaries that it has on record.
     let roles = |node: &Node| {
         let is_failing = |member: &Member| member.has_flag("fail") || member.has_flag("fail?");
         let role = |member: Member| (is_failing(&member), member.id, member.primary);
@@ -225,12 +228,12 @@ fn find_problem(nodes: &[Node], views: &[NodeView], is_cluster: bool) -> Option<
 /// Repeats `attempt` until it succeeds.
 ///
 /// # Errors
-/// The last error of `attempt`, after `timeout`.
+/// Returns the last error of `attempt` after `timeout`.
 fn poll<T>(timeout: Millis, attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
     let deadline = base::clock::monotonic() + timeout;
     loop {
         match attempt() {
-            Err(_) if base::clock::monotonic() < deadline => thread::sleep(LOOK),
+            Err(_) if base::clock::monotonic() < deadline => thread::sleep(POLL_INTERVAL),
             result => return result,
         }
     }

@@ -1,19 +1,20 @@
-//! `shared.conf`: the settings of all nodes, a copy of the file that `--conf` names.
+//! `shared.conf`: the settings of all nodes, copied from the file given with `--conf`.
 //!
-//! It is a copy so that it goes with the group's folder. What `up` sets for each node itself is left out
-//! of it, and told.
+//! The file is copied so that it moves with the group directory. Settings that `up` manages for each node are omitted
+//! from the copy and reported to the user.
 
 use super::files::{cannot, load};
 use conf::Settings;
 use std::path::Path;
 
-/// The name of the copy in the group's folder.
+/// The name of the copy in the group directory.
 pub(super) const NAME: &str = "shared.conf";
 const HEAD: &str = "\
 # The settings of all nodes of this group. `redoubt up --conf FILE` puts a copy of FILE here.
 ";
-/// What `up` sets for each node. `requirepass` and `masterauth` of the file count like `--password`.
-const OWN: &[&str] = &[
+/// The settings that `up` manages for each node. `requirepass` and `masterauth` in the file are treated like
+/// `--password`.
+const MANAGED_SETTINGS: &[&str] = &[
     "bind",
     "cluster-announce-bus-port",
     "cluster-announce-port",
@@ -40,42 +41,42 @@ const OWN: &[&str] = &[
     "unixsocket",
 ];
 
-/// What `--conf` gives.
+/// The configuration from `--conf`.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SharedConfig {
     pub(super) settings: Settings,
     text: String,
-    /// What the copy sets.
+    /// The names of the settings in the copy.
     names: Vec<&'static str>,
-    left_out: Vec<&'static str>,
+    ignored: Vec<&'static str>,
     /// The ACL users that the copy defines, or that the previous copy defined.
     users: Vec<String>,
 }
 
-impl Shared {
-    /// Reads the file that the user named, and what it includes, for the group in `dir`.
+impl SharedConfig {
+    /// Reads the file at `path` and its includes for the group in `dir`.
     ///
     /// # Errors
-    /// One line that says where the mistake is.
-    pub(super) fn read(path: &Path, dir: &Path) -> Result<Shared, String> {
+    /// Returns a one-line message with the location of the error.
+    pub(super) fn read(path: &Path, dir: &Path) -> Result<SharedConfig, String> {
         let loaded = load(path)?;
-        let mut shared = Shared {
+        let mut shared = SharedConfig {
             settings: loaded.settings,
             text: HEAD.to_owned(),
             names: Vec::new(),
-            left_out: Vec::new(),
+            ignored: Vec::new(),
             users: Vec::new(),
         };
         for words in &loaded.directives {
             let name = words.first().map(Vec::as_slice).unwrap_or_default();
             let row = conf::table::row(name);
-            let own = match row {
-                Some(row) => OWN.iter().find(|own| **own == row.name).copied(),
+            let managed = match row {
+                Some(row) => MANAGED_SETTINGS.iter().find(|managed| **managed == row.name).copied(),
                 None => name.eq_ignore_ascii_case(b"sentinel").then_some("sentinel"),
             };
-            match own {
-                Some(own) if shared.left_out.contains(&own) => {}
-                Some(own) => shared.left_out.push(own),
+            match managed {
+                Some(managed) if shared.ignored.contains(&managed) => {}
+                Some(managed) => shared.ignored.push(managed),
                 None => {
                     shared.names.extend(row.map(|row| row.name));
                     shared.text.push_str(&conf::line(words));
@@ -90,13 +91,13 @@ impl Shared {
         Ok(shared)
     }
 
-    /// Whether the copy in the group's folder is the same.
+    /// Returns whether the copy in the group directory `dir` is identical.
     pub(super) fn is_in(&self, dir: &Path) -> bool {
         std::fs::read(dir.join(NAME)).is_ok_and(|copy| copy == self.text.as_bytes())
     }
 
-    /// Whether it sets what this line of another file sets.
-    pub(super) fn says(&self, line: &str) -> bool {
+    /// Returns whether the shared configuration defines the setting or user in `line`, which is from another file.
+    pub(super) fn is_set(&self, line: &str) -> bool {
         if let Some(name) = user_name(line) {
             return self.users.iter().any(|user| user == name);
         }
@@ -104,27 +105,28 @@ impl Shared {
         conf::table::row(name.as_bytes()).is_some_and(|row| self.names.contains(&row.name))
     }
 
-    /// What of the file does not count, for the user; `has_password` if an option gives the password.
+    /// Returns a notice that lists the ignored settings of the file. `has_password` is true if `--password` was given.
     pub(super) fn note(&self, path: &Path, has_password: bool) -> Option<String> {
         let counts = |name: &&&str| !has_password && matches!(**name, "requirepass" | "masterauth");
-        let names: Vec<&str> = self.left_out.iter().filter(|name| !counts(name)).copied().collect();
+        let names: Vec<&str> = self.ignored.iter().filter(|name| !counts(name)).copied().collect();
         let names = names.join(", ");
-        (!names.is_empty())
-            .then(|| format!("{}: `up` itself sets {names}; not taken over", path.display()))
+        (!names.is_empty()).then(|| {
+            format!("{}: `up` manages {names}; not taken over from the file", path.display())
+        })
     }
 }
 
-/// The name in a `user` line.
+/// Returns the user name in a `user` directive.
 fn user_name(line: &str) -> Option<&str> {
     let mut words = line.split_whitespace();
     words.next().filter(|first| first.eq_ignore_ascii_case("user")).and(words.next())
 }
 
-/// Writes the copy into the group's folder; without `shared` an empty one, if there is none yet.
+/// Writes the copy to the group directory. Without `shared`, writes an empty copy if none exists.
 ///
 /// # Errors
-/// One line.
-pub(super) fn write(dir: &Path, shared: Option<&Shared>) -> Result<(), String> {
+/// Returns an error if the file cannot be written.
+pub(super) fn write(dir: &Path, shared: Option<&SharedConfig>) -> Result<(), String> {
     let path = dir.join(NAME);
     let text = match shared {
         Some(shared) => &shared.text,

@@ -1,26 +1,26 @@
-//! The live table on a terminal of 80 columns.
+//! The live status table, which fits a terminal of 80 columns.
 
 use super::group::Group;
 use super::observe::{NodeView, Role};
-use super::story::{Story, seconds};
+use super::tracker::{GroupTracker, seconds};
 use super::{rejections, screen};
 
-/// What is shown of each node.
-const HEADS: [&str; 7] = ["node", "role", "address", "process", "offset", "behind", "sentinel"];
-/// Columns of numbers.
+/// The column headers.
+const HEADERS: [&str; 7] = ["node", "role", "address", "process", "offset", "behind", "sentinel"];
+/// The numeric columns, which are right-aligned.
 const NUMBERS: std::ops::Range<usize> = 3..6;
-/// Columns that are left out of a terminal that is too narrow, the first one first.
-const SPARED: [&str; 3] = ["process", "offset", "sentinel"];
+/// The columns that are dropped, in this order, if the terminal is too narrow.
+const OPTIONAL_COLUMNS: [&str; 3] = ["process", "offset", "sentinel"];
 
-/// The lines of the table. `processes` are the nodes' numbers, 0 for one that does not run.
+/// Returns the rows of the table. `processes` contains the PID of each node, or 0 if the node is not running.
 pub(super) fn rows(
     group: &Group,
     views: &[NodeView],
     processes: &[u32],
-    story: &Story,
+    tracker: &GroupTracker,
 ) -> Vec<String> {
-    let mut cells = vec![HEADS.map(str::to_owned)];
-    let head = story.primary.map(|index| views[index].offset);
+    let mut cells = vec![HEADERS.map(str::to_owned)];
+    let head = tracker.primary.map(|index| views[index].offset);
     for (index, (node, view)) in group.nodes.iter().zip(views).enumerate() {
         let role = match view.role {
             _ if !view.serves => "down",
@@ -31,8 +31,8 @@ pub(super) fn rows(
         };
         let behind = head.filter(|_| view.role == Role::Replica);
         let behind = behind.map(|head| head.saturating_sub(view.offset).to_string());
-        // What the node's sentinel takes for the primary.
-        let believed = view.primary.as_ref().map(|primary| {
+        // The primary according to the node's sentinel.
+        let sentinel_primary = view.primary.as_ref().map(|primary| {
             let known = group.nodes.iter().position(|node| node.server == *primary);
             known.map_or_else(|| "another".to_owned(), |index| format!("node-{index}"))
         });
@@ -45,12 +45,12 @@ pub(super) fn rows(
             or_none(process),
             or_none(view.serves.then(|| view.offset.to_string())),
             or_none(behind),
-            or_none(believed),
+            or_none(sentinel_primary),
         ]);
     }
     let mut rows = lay_out(&cells, screen::columns());
     rows.extend(rejections::rows(views));
-    let last = story.last_failover.map_or_else(
+    let last = tracker.last_failover.map_or_else(
         || "none".to_owned(),
         |last| format!("node-{} -> node-{}, {}", last.from, last.to, seconds(last.took)),
     );
@@ -58,22 +58,23 @@ pub(super) fn rows(
     rows
 }
 
-/// Lines of columns that are as wide as what is in them.
+/// Formats the rows, with each column as wide as its widest cell.
 fn lay_out(cells: &[[String; 7]], columns: usize) -> Vec<String> {
-    const BETWEEN: &str = "  ";
+    const SEPARATOR: &str = "  ";
     let width = |at: usize| cells.iter().map(|row| row[at].len()).max().unwrap_or(0);
-    let mut shown: Vec<(usize, usize)> = (0..HEADS.len()).map(|at| (at, width(at))).collect();
-    for spared in SPARED {
-        let all: usize = shown.iter().map(|(_, width)| width + BETWEEN.len()).sum();
-        if all > columns + BETWEEN.len() {
-            shown.retain(|&(at, _)| HEADS[at] != spared);
+    let mut shown: Vec<(usize, usize)> = (0..HEADERS.len()).map(|at| (at, width(at))).collect();
+    for optional in OPTIONAL_COLUMNS {
+        let all: usize = shown.iter().map(|(_, width)| width + SEPARATOR.len()).sum();
+        if all > columns + SEPARATOR.len() {
+            shown.retain(|&(at, _)| HEADERS[at] != optional);
         }
     }
     let pad = |row: &[String; 7], &(at, width): &(usize, usize)| {
         let cell = &row[at];
         if NUMBERS.contains(&at) { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
     };
-    let line = |row| shown.iter().map(|column| pad(row, column)).collect::<Vec<_>>().join(BETWEEN);
+    let line =
+        |row| shown.iter().map(|column| pad(row, column)).collect::<Vec<_>>().join(SEPARATOR);
     cells.iter().map(|row| line(row).trim_end().to_owned()).collect()
 }
 
@@ -110,9 +111,9 @@ mod tests {
             };
             let mut views = vec![view; 16];
             views[1] = NodeView::default();
-            let mut story = Story::new(16);
-            story.primary = Some(0);
-            let rows = rows(&group, &views, &[4_194_304, 0, 7], &story);
+            let mut tracker = GroupTracker::new(16);
+            tracker.primary = Some(0);
+            let rows = rows(&group, &views, &[4_194_304, 0, 7], &tracker);
             assert_eq!(rows.len(), 18);
             assert!(rows.iter().all(|row| row.len() <= 80), "{rows:#?}");
             assert_eq!(rows[1], expected);
@@ -123,7 +124,7 @@ mod tests {
     fn the_table_shows_a_primary_that_rejects_writes() {
         let rejection = Some("NOREPLICAS".to_owned());
         let view = NodeView { serves: true, role: Role::Primary, rejection, ..NodeView::default() };
-        let rows = rows(&group::tests::group(7000, 1), &[view], &[1], &Story::new(1));
+        let rows = rows(&group::tests::group(7000, 1), &[view], &[1], &GroupTracker::new(1));
         assert_eq!(rows[2], "node-0 rejects writes: NOREPLICAS");
     }
 }

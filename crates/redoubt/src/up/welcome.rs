@@ -3,9 +3,9 @@
 //! The examples are longer than a terminal is wide, so they are written to `clients.txt`, and a terminal shows only its path.
 //! Other outputs, such as logs and pipes, also get the examples, one per line. Passwords are never printed.
 
+use super::certificates::Certificates;
 use super::files::cannot;
 use super::group::{Group, Node};
-use super::papers::Papers;
 use super::screen::Screen;
 use base::HostPort;
 use wireclient::{Address, shell_word};
@@ -31,18 +31,18 @@ pub(super) fn show_cluster(group: &Group, shards: usize, screen: &mut Screen) {
 
 /// Prints the shell command that connects to the node `index`.
 pub(super) fn show_cli(group: &Group, index: usize, screen: &mut Screen) {
-    screen.tell_block(&cli(group, &group.nodes[index], screen.wrap_columns()));
+    screen.print_lines(&cli(group, &group.nodes[index], screen.wrap_columns()));
 }
 
-/// The options that `redoubt cli` requires for any node, apart from the password: each with its value.
+/// Returns the options, each with its value, that `redoubt cli` requires for any node, apart from the password.
 pub(super) fn cli_options(group: &Group) -> Vec<Vec<String>> {
     let mut options = Vec::new();
     if let Some(node) = group.nodes.first().filter(|node| !node.user.is_empty()) {
         options.push(vec!["--user".to_owned(), node.user.clone()]);
     }
-    if let Some(papers) = &group.papers {
+    if let Some(certificates) = &group.certificates {
         options.push(vec!["--tls".to_owned()]);
-        let files = ["--cacert", "--cert", "--key"].into_iter().zip(client_files(papers));
+        let files = ["--cacert", "--cert", "--key"].into_iter().zip(client_files(certificates));
         options.extend(files.map(|(option, path)| vec![option.to_owned(), path]));
     }
     options
@@ -51,14 +51,17 @@ pub(super) fn cli_options(group: &Group) -> Vec<Vec<String>> {
 fn show(group: &Group, node: &Node, heading: String, clients: [String; 3], screen: &mut Screen) {
     let (mut lines, mut examples, page) = (vec![heading], Vec::from(clients), page(node));
     lines.extend(page.iter().map(|page| format!("  page      {page}")));
-    if let Some(papers) = &group.papers {
-        examples =
-            certificates(papers).into_iter().zip(examples).flat_map(<[String; 2]>::from).collect();
+    if let Some(certificates) = &group.certificates {
+        examples = tls_examples(certificates)
+            .into_iter()
+            .zip(examples)
+            .flat_map(<[String; 2]>::from)
+            .collect();
         if let Some(page) = &page {
             let note =
                 format!("requires a client certificate; {EXAMPLES_FILE} shows how to import it");
             lines.push(format!("{INDENT}{note}"));
-            examples.extend(page_access(papers, page));
+            examples.extend(page_access(certificates, page));
         }
     }
     lines.extend(cli(group, node, screen.wrap_columns()));
@@ -71,10 +74,10 @@ fn show(group: &Group, node: &Node, heading: String, clients: [String; 3], scree
     if !screen.is_live() || written.is_err() {
         lines.extend(examples);
     }
-    screen.tell_block(&lines);
+    screen.print_lines(&lines);
 }
 
-/// The URL of the live page of `node`.
+/// Returns the URL of the live page of `node`.
 fn page(node: &Node) -> Option<String> {
     let Address::Tcp(at) = &node.server else { return None };
     let scheme = if node.tls.is_some() { "https" } else { "http" };
@@ -82,7 +85,7 @@ fn page(node: &Node) -> Option<String> {
     (node.metrics_port > 0).then(|| format!("{scheme}://{address}/"))
 }
 
-/// The shell command for `node`, continued with backslashes between options so that it fits into `columns`.
+/// Returns the shell command for `node`, continued with backslashes between options so that it fits into `columns`.
 fn cli(group: &Group, node: &Node, columns: usize) -> Vec<String> {
     let redirects = if node.sentinel.is_none() { "-c " } else { "" };
     let mut line = match &node.server {
@@ -105,12 +108,12 @@ fn cli(group: &Group, node: &Node, columns: usize) -> Vec<String> {
     lines
 }
 
-/// `text` if the condition holds.
-fn given(holds: bool, text: &str) -> &str {
+/// Returns `text` if the condition holds, and an empty string otherwise.
+fn text_if(holds: bool, text: &str) -> &str {
     if holds { text } else { "" }
 }
 
-/// The credentials of a server, as arguments for redis-py, ioredis and go-redis.
+/// Returns the credentials of a server as arguments for redis-py, ioredis and go-redis.
 fn credentials(node: &Node) -> [String; 3] {
     let (user, password) = (!node.user.is_empty(), !node.passwords.0.is_empty());
     [
@@ -118,7 +121,7 @@ fn credentials(node: &Node) -> [String; 3] {
         (", username: USER", ", password: PASSWORD"),
         (", Username: USER", ", Password: PASSWORD"),
     ]
-    .map(|(first, second)| [given(user, first), given(password, second)].concat())
+    .map(|(first, second)| [text_if(user, first), text_if(password, second)].concat())
 }
 
 fn group_examples(group: &Group, node: &Node) -> [String; 3] {
@@ -147,15 +150,15 @@ fn group_examples(group: &Group, node: &Node) -> [String; 3] {
         format!(
             "  ioredis   new Redis({{ sentinels: [{}], name: '{name}'{javascript}{}{} }})",
             list(|at| format!("{{ host: '{}', port: {} }}", at.host, at.port)),
-            given(has_password, ", sentinelPassword: PASSWORD"),
-            given(is_encrypted, ", tls, sentinelTLS: tls, enableTLSForSentinelMode: true"),
+            text_if(has_password, ", sentinelPassword: PASSWORD"),
+            text_if(is_encrypted, ", tls, sentinelTLS: tls, enableTLSForSentinelMode: true"),
         ),
         format!(
             "  go-redis  redis.NewFailoverClient(&redis.FailoverOptions{{MasterName: \"{name}\", \
              SentinelAddrs: []string{{{}}}{go}{}{}}})",
             list(|at| format!("\"{at}\"")),
-            given(has_password, ", SentinelPassword: PASSWORD"),
-            given(is_encrypted, ", TLSConfig: config"),
+            text_if(has_password, ", SentinelPassword: PASSWORD"),
+            text_if(is_encrypted, ", TLSConfig: config"),
         ),
     ]
 }
@@ -163,13 +166,13 @@ fn group_examples(group: &Group, node: &Node) -> [String; 3] {
 fn cluster_examples(node: &Node, address: &HostPort) -> [String; 3] {
     let (host, port, is_encrypted) = (&address.host, address.port, node.tls.is_some());
     let [python, javascript, go] = credentials(node);
-    let javascript = javascript + given(is_encrypted, ", tls");
+    let javascript = javascript + text_if(is_encrypted, ", tls");
     let javascript = javascript.strip_prefix(',');
     let javascript = javascript.map(|options| format!(", {{ redisOptions: {{{options} }} }}"));
     [
         format!(
             "  redis-py  RedisCluster(host='{host}', port={port}{python}{})",
-            given(is_encrypted, ", **tls")
+            text_if(is_encrypted, ", **tls")
         ),
         format!(
             "  ioredis   new Redis.Cluster([{{ host: '{host}', port: {port} }}]{})",
@@ -177,19 +180,19 @@ fn cluster_examples(node: &Node, address: &HostPort) -> [String; 3] {
         ),
         format!(
             "  go-redis  redis.NewClusterClient(&redis.ClusterOptions{{Addrs: []string{{\"{address}\"}}{go}{}}})",
-            given(is_encrypted, ", TLSConfig: config")
+            text_if(is_encrypted, ", TLSConfig: config")
         ),
     ]
 }
 
-/// The paths of the CA certificate, the client certificate and its key.
-fn client_files(papers: &Papers) -> [String; 3] {
-    ["ca.crt", "client.crt", "client.key"].map(|name| papers.path(name).display().to_string())
+/// Returns the paths of the CA certificate, the client certificate and its key.
+fn client_files(certificates: &Certificates) -> [String; 3] {
+    ["ca.crt", "client.crt", "client.key"].map(|name| certificates.path(name).display().to_string())
 }
 
-/// How to open the live page, which requires a client certificate like every other port.
-fn page_access(papers: &Papers, page: &str) -> [String; 3] {
-    let [ca, certificate, key] = client_files(papers).map(|path| shell_word(&path));
+/// Returns instructions for opening the live page, which requires a client certificate like every other port.
+fn page_access(certificates: &Certificates, page: &str) -> [String; 3] {
+    let [ca, certificate, key] = client_files(certificates).map(|path| shell_word(&path));
     [
         format!("  curl      curl --cacert {ca} --cert {certificate} --key {key} {page}"),
         format!(
@@ -201,9 +204,10 @@ fn page_access(papers: &Papers, page: &str) -> [String; 3] {
     ]
 }
 
-/// How each of the languages reads the client's certificates, which its other line uses.
-fn certificates(papers: &Papers) -> [String; 3] {
-    let [ca, certificate, key] = client_files(papers);
+/// Returns the line that loads the client certificate for each library. The library's connection example uses the
+/// result.
+fn tls_examples(certificates: &Certificates) -> [String; 3] {
+    let [ca, certificate, key] = client_files(certificates);
     [
         format!(
             "  redis-py  tls = dict(ssl=True, ssl_ca_certs='{ca}', ssl_certfile='{certificate}', \
@@ -229,7 +233,7 @@ mod tests {
     #[test]
     fn the_shell_command_wraps_between_options() {
         let mut group = group::tests::group(6379, 3);
-        group.papers = Some(Papers::of(Path::new("/srv/app/my project/redoubt-group")));
+        group.certificates = Some(Certificates::of(Path::new("/srv/app/my project/redoubt-group")));
         let command = cli(&group, &group.nodes[0], usize::MAX).concat();
         assert!(command.ends_with(" --key '/srv/app/my project/redoubt-group/tls/client.key'"));
         for columns in [80, 100, 132] {

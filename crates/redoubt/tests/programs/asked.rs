@@ -1,12 +1,12 @@
-//! How a server is asked for what it answers to a program of a table: on a connection of its own, with no keys,
-//! scripts and libraries left from others.
+//! Runs a script or library from a test table on a server and collects the replies. Each case uses a new connection,
+//! with no keys, scripts or libraries left from other cases.
 
 use super::table::Case;
 
-/// What empties the server.
+/// The commands that reset the server.
 const BEFORE: [&[&str]; 3] = [&["FLUSHALL"], &["SCRIPT", "FLUSH"], &["FUNCTION", "FLUSH"]];
 
-/// The requests that run a program.
+/// Returns the requests that run a case.
 fn requests(case: &Case, is_library: bool) -> Vec<Vec<&str>> {
     let calls = case.calls.iter().map(|words| words.iter().map(String::as_str).collect());
     let mut calls: Vec<Vec<&str>> = calls.collect();
@@ -18,10 +18,12 @@ fn requests(case: &Case, is_library: bool) -> Vec<Vec<&str>> {
     load.into_iter().chain(calls.iter().map(|words| [&run[..], words].concat())).collect()
 }
 
-/// The replies in `protocol`, escaped; `exchange` sends bytes and gives what comes until the connection ends.
+/// Returns the escaped replies in `protocol`. `exchange` sends bytes and returns everything received until the
+/// connection closes.
 ///
 /// # Errors
-/// Those of `exchange`, and of what is no reply. If the server has gone, replies are missing.
+/// Returns the errors of `exchange`, or an error if a reply cannot be decoded. If the server has exited, replies are
+/// missing.
 pub fn replies<E: From<resp::DecodeError>>(
     case: &Case,
     is_library: bool,
@@ -42,7 +44,7 @@ pub fn replies<E: From<resp::DecodeError>>(
     Ok(replies.into_iter().skip(1 + BEFORE.len()).take(requests.len()).collect())
 }
 
-/// Whether the table in the file of this name has libraries, not scripts.
+/// Returns whether the table file `name` contains function libraries instead of scripts.
 pub fn has_libraries(name: &str) -> bool {
     name == "libraries"
 }

@@ -1,4 +1,4 @@
-//! `redoubt backup`: what it keeps comes back, as it was at the end or at a time before.
+//! `redoubt backup`: restores of the latest state and point-in-time restores.
 
 use crate::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
@@ -9,33 +9,33 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-pub(crate) fn command(words: &[&str], folder: &Path) -> Command {
+pub(crate) fn command(args: &[&str], directory: &Path) -> Command {
     let mut command = Command::new(Server::program());
-    command.args(["backup", words[0]]).arg(folder).args(&words[1..]).stdin(Stdio::null());
+    command.args(["backup", args[0]]).arg(directory).args(&args[1..]).stdin(Stdio::null());
     command
 }
 
-/// What it says; it must succeed.
+/// Runs a subcommand that must succeed and returns its output.
 #[track_caller]
-pub(crate) fn backup(words: &[&str], folder: &Path) -> String {
-    let output = command(words, folder).output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.success(), "{words:?}: {said}");
-    said
+pub(crate) fn backup(args: &[&str], directory: &Path) -> String {
+    let output = command(args, directory).output().unwrap();
+    let output_text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{args:?}: {output_text}");
+    output_text
 }
 
 fn digest(server: &Server) -> String {
     server.connect().call(&["debug", "digest"]).as_text().unwrap().into_owned()
 }
 
-/// A server on restored files.
+/// Starts a server on restored files.
 fn start_in(dir: TempDir) -> Server {
     let started = Server::start_in(dir, &["--appendonly", "yes", "--enable-debug-command", "yes"]);
-    started.unwrap_or_else(|(_, said)| panic!("{said}"))
+    started.unwrap_or_else(|(_, output_text)| panic!("{output_text}"))
 }
 
 #[test]
-fn a_snapshot_is_kept_verified_and_restored() {
+fn a_snapshot_is_stored_verified_and_restored() {
     let server =
         Server::start(&["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"]);
     let mut client = server.connect();
@@ -48,7 +48,7 @@ fn a_snapshot_is_kept_verified_and_restored() {
     let snapshot =
         fs::read_dir(store.path()).unwrap().flatten().find(|entry| entry.path().is_dir());
     assert!(fs::read(snapshot.unwrap().path().join("snapshot.rdb")).unwrap().starts_with(b"REDIS"));
-    // Nothing is left of it at the server.
+    // The backup leaves no replica connection on the server.
     server.wait_for_info("connected_slaves", 0);
     let verified = backup(&["verify"], store.path());
     assert!(verified.contains(&format!("1001 keys, digest {}", digest(&server))), "{verified}");
@@ -56,7 +56,7 @@ fn a_snapshot_is_kept_verified_and_restored() {
     let files = tempfile::tempdir().unwrap();
     backup(&["restore", files.path().to_str().unwrap()], store.path());
     assert_eq!(digest(&start_in(files)), digest(&server));
-    // As a snapshot for the usual steps.
+    // Restore to an RDB file, for the standard restore procedure.
     let files = tempfile::tempdir().unwrap();
     backup(&["restore", files.path().join("dump.rdb").to_str().unwrap()], store.path());
     let names: Vec<_> = fs::read_dir(files.path()).unwrap().flatten().collect();
@@ -66,7 +66,7 @@ fn a_snapshot_is_kept_verified_and_restored() {
 }
 
 #[test]
-fn every_change_is_kept_and_any_second_can_be_restored() {
+fn every_change_is_stored_and_any_second_can_be_restored() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let store = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", server.port);
@@ -74,29 +74,29 @@ fn every_change_is_kept_and_any_second_can_be_restored() {
         Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap())
     };
     let mut client = server.connect();
-    // It tells the server that it has what is in the folder.
-    let mut keep = |words: &[&str]| {
-        client.call(words);
-        let kept = || client.call(&["wait", "1", "1000"]) == Value::Integer(1);
-        wait_until(kept, || "it is not kept".to_owned());
+    // The backup acknowledges to the server only the data that is in the store.
+    let mut write_and_wait = |args: &[&str]| {
+        client.call(args);
+        let is_stored = || client.call(&["wait", "1", "1000"]) == Value::Integer(1);
+        wait_until(is_stored, || "the write is not backed up".to_owned());
     };
-    let mut keeper = run();
-    keep(&["set", "k", "before"]);
-    keeper.0.kill().unwrap();
-    keeper.0.wait().unwrap();
-    // The next one goes on where that one was killed.
-    let keeper = run();
-    keep(&["set", "other", "v"]);
+    let mut backup_process = run();
+    write_and_wait(&["set", "k", "before"]);
+    backup_process.0.kill().unwrap();
+    backup_process.0.wait().unwrap();
+    // The next run resumes where the killed one stopped.
+    let backup_process = run();
+    write_and_wait(&["set", "other", "v"]);
     let before = base::clock::unix().0 / 1000 + 1;
     wait_until(|| base::clock::unix().0 / 1000 > before + 1, String::new);
-    keep(&["flushall"]);
-    keep(&["set", "k", "after"]);
+    write_and_wait(&["flushall"]);
+    write_and_wait(&["set", "k", "after"]);
     assert_eq!(server.info("sync_full"), 1);
-    drop((keeper, server.kill()));
+    drop((backup_process, server.kill()));
     let get = |until: &[&str]| {
         let files = tempfile::tempdir().unwrap();
-        let words = [&["restore", files.path().to_str().unwrap()], until].concat();
-        backup(&words, store.path());
+        let args = [&["restore", files.path().to_str().unwrap()], until].concat();
+        backup(&args, store.path());
         let server = start_in(files);
         let mut client = server.connect();
         ["k", "other"].map(|key| client.call(&["get", key]).as_text().map(String::from))
@@ -107,53 +107,52 @@ fn every_change_is_kept_and_any_second_can_be_restored() {
 }
 
 #[test]
-fn a_backup_goes_on_when_the_password_changes() {
+fn a_backup_continues_when_the_password_changes() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0", "--requirepass", "one"]);
     let store = tempfile::tempdir().unwrap();
     let file = store.path().with_extension("password");
     fs::write(&file, "one\n").unwrap();
     let address = format!("127.0.0.1:{}", server.port);
-    let words = ["run", &address, "--password-file", file.to_str().unwrap()];
-    let _keeper = Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let args = ["run", &address, "--password-file", file.to_str().unwrap()];
+    let _keeper = Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let mut client = server.connect();
     client.call(&["auth", "one"]);
-    let keep = |client: &mut Client<TcpStream>| {
+    let write_and_wait = |client: &mut Client<TcpStream>| {
         client.call(&["incr", "k"]);
         wait_until(|| client.call(&["wait", "1", "1000"]) == Value::Integer(1), String::new);
     };
-    keep(&mut client);
+    write_and_wait(&mut client);
     client.set("requirepass", "two");
     fs::write(&file, "two").unwrap();
     assert_eq!(client.call(&["client", "kill", "type", "replica"]), Value::Integer(1));
-    keep(&mut client);
+    write_and_wait(&mut client);
     fs::remove_file(file).unwrap();
 }
 
 #[test]
-fn one_backup_alone_fails_if_no_server_can_be_read_from() {
+fn a_one_time_backup_fails_if_no_server_is_readable() {
     let closed = Server::start(&["--requirepass", "secret"]);
-    let nobody = ports::free(1).unwrap();
+    let unused_port = ports::free(1).unwrap();
     let store = tempfile::tempdir().unwrap();
-    for (port, reason) in [(nobody, "Connection refused"), (closed.port, "NOAUTH")] {
+    for (port, reason) in [(unused_port, "Connection refused"), (closed.port, "NOAUTH")] {
         let address = format!("127.0.0.1:{port}");
-        let words = ["run", &address, "--once", "--wait", "1s"];
-        let output = command(&words, store.path()).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{said}");
-        let last = said.lines().last().unwrap();
-        assert!(last.starts_with("redoubt backup: there is no new backup: "), "{said}");
-        assert!(last.contains(&address) && last.contains(reason), "{said}");
+        let args = ["run", &address, "--once", "--wait", "1s"];
+        let output = command(&args, store.path()).output().unwrap();
+        let output_text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output_text}");
+        let last = output_text.lines().last().unwrap();
+        assert!(last.starts_with("redoubt backup: there is no new backup: "), "{output_text}");
+        assert!(last.contains(&address) && last.contains(reason), "{output_text}");
     }
 }
 
-/// A port that nobody has.
-/// Up to which second everything is kept, as is told at `port`.
-fn kept_s(port: u16) -> Option<u64> {
-    told_s(port, "kept")
+/// Returns the recovery point in seconds, from the metrics at `port`.
+fn recovery_point_s(port: u16) -> Option<u64> {
+    timestamp_metric_s(port, "kept")
 }
 
-/// A moment that is told at `port`.
-fn told_s(port: u16, name: &str) -> Option<u64> {
+/// Returns a timestamp metric from the endpoint at `port`.
+fn timestamp_metric_s(port: u16, name: &str) -> Option<u64> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.write_all(b"GET /metrics HTTP/1.1\r\nConnection: close\r\n\r\n").ok()?;
     let mut page = String::new();
@@ -164,42 +163,43 @@ fn told_s(port: u16, name: &str) -> Option<u64> {
 }
 
 #[test]
-fn prometheus_is_told_up_to_when_everything_is_kept() {
+fn the_recovery_point_is_exported_to_prometheus() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let store = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", server.port);
     let port = ports::free(1).unwrap();
-    let words = ["run", &address, "--listen", &port.to_string()];
-    let run = || Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
-    let keeper = run();
+    let args = ["run", &address, "--listen", &port.to_string()];
+    let run = || Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let backup_process = run();
     let now_s = base::clock::unix().0 / 1000;
-    wait_until(|| kept_s(port) >= Some(now_s), || "there is no snapshot".to_owned());
+    wait_until(|| recovery_point_s(port) >= Some(now_s), || "there is no snapshot".to_owned());
     let mut client = server.connect();
     let changed = || {
         client.call(&["incr", "k"]);
-        kept_s(port) > Some(now_s + 1)
+        recovery_point_s(port) > Some(now_s + 1)
     };
-    wait_until(changed, || "changes are not kept".to_owned());
-    assert_eq!(told_s(port, "verified"), Some(0));
+    wait_until(changed, || "changes are not backed up".to_owned());
+    assert_eq!(timestamp_metric_s(port, "verified"), Some(0));
     backup(&["verify"], store.path());
-    drop(keeper);
+    drop(backup_process);
     let _keeper = run();
-    let is_told = || told_s(port, "verified") > Some(now_s);
-    wait_until(is_told, || "nobody tells that it was verified".to_owned());
+    let is_reported = || timestamp_metric_s(port, "verified") > Some(now_s);
+    wait_until(is_reported, || "the verification is not reported".to_owned());
 }
 
 #[test]
-fn what_was_missed_is_kept_when_a_later_second_is_told() {
+fn missed_writes_are_stored_before_the_recovery_point_advances() {
     const KEYS: usize = 2_000;
     let server = Server::start(&["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]);
     let store = tempfile::tempdir().unwrap();
     let (address, port) = (format!("127.0.0.1:{}", server.port), ports::free(1).unwrap());
-    let words = ["run", &address, "--listen", &port.to_string()];
-    let keeper = Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let args = ["run", &address, "--listen", &port.to_string()];
+    let backup_process =
+        Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let now_s = || base::clock::unix().0 / 1000;
     let began_s = now_s();
-    wait_until(|| kept_s(port) > Some(began_s), || "there is no snapshot".to_owned());
-    keeper.signal("STOP");
+    wait_until(|| recovery_point_s(port) > Some(began_s), || "there is no snapshot".to_owned());
+    backup_process.signal("STOP");
     let mut client = server.connect();
     assert_eq!(client.call(&["client", "kill", "type", "replica"]), Value::Integer(1));
     let value = "v".repeat(10_000);
@@ -207,16 +207,19 @@ fn what_was_missed_is_kept_when_a_later_second_is_told() {
         client.call(&["set", &key.to_string(), &value]);
     }
     let written_s = now_s();
-    wait_until(|| now_s() > written_s + 1, || "time stands still".to_owned());
-    keeper.signal("CONT");
-    wait_until(|| kept_s(port) > Some(written_s), || "it does not go on".to_owned());
-    drop(keeper);
+    wait_until(|| now_s() > written_s + 1, || "the clock does not advance".to_owned());
+    backup_process.signal("CONT");
+    wait_until(
+        || recovery_point_s(port) > Some(written_s),
+        || "the backup does not resume".to_owned(),
+    );
+    drop(backup_process);
     let verified = backup(&["verify"], store.path());
     assert!(verified.contains(&format!("{KEYS} keys")), "{verified}");
 }
 
 #[test]
-fn a_group_that_runs_takes_a_backup_and_its_replicas_follow() {
+fn a_restore_into_a_running_group_reaches_its_replicas() {
     let options = ["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"];
     let source = Server::start(&options);
     let mut client = source.connect();
@@ -237,8 +240,11 @@ fn a_group_that_runs_takes_a_backup_and_its_replicas_follow() {
     client.call(&["set", "stays", "v"]);
     client.call(&["set", "2", "wrong"]);
     let address = format!("127.0.0.1:{port}");
-    let said = backup(&["restore", &address], store.path());
-    assert!(said.starts_with(&format!("{address} took 1001 keys, as they were at ")), "{said}");
+    let output_text = backup(&["restore", &address], store.path());
+    assert!(
+        output_text.starts_with(&format!("{address}: restored 1001 keys, as of ")),
+        "{output_text}"
+    );
     assert_eq!(client.call(&["get", "stays"]).as_text().unwrap(), "v");
     backup(&["restore", &address, "--flush"], store.path());
     assert_eq!(digest(&primary), digest(&source));
@@ -247,7 +253,7 @@ fn a_group_that_runs_takes_a_backup_and_its_replicas_follow() {
 }
 
 #[test]
-fn backups_of_shards_go_into_a_cluster_of_another_size() {
+fn shard_backups_are_restored_into_a_cluster_of_another_size() {
     let shards = ["a", "b"].map(|name| {
         let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
         let mut client = server.connect();
@@ -260,9 +266,9 @@ fn backups_of_shards_go_into_a_cluster_of_another_size() {
     });
     let nodes = crate::cluster::cluster();
     for store in &shards {
-        // Any node leads to the others.
+        // The other nodes are discovered from any node.
         let address = format!("127.0.0.1:{}", nodes[3].server.port);
-        assert!(backup(&["restore", &address], store.path()).contains(" took 100 keys, "));
+        assert!(backup(&["restore", &address], store.path()).contains(" restored 100 keys, "));
     }
     let count = |node: &crate::cluster::Node| match node.server.connect().call(&["dbsize"]) {
         Value::Integer(count) => count,
@@ -277,10 +283,10 @@ fn backups_of_shards_go_into_a_cluster_of_another_size() {
 }
 
 #[test]
-fn one_backup_follows_a_whole_cluster_and_its_slots() {
+fn one_backup_covers_a_cluster_and_tracks_slot_migrations() {
     const KEYS: usize = 300;
     let nodes = crate::cluster::cluster();
-    // It brings commands to whoever has their keys.
+    // The node forwards commands to the owners of their keys.
     nodes[1].ok("config set cluster-forward yes");
     let mut client = nodes[1].server.connect();
     let mut write = |value: &str| {
@@ -302,49 +308,55 @@ fn one_backup_follows_a_whole_cluster_and_its_slots() {
     };
     let store = tempfile::tempdir().unwrap();
     let (port, replica) = (ports::free(1).unwrap(), format!("127.0.0.1:{}", nodes[3].server.port));
-    let words = ["run", &replica, "--listen", &port.to_string()];
-    let run = || Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let args = ["run", &replica, "--listen", &port.to_string()];
+    let run = || Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let wait_for_all = || {
         let now_s = base::clock::unix().0 / 1000;
-        wait_until(|| kept_s(port) > Some(now_s), || "changes are not kept".to_owned());
+        wait_until(
+            || recovery_point_s(port) > Some(now_s),
+            || "changes are not backed up".to_owned(),
+        );
         now_s
     };
     write("first");
-    let mut keeper = run();
+    let mut backup_process = run();
     wait_for_all();
     write("second");
     moved(0, 1, "0 2000");
     wait_for_all();
-    // Everything is kept before this second begins, and nothing is written before it is over.
+    // All writes are backed up before this second starts, and none is made until it is over.
     let then = wait_for_all();
     // By then the store records that it is complete beyond that second.
-    wait_until(|| kept_s(port) > Some(then + 3), || "changes are not kept".to_owned());
-    keeper.0.kill().unwrap();
-    keeper.0.wait().unwrap();
-    // Nobody sees these.
+    wait_until(
+        || recovery_point_s(port) > Some(then + 3),
+        || "changes are not backed up".to_owned(),
+    );
+    backup_process.0.kill().unwrap();
+    backup_process.0.wait().unwrap();
+    // No backup is running during these migrations.
     moved(1, 2, "0 1000");
     moved(2, 0, "12000 13000");
     write("third");
-    keeper = run();
+    backup_process = run();
     wait_for_all();
     nodes[3].ok("cluster failover");
     nodes[3].wait("info replication", |text| text.contains("role:master"));
     write("last");
     moved(3, 2, "3000 4000");
     wait_for_all();
-    drop(keeper);
+    drop(backup_process);
 
     check_cluster(store.path(), then, KEYS);
 }
 
-/// Restores the cluster's backup, of which all `keys` have been written for the last time, and a second time `then`.
+/// Restores the cluster's backup and checks all `keys`: their last values, and their second values as of `then`.
 fn check_cluster(store: &Path, then: u64, keys: usize) {
     let target = Server::start(&[]);
     let address = format!("127.0.0.1:{}", target.port);
     let mut client = target.connect();
     for (until, value) in [(&[][..], "last"), (&["--to", &then.to_string()], "second")] {
-        let said = backup(&[&["restore", &address, "--flush"], until].concat(), store);
-        assert!(said.contains(&format!(" took {keys} keys, ")), "{said}");
+        let output_text = backup(&[&["restore", &address, "--flush"], until].concat(), store);
+        assert!(output_text.contains(&format!(" restored {keys} keys, ")), "{output_text}");
         assert_eq!(client.call(&["dbsize"]), Value::Integer(i64::try_from(keys).unwrap()));
         for key in 0..keys {
             let found = client.call(&["get", &format!("k{key}")]);
@@ -353,11 +365,11 @@ fn check_cluster(store: &Path, then: u64, keys: usize) {
     }
     let verified = backup(&["verify"], store);
     assert_eq!(verified.matches(" can be restored up to ").count(), 3, "{verified}");
-    // Into files goes one shard at a time.
+    // A restore to files handles one shard at a time.
     let files = tempfile::tempdir().unwrap();
-    let words = ["restore", files.path().to_str().unwrap()];
-    let refused = String::from_utf8(command(&words, store).output().unwrap().stderr);
+    let args = ["restore", files.path().to_str().unwrap()];
+    let refused = String::from_utf8(command(&args, store).output().unwrap().stderr);
     let shard = refused.unwrap().lines().last().unwrap().trim().to_owned();
-    backup(&words, Path::new(&shard));
+    backup(&args, Path::new(&shard));
     assert!(files.path().join("appendonlydir").is_dir());
 }

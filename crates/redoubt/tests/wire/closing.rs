@@ -1,4 +1,4 @@
-//! Ends of connections: by the client, by the server, half closed, while something waits.
+//! Closing connections: by the client, by the server, half-closed, and while a command is blocked.
 
 use crate::server::{Server, request};
 use resp::value::Value;
@@ -23,16 +23,16 @@ fn a_half_closed_client_gets_its_replies() {
 }
 
 #[test]
-fn what_was_sent_before_the_end_runs() {
+fn requests_sent_before_the_close_run() {
     let server = Server::start(&[]);
     for _ in 0..100 {
         let mut client = server.connect();
         client.send(&b"INCR n\r\n".repeat(100));
-        // Closed with replies unread.
+        // Close the connection without reading the replies.
         drop(client);
     }
     server.wait_for_info("connected_clients", 1);
-    // A reset may overtake what was sent, so only whole numbers of requests are certain.
+    // A reset may discard data in transit, so the only guarantee is that no request runs partially.
     let Value::Bulk(count) = server.connect().call(&["get", "n"]) else { panic!("a number") };
     let count: usize = String::from_utf8(count).unwrap().parse().unwrap();
     assert!((1..=10_000).contains(&count));
@@ -57,7 +57,7 @@ fn a_client_of_any_loop_is_killed() {
 }
 
 #[test]
-fn waiting_clients_that_leave_are_freed() {
+fn blocked_clients_that_disconnect_are_freed() {
     let server = Server::start(&[]);
     let mut waiting = server.connect();
     waiting.send(&request(&["wait", "1", "0"]));
@@ -75,7 +75,7 @@ fn waiting_clients_that_leave_are_freed() {
     drop((waiting, paused, draining));
     server.wait_for_info("connected_clients", 2);
     control.call(&["client", "unpause"]);
-    // As in stock, what a paused client had not run when it left is not run.
+    // As in Redis, the pending commands of a paused client are discarded when it disconnects.
     assert_eq!(control.call(&["exists", "n"]), Value::Integer(0));
 }
 
@@ -95,7 +95,7 @@ fn a_pause_keeps_the_order_of_a_pipeline() {
 }
 
 #[test]
-fn wait_answers_when_its_time_is_over() {
+fn wait_replies_when_it_times_out() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     let began = base::clock::monotonic();

@@ -1,4 +1,4 @@
-//! A cluster of a few servers, which find each other by their buses.
+//! A small cluster whose nodes discover each other over the cluster bus.
 
 use crate::server::{Server, ask, wait_until};
 use resp::value::Value;
@@ -13,17 +13,18 @@ const ENABLED: &[&str] = &[
     "0",
 ];
 
-/// A node and the port of its bus.
+/// A node and its cluster bus port.
 pub(crate) struct Node {
     pub(crate) server: Server,
     bus: String,
 }
 
 pub(crate) fn start_in(dir: TempDir) -> Node {
-    start_with(dir, &[]).unwrap_or_else(|(_, said)| panic!("the node does not start: {said}"))
+    start_with(dir, &[])
+        .unwrap_or_else(|(_, output_text)| panic!("the node does not start: {output_text}"))
 }
 
-/// A node with `more` options, or its folder and what it said when it did not start.
+/// Starts a node with `more` options. Returns its directory and output if it fails to start.
 pub(crate) fn start_with(dir: TempDir, more: &[&str]) -> Result<Node, (TempDir, String)> {
     let bus = ports::free(1).unwrap().to_string();
     let options = [ENABLED, &["--cluster-port", &bus], more].concat();
@@ -49,12 +50,12 @@ impl Node {
     }
 }
 
-/// Three primaries and a replica of the first.
+/// Starts three primaries and a replica of the first.
 pub(crate) fn cluster() -> Vec<Node> {
     cluster_with(&[])
 }
 
-/// The same, with `more` options.
+/// Starts the same cluster as `cluster`, with `more` options.
 pub(crate) fn cluster_with(more: &[&str]) -> Vec<Node> {
     let start = |_| start_with(tempfile::tempdir().unwrap(), more).expect("a node");
     let nodes: Vec<Node> = (0..4).map(start).collect();
@@ -77,9 +78,9 @@ pub(crate) fn cluster_with(more: &[&str]) -> Vec<Node> {
 }
 
 #[test]
-fn a_replica_takes_its_dead_primarys_place_and_has_its_data() {
+fn a_replica_replaces_its_dead_primary_and_has_its_data() {
     let mut nodes = cluster();
-    // Slot 866, of the first.
+    // Slot 866 belongs to the first node.
     nodes[0].ok("set hello world");
     nodes[3].wait("info replication", |text| !text.contains("slave_repl_offset:0\r\n"));
     assert_eq!(format!("{:?}", nodes[0].server.connect().call(&["wait", "1", "0"])), "Integer(1)");
@@ -98,7 +99,7 @@ fn a_replica_takes_its_dead_primarys_place_and_has_its_data() {
 }
 
 #[test]
-fn a_failover_by_order_loses_nothing() {
+fn a_manual_failover_loses_no_data() {
     let nodes = cluster();
     nodes[0].ok("set hello world");
     nodes[3].ok("cluster failover");
@@ -112,7 +113,7 @@ fn a_failover_by_order_loses_nothing() {
 }
 
 #[test]
-fn a_replica_that_leaves_takes_no_data_along() {
+fn a_reset_replica_discards_its_data() {
     let nodes = cluster();
     nodes[0].ok("set hello world");
     nodes[3].wait("dbsize", |text| text == "Integer(1)");
@@ -125,7 +126,7 @@ fn a_replica_that_leaves_takes_no_data_along() {
 #[test]
 fn redirections_follow_the_settings_at_once() {
     let nodes = cluster();
-    // Slot 12182, of the third.
+    // Slot 12182 belongs to the third node.
     let (mut client, port) = (nodes[0].server.connect(), nodes[2].server.port);
     for (kind, host) in [("unknown-endpoint", ""), ("ip", "127.0.0.1")].repeat(10) {
         assert_eq!(
@@ -137,7 +138,7 @@ fn redirections_follow_the_settings_at_once() {
 }
 
 #[test]
-fn clients_are_told_the_port_that_is_announced_for_them_and_nodes_keep_to_the_real_one() {
+fn clients_get_the_announced_port_and_nodes_use_the_real_one() {
     let nodes = cluster();
     nodes[0].ok("config set cluster-announce-client-port 6380");
     nodes[1].wait("get hello", |text| text == "MOVED 866 127.0.0.1:6380");
@@ -153,7 +154,7 @@ fn clients_are_told_the_port_that_is_announced_for_them_and_nodes_keep_to_the_re
 }
 
 #[test]
-fn what_is_published_at_one_node_is_heard_at_another() {
+fn a_message_published_on_one_node_is_received_on_another() {
     let nodes = cluster();
     let mut subscriber = nodes[1].server.connect();
     subscriber.call(&["subscribe", "news"]);
@@ -163,7 +164,7 @@ fn what_is_published_at_one_node_is_heard_at_another() {
 }
 
 #[test]
-fn a_node_is_who_it_was_and_refuses_a_damaged_file() {
+fn a_node_keeps_its_id_and_rejects_a_damaged_file() {
     let node = start_in(tempfile::tempdir().unwrap());
     let id = node.ask("cluster myid");
     let node = start_in(node.server.kill());
@@ -172,16 +173,19 @@ fn a_node_is_who_it_was_and_refuses_a_damaged_file() {
     let path = dir.path().join("nodes.conf");
     for damaged in ["\n\n", ""] {
         std::fs::write(&path, damaged).unwrap();
-        let said;
-        (dir, said) = Server::start_in(dir, ENABLED).map(drop).unwrap_err();
-        assert!(said.contains("Unrecoverable error: corrupted cluster config file."), "{said}");
+        let output_text;
+        (dir, output_text) = Server::start_in(dir, ENABLED).map(drop).unwrap_err();
+        assert!(
+            output_text.contains("Unrecoverable error: corrupted cluster config file."),
+            "{output_text}"
+        );
     }
     std::fs::remove_file(&path).unwrap();
     assert_ne!(start_in(dir).ask("cluster myid"), id);
 }
 
 #[test]
-fn a_node_starts_with_a_file_in_which_nothing_was_ever_written() {
+fn a_node_starts_with_an_empty_nodes_file() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("nodes.conf"), "").unwrap();
     assert_eq!(start_in(dir).ask("cluster myid").len(), 40);

@@ -5,7 +5,7 @@ use crate::server::{Client, Process, Server, ask, wait_until};
 use std::fs;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use transport::tls::authority::{Authority, Term};
+use transport::tls::authority::{Authority, Lifetime};
 
 /// Runs `redoubt cli` with these arguments and requires it to succeed. Returns its output.
 fn cli(line: &str) -> String {
@@ -25,13 +25,14 @@ fn start(options: &[&str]) -> Node {
 }
 
 /// Options for tests that must not be disturbed by a failover on a busy host.
-const PATIENT: [&str; 2] = ["--cluster-node-timeout", "5000"];
+const LONG_NODE_TIMEOUT: [&str; 2] = ["--cluster-node-timeout", "5000"];
 
 #[test]
 fn nodes_that_announce_host_names_form_a_cluster_and_replicate() {
-    // The client creates it, because CLUSTER MEET accepts only addresses. One node announces none.
+    // The CLI creates the cluster, because CLUSTER MEET accepts only addresses. One node announces no name.
     let names = ["localhost", "LOCALHOST", "", "localhost"];
-    let nodes = names.map(|name| start(&[&PATIENT[..], &["--cluster-announce-ip", name]].concat()));
+    let nodes = names
+        .map(|name| start(&[&LONG_NODE_TIMEOUT[..], &["--cluster-announce-ip", name]].concat()));
     let [first, second, third, replica] = nodes.each_ref().map(address);
     cli(&format!("--cluster create {first} {second} {third} --cluster-yes"));
     // Slot 866, of the first node.
@@ -71,7 +72,7 @@ fn announced_values_that_the_bus_or_the_file_cannot_hold_are_refused() {
 fn clients_of_both_connection_types_can_reshard_whatever_the_bus_uses() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new("test").unwrap();
-    let issued = authority.issue("node", &["localhost", "127.0.0.1"], Term::Open).unwrap();
+    let issued = authority.issue("node", &["localhost", "127.0.0.1"], Lifetime::Unlimited).unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();
     let (ca, certificate, key) = (path("ca.crt"), path("node.crt"), path("node.key"));
     fs::write(&ca, authority.certificate()).unwrap();
@@ -83,7 +84,7 @@ fn clients_of_both_connection_types_can_reshard_whatever_the_bus_uses() {
         let nodes = tls_ports.each_ref().map(|port| {
             let files = ["--tls-ca-cert-file", &ca, "--tls-cert-file", &certificate];
             let more = ["--tls-key-file", &key, "--tls-port", port, "--tls-cluster", tls_cluster];
-            start(&[&PATIENT[..], &files, &more].concat())
+            start(&[&LONG_NODE_TIMEOUT[..], &files, &more].concat())
         });
         nodes[0].ok("cluster addslotsrange 0 8191");
         nodes[1].ok("cluster addslotsrange 8192 16383");
@@ -127,7 +128,7 @@ fn key_counts(nodes: &[Node], slot: u16) -> [String; 2] {
 
 #[test]
 fn one_run_of_fix_closes_an_interrupted_migration_with_all_keys() {
-    let nodes = cluster_with(&PATIENT);
+    let nodes = cluster_with(&LONG_NODE_TIMEOUT);
     // Slots 866, 3300 and 3168, of the first node.
     for (tag, moved, expected) in [("hello", 7, [0, 10]), ("b", 3, [10, 0]), ("f", 10, [0, 10])] {
         let slot = interrupt(&nodes[0], &nodes[1], tag, moved);
@@ -149,7 +150,7 @@ fn a_source_retains_its_keys_for_fix_when_the_target_takes_the_slot_early() {
     assert_eq!(key_counts(&nodes, slot), ["Integer(0)", "Integer(10)"]);
 }
 
-/// The server is stopped for longer than it holds back clients during a long load, as on a busy host.
+/// The server is paused for longer than it delays clients during a long load, as can happen on a busy host.
 #[test]
 fn the_first_command_is_served_when_there_is_little_or_nothing_to_load() {
     let (dir, bus) = (tempfile::tempdir().unwrap(), ports::free(1).unwrap());

@@ -44,7 +44,7 @@ fn an_embedded_sentinel_requires_the_servers_password_for_changes() {
         let (server, port) = embedded(&settings);
         let state = || fs::read(server.dir.path().join(format!("sentinel-{port}.conf"))).unwrap();
         let (before, mut client, id) = (state(), connect(port), "a".repeat(40));
-        // redis-py 8 sends the first when it connects.
+        // redis-py 8 sends the first of these when it connects.
         for optional in ["maint_notifications on", "tracking on", "capa redirect"] {
             let reply = ask(&mut client, &format!("client {optional}"));
             assert!(reply.contains("unknown subcommand"), "{reply}");

@@ -1,4 +1,4 @@
-//! Clusters whose clients have several databases.
+//! Clusters with multiple databases.
 
 use crate::backup::backup;
 use crate::cluster::{Node, cluster_with, start_with};
@@ -11,11 +11,11 @@ use std::thread;
 
 const FOUR: &[&str] = &["--cluster-databases", "4", "--enable-debug-command", "yes"];
 
-/// A slot of the second node: that of `{c}`.
+/// The slot of `{c}`, which belongs to the second node.
 const SLOT: u16 = 7_365;
 
 impl Node {
-    /// A connection in database `db`.
+    /// Returns a connection that has selected database `db`.
     fn in_db(&self, db: u32) -> Client<TcpStream> {
         let mut client = self.server.connect();
         assert_eq!(ask(&mut client, &format!("select {db}")), "OK");
@@ -26,12 +26,12 @@ impl Node {
         format!("127.0.0.1:{}", self.server.port)
     }
 
-    /// What `{c}key` holds in each database.
-    fn everywhere(&self) -> [String; 4] {
+    /// Returns the value of `{c}key` in each database.
+    fn values_in_all_databases(&self) -> [String; 4] {
         [0, 1, 2, 3].map(|db| ask(&mut self.in_db(db), "get {c}key"))
     }
 
-    /// Gives `{c}key` another value in each database.
+    /// Sets `{c}key` to a different value in each database.
     fn fill(&self) -> [String; 4] {
         [0, 1, 2, 3].map(|db| {
             assert_eq!(ask(&mut self.in_db(db), &format!("set {{c}}key in-{db}")), "OK");
@@ -40,9 +40,9 @@ impl Node {
     }
 }
 
-/// The answers are those of Valkey 9.1.
+/// The expected replies are those of Valkey 9.1.
 #[test]
-fn clients_choose_among_them() {
+fn clients_can_select_a_database() {
     assert_eq!(Slot::of(b"c"), Slot(SLOT));
     let nodes = cluster_with(FOUR);
     let mut client = nodes[1].in_db(3);
@@ -66,19 +66,22 @@ fn clients_choose_among_them() {
 
     nodes[0].ok("config set cluster-forward yes");
     let values = nodes[0].fill();
-    assert_eq!((nodes[1].everywhere(), nodes[0].everywhere()), (values.clone(), values));
+    assert_eq!(
+        (nodes[1].values_in_all_databases(), nodes[0].values_in_all_databases()),
+        (values.clone(), values)
+    );
 }
 
-/// Counters go from database to database, and are counted up wherever they are.
+/// Counters move between databases and are incremented in whichever database contains them.
 #[test]
-fn a_slot_moves_with_all_of_them_while_keys_go_from_one_to_another() {
+fn a_slot_migrates_with_all_databases_while_keys_move_between_them() {
     const KEYS: usize = 400;
     let nodes = cluster_with(FOUR);
     let (source, target, ends) = (&nodes[1], &nodes[0], AtomicBool::new(false));
     let mut clients = [source, target].map(|node| [0, 1, 2, 3].map(|db| node.in_db(db)));
     let mut call = |db: usize, line: &str| {
-        let mut answers = [0, 1, 1].into_iter().map(|node| ask(&mut clients[node][db], line));
-        answers.find(|answer| !answer.starts_with("MOVED")).unwrap_or_default()
+        let mut replies = [0, 1, 1].into_iter().map(|node| ask(&mut clients[node][db], line));
+        replies.find(|answer| !answer.starts_with("MOVED")).unwrap_or_default()
     };
     let mut round = |round: usize| {
         for key in 0..KEYS {
@@ -111,7 +114,7 @@ fn a_slot_moves_with_all_of_them_while_keys_go_from_one_to_another() {
 }
 
 #[test]
-fn a_slot_that_moves_key_by_key_is_finished_in_all_of_them() {
+fn a_key_by_key_migration_covers_all_databases() {
     let nodes = cluster_with(FOUR);
     let (source, target) = (&nodes[1], &nodes[0]);
     let values = source.fill();
@@ -126,22 +129,22 @@ fn a_slot_that_moves_key_by_key_is_finished_in_all_of_them() {
     let mut fix = Command::new(Server::program());
     let fixed = fix.args(["cli", "--cluster", "fix", &source.address()]).output().unwrap();
     assert!(fixed.status.success(), "{}", String::from_utf8_lossy(&fixed.stdout));
-    assert_eq!(target.everywhere(), ["in-0", "in-1", "Null", "in-3"]);
+    assert_eq!(target.values_in_all_databases(), ["in-0", "in-1", "Null", "in-3"]);
 }
 
 #[test]
-fn a_backup_brings_each_of_them_back() {
+fn a_backup_restores_every_database() {
     let (nodes, store) = (cluster_with(FOUR), tempfile::tempdir().unwrap());
     let values = nodes[1].fill();
     backup(&["run", &nodes[0].address(), "--once"], store.path());
     let others = cluster_with(FOUR);
     backup(&["restore", &others[0].address()], store.path());
-    assert_eq!(others[1].everywhere(), values);
+    assert_eq!(others[1].values_in_all_databases(), values);
 }
 
-/// A node with one would take what is in the second for keys that come with slots.
+/// A single-database node would mistake the keys of the second database for keys of an incoming slot migration.
 #[test]
-fn nodes_with_one_and_with_several_are_never_in_one_cluster() {
+fn single_and_multi_database_nodes_cannot_join_one_cluster() {
     let start = |options| start_with(tempfile::tempdir().unwrap(), options).expect("a node");
     let (one, several) = (start(&["--logfile", "log"]), start(FOUR));
     several.meet(&one);
@@ -154,16 +157,18 @@ fn nodes_with_one_and_with_several_are_never_in_one_cluster() {
     let values = several.fill();
     several.ok("save");
     let mut dir = several.server.kill();
-    for (count, complaint) in
-        [("1", "cannot change between 1 and more"), ("2", "has keys, and cluster-databases is 2")]
-    {
-        let said;
-        (dir, said) = start_with(dir, &["--cluster-databases", count]).err().expect("no start");
-        assert!(said.contains(complaint), "{said}");
+    for (count, complaint) in [
+        ("1", "cannot change between 1 and a higher value"),
+        ("2", "has keys, but cluster-databases is 2"),
+    ] {
+        let output_text;
+        (dir, output_text) =
+            start_with(dir, &["--cluster-databases", count]).err().expect("no start");
+        assert!(output_text.contains(complaint), "{output_text}");
     }
     let more = start_with(dir, &["--cluster-databases", "8"]).expect("a node");
     more.wait("cluster info", |text| text.contains("cluster_state:ok"));
-    assert_eq!(more.everywhere(), values);
+    assert_eq!(more.values_in_all_databases(), values);
     let refused = start_with(one.server.kill(), FOUR).err().expect("no start");
-    assert!(refused.1.contains("of a node with one database"), "{}", refused.1);
+    assert!(refused.1.contains("belongs to a node with one database"), "{}", refused.1);
 }

@@ -1,12 +1,12 @@
-//! Scripts that are followed line by line: the client hears what it does of stock, and others are served meanwhile.
+//! The Lua debugger: the client receives the same output as from Redis, and other clients are still served.
 
 use crate::server::{Client, Server, request, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
 
-/// Sessions with stock.
+/// Debugger sessions recorded with Redis.
 const SESSIONS: &str = include_str!("debugger.txt");
-/// What their scripts work with.
+/// The data that the sessions' scripts use.
 const DATA: [&[&str]; 5] = [
     &["flushall"],
     &["set", "k", "5"],
@@ -15,7 +15,7 @@ const DATA: [&[&str]; 5] = [
     &["zadd", "z", "1.5", "m"],
 ];
 
-/// A reply as it stands in the sessions, without the addresses of functions.
+/// Formats a reply as in the recorded sessions, without function addresses.
 fn shown(value: &Value) -> String {
     let text = match value {
         Value::Array(values) => {
@@ -36,38 +36,38 @@ fn shown(value: &Value) -> String {
     }
 }
 
-/// Adds what the client is told; whether that was all.
-fn hear(told: &Value, lines: &mut Vec<String>) -> bool {
-    let Value::Array(told) = told else { panic!("{told:?}") };
-    lines.extend(told.iter().map(shown));
-    told.contains(&Value::Simple(b"<endsession>".to_vec()))
+/// Appends the debugger's output to `lines`. Returns whether the session has ended.
+fn record_output(response: &Value, lines: &mut Vec<String>) -> bool {
+    let Value::Array(response) = response else { panic!("{response:?}") };
+    lines.extend(response.iter().map(shown));
+    response.contains(&Value::Simple(b"<endsession>".to_vec()))
 }
 
-/// Plays the session that begins with `lines`, and gives what comes of it in the same form.
-fn play(client: &mut Client<TcpStream>, mode: &str, lines: &[&str]) -> Vec<String> {
+/// Replays the session in `lines` and returns the result in the same format.
+fn replay(client: &mut Client<TcpStream>, mode: &str, lines: &[&str]) -> Vec<String> {
     let of = |mark: &str| -> Vec<&str> {
         lines.iter().filter_map(|line| line.strip_prefix(mark)).collect()
     };
     let (args, script) = (of("@ ")[0], of("| ").join("\n"));
-    let mut played: Vec<String> =
+    let mut replayed: Vec<String> =
         lines[..=of("| ").len()].iter().map(|&line| line.into()).collect();
     client.call(&["script", "debug", mode]);
     let words: Vec<&str> = ["eval", &script].into_iter().chain(args.split(' ')).collect();
-    let mut has_ended = hear(&client.call(&words), &mut played);
+    let mut has_ended = record_output(&client.call(&words), &mut replayed);
     for step in of("> ") {
-        assert!(!has_ended, "before {step}: {played:#?}");
-        played.push(format!("> {step}"));
+        assert!(!has_ended, "before {step}: {replayed:#?}");
+        replayed.push(format!("> {step}"));
         let words = step.splitn(if step.starts_with("e ") { 2 } else { usize::MAX }, ' ');
-        has_ended = hear(&client.call(&words.collect::<Vec<_>>()), &mut played);
+        has_ended = record_output(&client.call(&words.collect::<Vec<_>>()), &mut replayed);
     }
-    assert!(has_ended, "{played:#?}");
-    played.push(format!("= {}", shown(&client.reply())));
+    assert!(has_ended, "{replayed:#?}");
+    replayed.push(format!("= {}", shown(&client.reply())));
     assert_eq!(client.rest(), b"");
-    played
+    replayed
 }
 
 #[test]
-fn a_client_is_told_what_stock_tells() {
+fn the_debugger_output_matches_redis() {
     let server = Server::start(&[]);
     let lines: Vec<&str> = SESSIONS.lines().skip(2).collect();
     for session in lines.split_inclusive(|line| line.starts_with("k ")) {
@@ -76,44 +76,47 @@ fn a_client_is_told_what_stock_tells() {
             for command in DATA {
                 client.call(command);
             }
-            let mut played = play(&mut client, mode, session);
+            let mut replayed = replay(&mut client, mode, session);
             let mut kept = server.connect();
-            played.push(format!("k {}", shown(&kept.call(&["get", "k"]))));
+            replayed.push(format!("k {}", shown(&kept.call(&["get", "k"]))));
             let mut expected: Vec<String> = session.iter().map(|&line| line.into()).collect();
             if mode == "yes" {
                 *expected.last_mut().unwrap() = "k $5".to_owned();
             }
-            assert_eq!(played, expected, "{mode}");
+            assert_eq!(replayed, expected, "{mode}");
         }
     }
 }
 
-/// Neither does who thinks for long keep others from anything, nor who has gone.
+/// Neither an idle debugger client nor a disconnected one blocks other clients.
 #[test]
-fn others_go_on() {
+fn other_clients_are_served_during_a_session() {
     let server = Server::start(&["--busy-reply-threshold", "50"]);
     let mut other = server.connect();
     other.call(&["set", "k", "1"]);
-    let follow = |mode: &str| {
+    let start_debugger = |mode: &str| {
         let mut client = server.connect();
         client.call(&["script", "debug", mode]);
         client.call(&["eval", "redis.call('incr', 'k')\nreturn redis.call('get', 'k')", "0"]);
         client
     };
-    let copying = follow("yes");
+    let copying = start_debugger("yes");
     assert_eq!(other.call(&["incr", "k"]), Value::Integer(2));
-    let mut alone = follow("sync");
+    let mut alone = start_debugger("sync");
     assert_eq!(other.call(&["ping"]), Value::Simple(b"PONG".to_vec()));
     let busy = |reply: Value| matches!(reply, Value::Error(text) if text.starts_with(b"BUSY"));
-    wait_until(|| busy(other.call(&["get", "k"])), || "it is not busy".to_owned());
+    wait_until(|| busy(other.call(&["get", "k"])), || "the server is not busy".to_owned());
     assert_eq!(other.call(&["script", "kill"]), Value::Simple(b"OK".to_vec()));
-    let told = shown(&alone.reply());
-    assert_eq!(told, "[+<endsession>]");
+    let response = shown(&alone.reply());
+    assert_eq!(response, "[+<endsession>]");
     assert!(shown(&alone.reply()).starts_with("-ERR Script killed by user with SCRIPT KILL..."));
     assert_eq!(other.call(&["get", "k"]), Value::Bulk(b"2".to_vec()));
-    let left = follow("sync");
+    let left = start_debugger("sync");
     drop((copying, left));
-    wait_until(|| other.call(&["get", "k"]) == Value::Bulk(b"3".to_vec()), || "it ended".into());
+    wait_until(
+        || other.call(&["get", "k"]) == Value::Bulk(b"3".to_vec()),
+        || "the script did not finish".into(),
+    );
     other.send(&request(&["ping"]));
     other.expect(b"+PONG\r\n");
 }

@@ -1,46 +1,47 @@
-//! `redoubt doctor` as a program: whom it finds, what it says and how it ends. `cargo xtask interop` has it mend groups.
+//! The `redoubt doctor` command: node discovery, output and exit codes. `cargo xtask interop` tests its fixes on
+//! groups.
 
 use crate::server::Server;
 use std::fs;
 use std::process::Command;
-use transport::tls::authority::{Authority, Term};
+use transport::tls::authority::{Authority, Lifetime};
 
-/// Exit code and what was said, errors behind.
-fn doctor(words: &[&str]) -> (Option<i32>, String) {
+/// Returns the exit code and the standard output followed by standard error.
+fn doctor(args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(Server::program());
-    let output = command.arg("doctor").args(words).env_remove("REDISCLI_AUTH").output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(said).unwrap())
+    let output = command.arg("doctor").args(args).env_remove("REDISCLI_AUTH").output().unwrap();
+    let output_text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(output_text).unwrap())
 }
 
 #[test]
-fn a_group_is_found_through_any_of_its_servers_and_a_mistake_is_told() {
+fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let replica = Server::start(&["--replicaof", "127.0.0.1", &port]);
     primary.wait_for_info("connected_slaves", 1);
     let [first, second] = [&primary, &replica].map(|server| format!("127.0.0.1:{}", server.port));
-    let healthy = format!("primary {first}, replica {second}\nnothing is wrong\n");
+    let healthy = format!("primary {first}, replica {second}\nno problems found\n");
     assert_eq!(doctor(&[&first]), (Some(0), healthy.clone()));
     assert_eq!(doctor(&[&format!("redis://{second}")]), (Some(0), healthy));
     replica.connect().set("replica-read-only", "no");
-    let (code, told) = doctor(&[&first]);
-    assert_eq!(code, Some(1), "{told}");
+    let (code, report) = doctor(&[&first]);
+    assert_eq!(code, Some(1), "{report}");
     let command = format!("-p {} CONFIG SET replica-read-only yes\n", replica.port);
-    assert!(told.contains(&command) && told.ends_with("\n1 finding\n"), "{told}");
+    assert!(report.contains(&command) && report.ends_with("\n1 finding\n"), "{report}");
 }
 
 #[test]
-fn nobody_there_and_a_closed_door_are_told_apart() {
+fn an_unreachable_server_is_distinguished_from_denied_access() {
     let closed = Server::start(&["--requirepass", "secret"]);
     let address = format!("127.0.0.1:{}", closed.port);
-    let (code, told) = doctor(&[&address]);
-    assert!(code == Some(2) && told.contains("does not let us in"), "{told}");
-    let (code, told) = doctor(&["--password", "secret", &address]);
-    assert!(code == Some(0) && !told.contains("secret"), "{told}");
+    let (code, report) = doctor(&[&address]);
+    assert!(code == Some(2) && report.contains("denies access"), "{report}");
+    let (code, report) = doctor(&["--password", "secret", &address]);
+    assert!(code == Some(0) && !report.contains("secret"), "{report}");
     drop(closed);
-    let (code, told) = doctor(&["--json", &address]);
-    assert!(code == Some(2) && told.contains("\"silent\":[\"127.0.0.1:"), "{told}");
+    let (code, report) = doctor(&["--json", &address]);
+    assert!(code == Some(2) && report.contains("\"silent\":[\"127.0.0.1:"), "{report}");
 }
 
 #[test]
@@ -53,7 +54,7 @@ fn a_tls_mismatch_is_not_reported_as_a_dead_process() {
     };
     let [[ca, cert, key], [other_ca, other_cert, other_key]] = ["own", "other"].map(|name| {
         let ca = Authority::new(name).unwrap();
-        let issued = ca.issue("node", &["localhost", "127.0.0.1"], Term::Open).unwrap();
+        let issued = ca.issue("node", &["localhost", "127.0.0.1"], Lifetime::Unlimited).unwrap();
         [("ca", ca.certificate()), ("crt", &issued.certificate), ("key", &issued.key)]
             .map(|(kind, text)| write(&format!("{name}.{kind}"), text))
     });

@@ -1,4 +1,4 @@
-//! WAITAOF: what is durable here and at a replica, told over real links.
+//! `WAITAOF`: local and replica durability, over real replication links.
 
 use crate::server::{Client, Server, request};
 use resp::value::Value;
@@ -13,12 +13,12 @@ fn append(client: &mut Client<TcpStream>) {
 }
 
 #[test]
-fn the_own_file_is_waited_for() {
+fn waitaof_waits_for_the_local_file() {
     let server = Server::start(&["--appendonly", "yes", "--appendfsync", "no"]);
     let mut client = server.connect();
     append(&mut client);
     assert_eq!(client.call(&["waitaof", "1", "0", "50"]), counts(0, 0));
-    // Whoever waits when the policy changes is answered by the next sync.
+    // A client that is blocked when the policy changes is unblocked by the next fsync.
     client.send(&request(&["waitaof", "1", "0", "0"]));
     server.wait_for_info("blocked_clients", 1);
     server.connect().set("appendfsync", "everysec");
@@ -27,7 +27,7 @@ fn the_own_file_is_waited_for() {
     server.connect().set("appendfsync", "always");
     append(&mut client);
     assert_eq!(client.call(&["waitaof", "1", "0", "0"]), counts(1, 0));
-    // Without a file nobody waits for it.
+    // Disabling the append-only file unblocks the clients that wait for it.
     server.connect().set("appendfsync", "no");
     append(&mut client);
     client.send(&request(&["waitaof", "1", "0", "0"]));
@@ -38,7 +38,7 @@ fn the_own_file_is_waited_for() {
 }
 
 #[test]
-fn a_file_that_is_begun_during_a_save_waits_for_it() {
+fn an_aof_enabled_during_a_save_waits_for_the_save() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     append(&mut client);
@@ -56,14 +56,14 @@ fn a_file_that_is_begun_during_a_save_waits_for_it() {
 }
 
 #[test]
-fn a_replica_tells_how_far_its_file_is_durable() {
+fn a_replica_reports_its_durable_offset() {
     let primary = Server::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let replica = Server::start(&["--appendonly", "yes", "--appendfsync", "no"]);
     let mut client = primary.connect();
     append(&mut client);
     let port = primary.port.to_string();
     replica.connect().call(&["replicaof", "127.0.0.1", &port]);
-    // A full sync begins the replica's file anew, with a base that is durable.
+    // A full sync recreates the replica's append-only file with a durable base.
     assert_eq!(client.call(&["waitaof", "1", "1", "0"]), counts(1, 1));
     append(&mut client);
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
@@ -71,7 +71,8 @@ fn a_replica_tells_how_far_its_file_is_durable() {
     replica.connect().set("appendfsync", "everysec");
     append(&mut client);
     assert_eq!(client.call(&["waitaof", "1", "1", "0"]), counts(1, 1));
-    // Without a file it tells no more; what the old one took while it was closed may still count.
+    // Without an append-only file, the replica reports no new offsets. Writes that reached the old file while it was
+    // closing may still count.
     replica.connect().set("appendonly", "no");
     let without = |client: &mut Client<TcpStream>| {
         append(client);
@@ -83,7 +84,7 @@ fn a_replica_tells_how_far_its_file_is_durable() {
 }
 
 #[test]
-fn who_waits_at_a_primary_that_becomes_a_replica_is_told() {
+fn demotion_unblocks_waiting_clients() {
     let server = Server::start(&[]);
     for wait in [&["wait", "1", "0"][..], &["waitaof", "0", "1", "0"]] {
         let mut client = server.connect();
@@ -100,7 +101,7 @@ fn who_waits_at_a_primary_that_becomes_a_replica_is_told() {
     }
 }
 
-/// Under `always`, with syncs that take long: what comes early is seen to be early.
+/// Starts a server with `appendfsync always` and a slow fsync, so that a premature reply is detectable.
 fn slow_disk(options: &[&str]) -> Server {
     let always =
         ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"];
@@ -111,7 +112,7 @@ fn slow_disk(options: &[&str]) -> Server {
 }
 
 #[test]
-fn who_is_served_waits_until_that_is_durable() {
+fn an_unblocked_client_gets_its_reply_only_after_the_fsync() {
     let server = slow_disk(&["--io-threads", "1"]);
     for _ in 0..3 {
         let (mut writer, mut waiting) = (server.connect(), server.connect());
@@ -119,7 +120,7 @@ fn who_is_served_waits_until_that_is_durable() {
         waiting.call(&["ping"]);
         writer.send(&request(&["append", "k", "v"]));
         waiting.send(&request(&["blpop", "l", "0"]));
-        // It is accepted behind what was sent above, and during the sync of that.
+        // This connection is accepted after the requests above, during their fsync.
         let mut feeding = server.connect();
         feeding.send(&request(&["rpush", "l", "element"]));
         let element =
@@ -130,7 +131,7 @@ fn who_is_served_waits_until_that_is_durable() {
 }
 
 #[test]
-fn a_half_closed_client_gets_what_was_held_back() {
+fn a_half_closed_client_gets_its_held_replies() {
     let server = slow_disk(&[]);
     let mut client = server.connect();
     client.send(&request(&["set", "a", "1"]));
@@ -148,7 +149,7 @@ fn a_half_closed_client_gets_what_was_held_back() {
     }
     assert_eq!(server.connect().call(&["rpush", "l", "v"]), Value::Integer(1));
     assert_eq!(server.connect().call(&["llen", "l"]), Value::Integer(1));
-    // More than is read at once: the rest waits for the first to be durable.
+    // This exceeds one read, so the rest waits until the first part is durable.
     let mut client = server.connect();
     client.send(&b"INCR n\r\n".repeat(20_000));
     client.end_sending();

@@ -1,4 +1,4 @@
-//! FAILOVER between two servers: what clients of the old primary and of the new one see.
+//! `FAILOVER` between two servers, as seen by the clients of the old and the new primary.
 
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
@@ -11,8 +11,8 @@ pub fn ok() -> Value {
 }
 
 pub fn role(server: &Server) -> String {
-    let Value::Array(words) = server.connect().call(&["role"]) else { panic!("ROLE") };
-    String::from_utf8(words[0].as_bytes().unwrap().to_vec()).unwrap()
+    let Value::Array(args) = server.connect().call(&["role"]) else { panic!("ROLE") };
+    String::from_utf8(args[0].as_bytes().unwrap().to_vec()).unwrap()
 }
 
 fn roles(first: &Server, second: &Server) -> (String, String) {
@@ -30,7 +30,7 @@ pub fn wait_for_state(server: &Server, expected: &str) {
     wait_until(|| state(server) == expected, || format!("{} is not {expected}", state(server)));
 }
 
-/// A primary and its replica, which is online.
+/// Starts a primary and a replica, and waits until the replica is online.
 pub fn pair(of_replica: &[&str]) -> (Server, Server) {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
@@ -42,15 +42,15 @@ pub fn pair(of_replica: &[&str]) -> (Server, Server) {
     (primary, replica)
 }
 
-/// Counts up at a server until it says that it is no primary any more, closes the connection, or `is_over`; gives how
-/// often it was told so.
+/// Increments a counter until the server reports that it is no longer the primary, the connection closes, or `is_over`
+/// is set. Returns the last acknowledged value.
 pub fn count_up(server: &Server, is_over: &AtomicBool) -> i64 {
     let mut client = server.connect();
-    let mut told = number(&mut client);
+    let mut acknowledged = number(&mut client);
     while !is_over.load(Ordering::Relaxed) {
         client.send(&request(&["incr", "n"]));
         match client.try_reply().unwrap() {
-            Some(Value::Integer(number)) => told = number,
+            Some(Value::Integer(number)) => acknowledged = number,
             Some(Value::Error(text)) => {
                 assert!(text.starts_with(b"READONLY"), "{}", String::from_utf8_lossy(&text));
                 break;
@@ -59,7 +59,7 @@ pub fn count_up(server: &Server, is_over: &AtomicBool) -> i64 {
             None => break,
         }
     }
-    told
+    acknowledged
 }
 
 pub fn number(client: &mut Client<TcpStream>) -> i64 {
@@ -71,39 +71,42 @@ pub fn number(client: &mut Client<TcpStream>) -> i64 {
 }
 
 #[test]
-fn the_role_moves_and_no_write_is_lost() {
-    // The address is of TEST-NET-1, which no machine has.
+fn a_switchover_loses_no_write() {
+    // The address is in TEST-NET-1, which is not assigned to any host.
     let (first, second) = pair(&["--appendonly", "yes", "--bind-source-addr", "192.0.2.1"]);
     let behind = second.port.to_string();
     let third = Server::start(&["--replicaof", "127.0.0.1", &behind]);
-    wait_until(|| second.info("connected_slaves") == 1, || "nobody follows the second".to_owned());
+    wait_until(
+        || second.info("connected_slaves") == 1,
+        || "the second server has no replica".to_owned(),
+    );
     let address = second.port.to_string();
-    for (from, to, words) in [
+    for (from, to, args) in [
         (&first, &second, &["failover", "to", "127.0.0.1", &address][..]),
         (&second, &first, &["failover"]),
         (&first, &second, &["failover", "timeout", "60000"]),
     ] {
         let is_over = AtomicBool::new(false);
-        let told = thread::scope(|scope| {
+        let acknowledged = thread::scope(|scope| {
             let writer = scope.spawn(|| count_up(from, &is_over));
-            assert_eq!(from.connect().call(words), ok());
+            assert_eq!(from.connect().call(args), ok());
             let moved = ("slave".to_owned(), "master".to_owned());
             wait_until(|| roles(from, to) == moved, || format!("{:?}", roles(from, to)));
             wait_for_state(from, "no-failover");
             writer.join().unwrap()
         });
-        assert_eq!(number(&mut to.connect()), told);
-        // The old one follows, without a full sync.
+        assert_eq!(number(&mut to.connect()), acknowledged);
+        // The old primary becomes a replica without a full sync.
         let mut client = to.connect();
         client.call(&["incr", "n"]);
         assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
-        assert_eq!(number(&mut from.connect()), told + 1);
+        assert_eq!(number(&mut from.connect()), acknowledged + 1);
     }
-    // One for each that follows; who follows the replica of a replica goes on, too.
+    // Each replica needed only its initial full sync; the chained replica also continues with a partial sync.
     assert_eq!(first.info("sync_full") + second.info("sync_full"), 2);
     let written = number(&mut second.connect());
     let follows = || number(&mut third.connect()) == written;
-    wait_until(follows, || format!("{written} does not come to the third"));
+    wait_until(follows, || format!("{written} does not reach the third server"));
 }
 
 #[test]
@@ -117,36 +120,36 @@ fn a_forced_failover_disconnects_blocked_clients_before_the_target_replies() {
     assert_eq!(waits.reply(), ok());
     primary.wait_for_info("blocked_clients", 2);
     let port = replica.port.to_string();
-    let words = ["failover", "to", "127.0.0.1", &port, "timeout", "1", "force"];
-    assert_eq!(primary.connect().call(&words), ok());
+    let args = ["failover", "to", "127.0.0.1", &port, "timeout", "1", "force"];
+    assert_eq!(primary.connect().call(&args), ok());
     assert!(pops.rest().is_empty() && waits.rest().is_empty());
-    // Nobody is the primary until the other one answers.
+    // There is no primary until the failover target replies.
     assert_eq!((role(&primary), state(&primary)), ("slave".into(), "failover-in-progress".into()));
     replica.signal("CONT");
     wait_for_state(&primary, "no-failover");
     assert_eq!(roles(&primary, &replica), ("slave".into(), "master".into()));
-    // What was on its way has arrived before it took over.
+    // The writes in transit arrived before the replica was promoted.
     assert_eq!(replica.connect().call(&["get", "k"]), Value::Bulk(b"w".to_vec()));
 }
 
 #[test]
-fn a_failover_that_comes_to_nothing_lets_writes_go_on() {
+fn an_aborted_failover_resumes_writes() {
     let (primary, replica) = pair(&[]);
     let port = replica.port.to_string();
     replica.freeze();
     let mut control = primary.connect();
-    for (words, aborts) in [
+    for (args, aborts) in [
         (&["failover", "to", "127.0.0.1", &port, "timeout", "300"][..], false),
         (&["failover", "to", "127.0.0.1", &port, "timeout", "600000"], true),
         (&["failover"], true),
     ] {
         control.call(&["incr", "n"]);
-        assert_eq!(control.call(words), ok());
+        assert_eq!(control.call(args), ok());
         let mut writer = primary.connect();
         writer.send(b"SET late v\r\n");
         if aborts {
             assert_eq!(state(&primary), "waiting-for-sync");
-            // A pause of clients neither ends nor is ended.
+            // CLIENT PAUSE and the failover's write pause do not end each other.
             assert_eq!(control.call(&["client", "pause", "600000", "write"]), ok());
             assert_eq!(control.call(&["client", "unpause"]), ok());
             primary.wait_for_parked(1);
@@ -161,51 +164,51 @@ fn a_failover_that_comes_to_nothing_lets_writes_go_on() {
 }
 
 #[test]
-fn a_replica_that_refuses_leaves_the_role_where_it_was() {
+fn a_rejected_failover_leaves_the_roles_unchanged() {
     let (primary, replica) = pair(&["--rename-command", "PSYNC", ""]);
     let mut client = primary.connect();
     assert_eq!(client.call(&["failover"]), ok());
-    // It waits for the end, one way or the other.
+    // The write waits until the failover succeeds or fails.
     assert_eq!(client.call(&["set", "k", "w"]), ok());
     assert_eq!((role(&primary), state(&primary)), ("master".into(), "no-failover".into()));
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
     assert_eq!(replica.connect().call(&["get", "k"]), Value::Bulk(b"w".to_vec()));
 }
 
-/// The words of a push, as text.
+/// Returns the elements of a push message as strings.
 fn pushed(client: &mut Client<TcpStream>) -> Vec<String> {
-    let Value::Push(words) = client.reply() else { panic!("a push") };
+    let Value::Push(args) = client.reply() else { panic!("a push") };
     let text = |word: &Value| match word {
         Value::Integer(number) => number.to_string(),
         word => String::from_utf8_lossy(word.as_bytes().unwrap()).into_owned(),
     };
-    words.iter().map(text).collect()
+    args.iter().map(text).collect()
 }
 
 #[test]
-fn clients_that_ask_are_told_where_the_role_goes() {
+fn clients_that_opt_in_are_notified_of_the_new_primary() {
     let (primary, replica) = pair(&[]);
-    let (mut asks, mut does_not) = (primary.connect(), primary.connect());
-    for client in [&mut asks, &mut does_not] {
+    let (mut opted_in, mut other) = (primary.connect(), primary.connect());
+    for client in [&mut opted_in, &mut other] {
         client.call(&["hello", "3"]);
     }
-    // As redis-py does with each connection.
-    let words = ["CLIENT", "MAINT_NOTIFICATIONS", "ON", "moving-endpoint-type", "internal-ip"];
-    assert_eq!(asks.call(&words), ok());
+    // redis-py sends this on every connection.
+    let args = ["CLIENT", "MAINT_NOTIFICATIONS", "ON", "moving-endpoint-type", "internal-ip"];
+    assert_eq!(opted_in.call(&args), ok());
     assert_eq!(primary.connect().call(&["failover"]), ok());
-    let told: Vec<Vec<String>> = (0..3).map(|_| pushed(&mut asks)).collect();
-    let names: Vec<&str> = told.iter().map(|words| words[0].as_str()).collect();
+    let pushes: Vec<Vec<String>> = (0..3).map(|_| pushed(&mut opted_in)).collect();
+    let names: Vec<&str> = pushes.iter().map(|args| args[0].as_str()).collect();
     assert_eq!(names, ["FAILING_OVER", "FAILED_OVER", "MOVING"]);
-    let ids: Vec<u64> = told.iter().map(|words| words[1].parse().unwrap()).collect();
+    let ids: Vec<u64> = pushes.iter().map(|args| args[1].parse().unwrap()).collect();
     assert!(ids[0] < ids[1] && ids[1] < ids[2], "{ids:?}");
-    assert_eq!(told[2][3], format!("127.0.0.1:{}", replica.port));
-    assert_eq!(does_not.call(&["ping"]), Value::Simple("PONG".into()));
+    assert_eq!(pushes[2][3], format!("127.0.0.1:{}", replica.port));
+    assert_eq!(other.call(&["ping"]), Value::Simple("PONG".into()));
 }
 
 #[test]
-fn who_writes_to_the_old_primary_is_served_by_the_new_one_until_sentinels_name_that() {
+fn the_old_primary_forwards_writes_until_sentinels_announce_the_new_one() {
     let (primary, replica) = pair(&[]);
-    // Sentinels find each other so.
+    // Sentinels discover each other through this channel.
     let mut listens = primary.connect();
     listens.call(&["subscribe", "__sentinel__:hello"]);
     let (mut writer, mut idle, mut limited) =
@@ -220,7 +223,11 @@ fn who_writes_to_the_old_primary_is_served_by_the_new_one_until_sentinels_name_t
     wait_for_state(&primary, "no-failover");
     writer.call(&["select", "2"]);
     assert_eq!(writer.call(&["set", "k", "w"]), ok());
-    assert_eq!(writer.call(&["get", "k"]), Value::Bulk(b"w".to_vec()), "what is read shows it");
+    assert_eq!(
+        writer.call(&["get", "k"]),
+        Value::Bulk(b"w".to_vec()),
+        "a read sees the forwarded write"
+    );
     writer.send(b"MULTI\r\nINCR n\r\nINCR n\r\nEXEC\r\nHELLO 3\r\n");
     let replies: Vec<Value> = (0..4).map(|_| writer.reply()).collect();
     assert_eq!(replies[3], Value::Array(vec![Value::Integer(1), Value::Integer(2)]));
@@ -234,24 +241,24 @@ fn who_writes_to_the_old_primary_is_served_by_the_new_one_until_sentinels_name_t
     let mut sentinel = primary.connect();
     let port = replica.port.to_string();
     let kill = ["client", "kill", "type", "normal"];
-    for words in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
-        sentinel.call(words);
+    for args in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
+        sentinel.call(args);
     }
     sentinel.call(&["exec"]);
     assert!(limited.rest().is_empty(), "closed without an answer");
-    assert!(idle.rest().is_empty(), "closed since it says nothing");
+    assert!(idle.rest().is_empty(), "the idle client is disconnected");
     let mut there = replica.connect();
     there.call(&["select", "2"]);
     assert_eq!(
         there.call(&["mget", "k", "n"]),
         Value::Array(vec![Value::Bulk(b"w".to_vec()), Value::Bulk(b"2".to_vec()),])
     );
-    // Who comes now has been told wrongly, and is told so.
+    // A client that connects now has a stale address and receives an error.
     let refused = || {
         let Value::Error(text) = primary.connect().call(&["set", "k", "x"]) else { return false };
         text.starts_with(b"READONLY")
     };
-    wait_until(refused, || "writes are sent on for ever".to_owned());
+    wait_until(refused, || "write forwarding does not stop".to_owned());
 }
 
 #[test]
@@ -266,10 +273,10 @@ fn a_client_that_a_sentinel_closes_is_served_once_more() {
     let mut sentinel = primary.connect();
     let port = replica.port.to_string();
     let kill = ["client", "kill", "type", "normal"];
-    for words in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
-        sentinel.call(words);
+    for args in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
+        sentinel.call(args);
     }
-    // It is on its way when the connection is closed.
+    // This write is in transit when the connection is closed.
     sentinel.send(b"EXEC\r\n");
     writer.send(b"SET k w\r\n");
     assert_eq!(String::from_utf8_lossy(&writer.rest()), "+OK\r\n");
@@ -277,7 +284,7 @@ fn a_client_that_a_sentinel_closes_is_served_once_more() {
 }
 
 #[test]
-fn a_replica_has_its_primary_run_what_clients_write_if_it_is_told_to() {
+fn a_replica_forwards_writes_to_its_primary_if_configured() {
     let (primary, replica) = pair(&[]);
     let mut client = replica.connect();
     let refused = "READONLY You can't write against a read only replica.";

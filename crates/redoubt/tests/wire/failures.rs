@@ -1,4 +1,4 @@
-//! Panics in the middle of a change: what clients, replicas and sentinels see of the node where it happened.
+//! Panics in the middle of a write, as seen by clients, replicas and sentinels.
 
 use crate::failover::{count_up, number};
 use crate::server::{Client, Process, Server, request, wait_until};
@@ -14,17 +14,17 @@ fn ok() -> Value {
     Value::Simple("OK".into())
 }
 
-/// A primary and its replica, which is online.
+/// Starts a primary and a replica, and waits until the replica is online.
 fn pair() -> (Server, Server) {
     let primary = Server::start(&DEBUG);
     let port = primary.port.to_string();
     let replica = Server::start(&[&DEBUG[..], &["--replicaof", "127.0.0.1", &port]].concat());
-    is_followed(&primary);
+    wait_for_replica(&primary);
     (primary, replica)
 }
 
-/// Waits until a replica has everything.
-fn is_followed(primary: &Server) {
+/// Waits until a replica has caught up.
+fn wait_for_replica(primary: &Server) {
     let mut client = primary.connect();
     assert_eq!(client.call(&["incr", "written"]).as_error(), None);
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
@@ -34,7 +34,7 @@ fn section(server: &Server, name: &str) -> String {
     loop {
         let mut client = server.connect();
         client.send(&request(&["info", name]));
-        // Sentinels close the connections of whom they give another role.
+        // Sentinels close the client connections of a server whose role they change.
         if let Some(Value::Bulk(text)) = client.try_reply().unwrap() {
             return String::from_utf8(text).unwrap();
         }
@@ -49,25 +49,25 @@ fn has_failed(server: &Server) -> bool {
     section(server, "server").contains("redoubt_failure:")
 }
 
-/// Waits until both hold the same.
+/// Waits until both servers have the same data.
 fn agree(primary: &Server, replica: &Server) {
     wait_until(|| !has_failed(replica), || section(replica, "replication"));
-    is_followed(primary);
+    wait_for_replica(primary);
     let digest = |server: &Server| server.connect().call(&["debug", "digest"]);
     assert_eq!(digest(primary), digest(replica));
 }
 
-/// Runs `requests` on one connection; the last of them panics behind its change of `key`.
+/// Runs `requests` on one connection. The last request panics after it has modified `key`.
 fn panic_in(server: &Server, key: &str, requests: &[&[&str]]) {
     let mut client = server.connect();
     assert_eq!(client.call(&["debug", "panic-on-change", key]), ok());
-    let replies: Vec<Value> = requests.iter().map(|words| client.call(words)).collect();
-    let told = replies.last().and_then(Value::as_error).unwrap_or_default();
-    assert!(told.starts_with("ERR internal error"), "{replies:?}");
+    let replies: Vec<Value> = requests.iter().map(|args| client.call(args)).collect();
+    let response = replies.last().and_then(Value::as_error).unwrap_or_default();
+    assert!(response.starts_with("ERR internal error"), "{replies:?}");
 }
 
 #[test]
-fn a_primary_that_panics_in_a_change_hands_its_role_over_and_comes_back_whole() {
+fn a_primary_that_panics_in_a_write_fails_over_and_resyncs() {
     let (first, second) = pair();
     first.connect().call(&["hset", "hash", "a", "1"]);
     let requests: [(&str, &[&[&str]]); 3] = [
@@ -77,17 +77,17 @@ fn a_primary_that_panics_in_a_change_hands_its_role_over_and_comes_back_whole() 
     ];
     let (mut from, mut to) = (&first, &second);
     for (key, requests) in requests {
-        let told = thread::scope(|scope| {
+        let response = thread::scope(|scope| {
             let writer = scope.spawn(|| count_up(from, &AtomicBool::new(false)));
             from.wait_for_info_that("master_repl_offset", |offset| offset > 5_000);
             panic_in(from, key, requests);
             writer.join().unwrap()
         });
         wait_until(|| is_primary(to), || section(from, "replication"));
-        assert_eq!(number(&mut to.connect()), told);
-        // Nothing of what panicked has happened.
+        assert_eq!(number(&mut to.connect()), response);
+        // The command that panicked has had no effect.
         let mut client = to.connect();
-        assert_eq!(client.call(&["hgetall", "hash"]), from_words(&["a", "1"]));
+        assert_eq!(client.call(&["hgetall", "hash"]), bulk_array(&["a", "1"]));
         assert_eq!(client.call(&["exists", "late", "stream"]), Value::Integer(0));
         agree(to, from);
         (from, to) = (to, from);
@@ -95,11 +95,11 @@ fn a_primary_that_panics_in_a_change_hands_its_role_over_and_comes_back_whole() 
 }
 
 #[test]
-fn a_group_whose_nodes_all_meet_the_bug_goes_on() {
+fn a_group_recovers_when_all_nodes_hit_the_bug() {
     let (first, second) = pair();
     panic_in(&first, "k", &[&["set", "k", "v"]]);
     wait_until(|| is_primary(&second), || section(&first, "replication"));
-    // It has not got its data anew by then.
+    // The first server has not resynced by then.
     first.freeze();
     panic_in(&second, "k", &[&["set", "k", "v"]]);
     first.signal("CONT");
@@ -109,7 +109,7 @@ fn a_group_whose_nodes_all_meet_the_bug_goes_on() {
 }
 
 #[test]
-fn who_waits_for_a_key_is_answered_if_that_panics() {
+fn a_blocked_client_gets_a_reply_if_its_command_panics() {
     let (primary, replica) = pair();
     let mut waits = primary.connect();
     waits.send(b"BLMOVE from to LEFT LEFT 0\r\n");
@@ -117,19 +117,19 @@ fn who_waits_for_a_key_is_answered_if_that_panics() {
     let mut client = primary.connect();
     assert_eq!(client.call(&["debug", "panic-on-change", "to"]), ok());
     assert_eq!(client.call(&["rpush", "from", "a"]), Value::Integer(1));
-    let told = waits.reply();
-    assert!(told.as_error().unwrap().starts_with("ERR internal error"), "{told:?}");
+    let response = waits.reply();
+    assert!(response.as_error().unwrap().starts_with("ERR internal error"), "{response:?}");
     wait_until(|| is_primary(&replica), || section(&primary, "replication"));
     assert_eq!(replica.connect().call(&["exists", "from", "to"]), Value::Integer(1));
     agree(&replica, &primary);
 }
 
-fn from_words(words: &[&str]) -> Value {
-    Value::Array(words.iter().map(|word| Value::Bulk(word.as_bytes().to_vec())).collect())
+fn bulk_array(args: &[&str]) -> Value {
+    Value::Array(args.iter().map(|word| Value::Bulk(word.as_bytes().to_vec())).collect())
 }
 
 #[test]
-fn a_replica_that_panics_in_the_stream_asks_for_everything_anew() {
+fn a_replica_that_panics_in_the_stream_requests_a_full_sync() {
     let (primary, replica) = pair();
     assert_eq!(replica.connect().call(&["debug", "panic-on-change", "hash"]), ok());
     primary.connect().call(&["hset", "hash", "a", "1"]);
@@ -141,21 +141,21 @@ fn a_replica_that_panics_in_the_stream_asks_for_everything_anew() {
 }
 
 #[test]
-fn a_server_alone_takes_no_writes_until_somebody_takes_its_data_as_they_are() {
+fn a_standalone_server_rejects_writes_until_its_data_is_accepted() {
     let server = Server::start(&DEBUG);
     panic_in(&server, "k", &[&["set", "k", "v"]]);
     let mut client = server.connect();
     assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
     assert_eq!(client.call(&["get", "k"]), Value::Bulk(b"v".to_vec()));
-    let told = client.call(&["set", "k", "w"]);
-    assert!(told.as_error().unwrap().starts_with("FAILED "), "{told:?}");
+    let response = client.call(&["set", "k", "w"]);
+    assert!(response.as_error().unwrap().starts_with("FAILED "), "{response:?}");
     assert!(section(&server, "server").contains("redoubt_failure:set panicked\r\n"));
     assert_eq!(client.call(&["replicaof", "no", "one"]), ok());
     assert_eq!(client.call(&["set", "k", "w"]), ok());
     assert!(!has_failed(&server));
 }
 
-/// A sentinel alone, whose word counts.
+/// Starts a single sentinel with a quorum of 1.
 fn sentinel_of(primary: &Server, dir: &tempfile::TempDir) -> (Process, u16) {
     let port = ports::free(1).unwrap();
     let text = format!(
@@ -182,13 +182,13 @@ fn sentinels_elect_another_if_no_replica_could_take_over() {
     };
     wait_until(knows_replica, || "the sentinel knows no replica".to_owned());
     replica.freeze();
-    // The replica lacks this, and is waited for.
+    // The replica does not receive this write, so the failover waits for it.
     panic_in(&primary, "k", &[&["incr", "written"], &["set", "k", "v"]]);
     let mut client = primary.connect();
     let aborted = || client.call(&["failover", "abort"]) == ok();
     wait_until(aborted, || section(&primary, "replication"));
-    let told = primary.connect().call(&["ping"]);
-    assert!(told.as_error().unwrap().starts_with("FAILED "), "{told:?}");
+    let response = primary.connect().call(&["ping"]);
+    assert!(response.as_error().unwrap().starts_with("FAILED "), "{response:?}");
     replica.signal("CONT");
     wait_until(|| is_primary(&replica), || section(&replica, "replication"));
     assert_eq!(replica.connect().call(&["get", "written"]), Value::Bulk(b"2".to_vec()));

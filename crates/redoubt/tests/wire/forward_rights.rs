@@ -12,7 +12,7 @@ const READONLY: &str = "READONLY You can't write against a read only replica.";
 const APP: &str = "acl setuser app reset on >pw ~app:* +@all -@dangerous +sort";
 const READ_SECRET: &str = "eval return(redis.call('get','secret:{foo}')) 1 app:{foo}";
 
-/// A connection that is authenticated as `user`, whose password is `pw`.
+/// Returns a connection that is authenticated as `user`, whose password is `pw`.
 pub(crate) fn login(server: &Server, user: &str) -> Client<TcpStream> {
     let mut client = server.connect();
     assert_eq!(ask(&mut client, &format!("auth {user} pw")), "OK");
@@ -48,7 +48,7 @@ fn check(client: &mut Client<TcpStream>, steps: &[(&str, &str)]) {
     }
 }
 
-/// The rules that the manual lists for `masteruser` in the table row that starts with `purpose`.
+/// Returns the rules that the manual lists for `masteruser` in the table row that starts with `purpose`.
 fn documented_rules(purpose: &str) -> &'static str {
     let row = MANUAL.lines().find(|line| line.starts_with(&format!("| {purpose}"))).unwrap();
     row.split(" | `").nth(1).unwrap().split('`').next().unwrap()

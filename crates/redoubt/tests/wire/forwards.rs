@@ -1,11 +1,11 @@
-//! Clients that know nothing of clusters, at nodes with `cluster-forward yes`.
+//! Clients without cluster support, on nodes with `cluster-forward yes`.
 
 use crate::cluster::cluster;
 use crate::server::{Client, ask, request};
 use resp::value::Value;
 use std::thread;
 
-/// Keys whose slots are those of three nodes: 866, 7365 and 12182.
+/// Keys in the slots of three different nodes: 866, 7365 and 12182.
 const KEYS: [&str; 3] = ["hello", "{c}", "foo"];
 
 #[test]
@@ -41,8 +41,8 @@ fn any_node_serves_any_key() {
         check(&format!("get {two}"), "QUEUED");
         check(
             "exec",
-            "EXECABORT Transaction discarded because of: CROSSSLOT A transaction has the keys of one slot: 'hello' \
-             and '{c}' are in two. Give them one hash tag",
+            "EXECABORT Transaction discarded because of: CROSSSLOT Keys in a transaction must hash to the same slot: 'hello' \
+             and '{c}' do not. Use a common hash tag",
         );
         check(&format!("del {one} {two} {three} nosuch"), "Integer(3)");
         check("ping", "PONG");
@@ -50,7 +50,7 @@ fn any_node_serves_any_key() {
 }
 
 #[test]
-fn answers_come_in_order_and_who_waits_holds_nobody_up() {
+fn replies_are_in_order_and_a_blocked_client_does_not_delay_others() {
     let nodes = cluster();
     nodes[0].ok("config set cluster-forward yes");
     let mut client = nodes[0].server.connect();
@@ -70,13 +70,13 @@ fn answers_come_in_order_and_who_waits_holds_nobody_up() {
         nodes[1].server.wait_for_parked(1);
         assert_eq!(ask(&mut client, "set {c}other 1"), "OK");
         assert_eq!(ask(&mut client, "rpush {c}list x"), "Integer(1)");
-        let popped = waiter.join().expect("an answer");
+        let popped = waiter.join().expect("a reply");
         assert_eq!(popped, "Array([Bulk([123, 99, 125, 108, 105, 115, 116]), Bulk([120])])");
     });
 }
 
 #[test]
-fn without_it_clients_are_told_where_to_go() {
+fn clients_are_redirected_without_forwarding() {
     let nodes = cluster();
     let mut client: Client<_> = nodes[0].server.connect();
     let moved = format!("MOVED 12182 127.0.0.1:{}", nodes[2].server.port);

@@ -1,4 +1,4 @@
-//! Groups of servers that are their own sentinels: a primary that stands still for a while, is restarted, or is stopped.
+//! Groups with embedded sentinels whose primary is paused, restarted or stopped.
 
 use crate::failover::{count_up, number};
 use crate::server::{Client, Server, ask, request, wait_until};
@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-/// Whoever is promoted drops its clients.
+/// Returns whether the server is a primary. A promotion may close the connection.
 fn is_primary(server: &Server) -> bool {
     let mut client = server.connect();
     client.send(&request(&["role"]));
@@ -15,7 +15,7 @@ fn is_primary(server: &Server) -> bool {
     matches!(answer, Some(Value::Array(role)) if role[0] == Value::Bulk(b"master".to_vec()))
 }
 
-/// Three servers that are their own sentinels and know each other; the first one is the primary.
+/// Starts three servers whose embedded sentinels have discovered each other. The first server is the primary.
 fn group() -> [Server; 3] {
     let sentinels = [(); 3].map(|()| ports::free(1).unwrap());
     let start = |index: usize, options: &[&str]| {
@@ -48,7 +48,7 @@ fn group() -> [Server; 3] {
 }
 
 #[test]
-fn a_primary_that_was_replaced_in_its_sleep_acknowledges_nothing_when_it_wakes() {
+fn a_primary_replaced_while_paused_acknowledges_nothing_when_it_resumes() {
     let [old, second, third] = group();
     let mut client = old.connect();
     assert_eq!(client.call(&["set", "k", "v"]), Value::Simple("OK".into()));
@@ -61,15 +61,15 @@ fn a_primary_that_was_replaced_in_its_sleep_acknowledges_nothing_when_it_wakes()
     old.signal("CONT");
     let answers = client.rest();
     assert!(!answers.contains(&b'+'), "{}", String::from_utf8_lossy(&answers));
-    wait_until(|| !is_primary(&old), || "it goes on".to_owned());
-    // It has written nothing that its successor lacks.
+    wait_until(|| !is_primary(&old), || "the old primary is not demoted".to_owned());
+    // The old primary has no writes that the new one is missing.
     let new = if is_primary(&second) { &second } else { &third };
     new.wait_for_info("connected_slaves", 2);
     assert_eq!(new.info("sync_full"), 0);
 }
 
 #[test]
-fn a_primary_that_starts_from_an_older_snapshot_is_replaced_though_it_has_outgrown_its_replica() {
+fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offset() {
     let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let (port, sentinel) = (old.port.to_string(), ports::free(1).unwrap());
     let watches = ["--sentinel-port", &sentinel.to_string(), "--replicaof", "127.0.0.1", &port];
@@ -90,17 +90,17 @@ fn a_primary_that_starts_from_an_older_snapshot_is_replaced_though_it_has_outgro
     old.connect().fill(1_000);
     replica.signal("CONT");
     wait_until(|| is_primary(&replica), || "no failover".to_owned());
-    wait_until(|| !is_primary(&old), || "it goes on".to_owned());
+    wait_until(|| !is_primary(&old), || "the old primary is not demoted".to_owned());
     assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
 }
 
 #[test]
-fn a_primary_that_was_not_replaced_serves_who_has_waited() {
+fn a_primary_that_was_not_replaced_serves_the_waiting_clients() {
     let [primary, ..] = group();
     let mut client = primary.connect();
     primary.freeze();
     client.send(&request(&["incr", "k"]).repeat(3));
-    // Longer than it takes to look asleep, and too short to be missed.
+    // Long enough for the server to detect the pause, but too short for a failover.
     let began = base::clock::monotonic();
     wait_until(|| base::clock::monotonic().since(began).0 > 600, String::new);
     primary.signal("CONT");
@@ -108,9 +108,9 @@ fn a_primary_that_was_not_replaced_serves_who_has_waited() {
 }
 
 #[test]
-fn a_primary_that_is_stopped_hands_its_role_over_first() {
+fn a_primary_switches_over_before_it_shuts_down() {
     let [mut old, second, third] = group();
-    let told = thread::scope(|scope| {
+    let acknowledged = thread::scope(|scope| {
         let writer = scope.spawn(|| count_up(&old, &AtomicBool::new(false)));
         old.wait_for_info_that("master_repl_offset", |offset| offset > 5_000);
         old.signal("TERM");
@@ -118,5 +118,5 @@ fn a_primary_that_is_stopped_hands_its_role_over_first() {
     });
     assert_eq!(old.code(), Some(0));
     let new = [second, third].into_iter().find(is_primary).expect("a new primary by then");
-    assert_eq!(number(&mut new.connect()), told);
+    assert_eq!(number(&mut new.connect()), acknowledged);
 }

@@ -1,11 +1,11 @@
-//! Starts of servers that are their own sentinels.
+//! Restart protection of servers with an embedded sentinel.
 
 use crate::server::Server;
 use resp::value::Value;
 use std::net::TcpListener;
 use tempfile::TempDir;
 
-/// A directory with a file that makes a server there a sentinel.
+/// Creates a directory with a configuration file that enables the embedded sentinel.
 fn with_sentinel(lines: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let port = ports::free(1).unwrap();
@@ -20,28 +20,29 @@ fn role(server: &Server) -> Value {
 }
 
 #[test]
-fn a_server_asks_its_sentinel_where_that_listens() {
+fn a_server_queries_its_sentinel_on_the_bind_address() {
     let primary = Server::start(&[]);
     for bind in ["127.0.0.2", "127.0.0.1", "0.0.0.0"] {
         let monitor = format!("sentinel monitor m 127.0.0.1 {} 1", primary.port);
         let dir = with_sentinel(&monitor);
         let options = ["--bind", bind, "--include", "group.conf"];
-        let server = Server::start_in(dir, &options).map_err(|(_, said)| said).unwrap();
+        let server =
+            Server::start_in(dir, &options).map_err(|(_, output_text)| output_text).unwrap();
         assert_eq!(role(&server), Value::Bulk(b"slave".to_vec()), "{bind}");
     }
 }
 
-/// Starts an empty server that its sentinel names as the primary, of a replica that holds keys.
-fn start_beside_a_fuller_replica(priority: &str, timeouts: &str) -> Server {
-    let nobody = ["--replicaof", "127.0.0.1", "1", "--replica-priority", priority];
-    let replica = Server::start(&nobody);
+/// Starts an empty server that its sentinel considers the primary of a replica that has keys.
+fn start_with_replica_ahead(priority: &str, timeouts: &str) -> Server {
+    let replica_options = ["--replicaof", "127.0.0.1", "1", "--replica-priority", priority];
+    let replica = Server::start(&replica_options);
     let mut client = replica.connect();
     client.set("replica-read-only", "no");
     client.call(&["set", "key", "value"]);
-    // Nobody is there to elect: the sentinel is alone, and the quorum two. What the server calls itself is an address
-    // of this test's, where its sentinel meets nobody.
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = silent.local_addr().unwrap().port();
+    // No election is possible, because there is one sentinel and the quorum is 2. The server announces an address that
+    // this test owns, where its sentinel gets no reply.
+    let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = unresponsive.local_addr().unwrap().port();
     let lines = format!(
         "sentinel monitor m 127.0.0.1 {port} 2\nsentinel known-replica m 127.0.0.1 {}\n{timeouts}\n\
          replica-announce-ip 127.0.0.1\nreplica-announce-port {port}\n",
@@ -49,18 +50,18 @@ fn start_beside_a_fuller_replica(priority: &str, timeouts: &str) -> Server {
     );
     let dir = with_sentinel(&lines);
     let started = Server::start_in(dir, &["--include", "group.conf"]);
-    started.map_err(|(_, said)| said).unwrap()
+    started.map_err(|(_, output_text)| output_text).unwrap()
 }
 
 #[test]
-fn a_server_stays_away_only_for_a_replica_that_can_be_promoted() {
-    let server = start_beside_a_fuller_replica("0", "");
+fn a_server_waits_only_for_a_replica_that_can_be_promoted() {
+    let server = start_with_replica_ahead("0", "");
     assert_eq!(role(&server), Value::Bulk(b"master".to_vec()));
 }
 
 #[test]
-fn a_server_does_not_stay_away_for_ever_if_nobody_is_elected() {
+fn a_server_does_not_wait_forever_if_no_replica_is_elected() {
     let timeouts = "sentinel down-after-milliseconds m 1\nsentinel failover-timeout m 1";
-    let server = start_beside_a_fuller_replica("100", timeouts);
+    let server = start_with_replica_ahead("100", timeouts);
     assert_eq!(role(&server), Value::Bulk(b"master".to_vec()));
 }

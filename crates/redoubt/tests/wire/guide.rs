@@ -1,5 +1,5 @@
-//! Scripts for backups as a well-known guide to Redis has them. Beside addresses, folders and names only `aws` and
-//! `systemctl` stand for something else here: a folder, and the server's process.
+//! Runs the backup scripts of a well-known Redis guide. Apart from addresses, directories and names, only `aws` and
+//! `systemctl` are replaced: by a local directory and by direct control of the server process.
 
 use crate::server::{Client, wait_until};
 use resp::value::Value;
@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Keeps what is uploaded.
+/// A stub for `aws` that stores the uploaded file.
 const AWS: &str =
     "#!/bin/sh\ntest \"$1 $2\" = 's3 cp' && cp \"$3\" \"$(dirname \"$0\")/uploaded.rdb.gz\"\n";
-/// Ends when the server has ended, or answers.
+/// A stub for `systemctl` that returns once the server has exited or responds.
 const SYSTEMCTL: &str = "\
 #!/bin/sh
 case $1 in
@@ -27,66 +27,66 @@ start)
 esac
 ";
 
-/// A service with its data, its backups and the programs that scripts call.
-struct Machine {
-    folder: TempDir,
+/// A host with a service, its data and backups, and the executables that the scripts call.
+struct TestHost {
+    directory: TempDir,
     port: String,
 }
 
-impl Machine {
-    fn new() -> Machine {
-        let folder = tempfile::tempdir().unwrap();
-        // Whoever listens there next: nobody else is given it soon.
+impl TestHost {
+    fn new() -> TestHost {
+        let directory = tempfile::tempdir().unwrap();
+        // The port stays reserved for a while, so no other test receives it.
         let port = ports::free(1).unwrap();
-        let machine = Machine { folder, port: port.to_string() };
-        for folder in ["data", "bin"] {
-            fs::create_dir(machine.at(folder)).unwrap();
+        let host = TestHost { directory, port: port.to_string() };
+        for directory in ["data", "bin"] {
+            fs::create_dir(host.at(directory)).unwrap();
         }
         for program in ["redis-server", "redis-cli", "redis-check-rdb"] {
-            symlink(crate::server::Server::program(), machine.at("bin").join(program)).unwrap();
+            symlink(crate::server::Server::program(), host.at("bin").join(program)).unwrap();
         }
         for (name, text) in [("aws", AWS), ("systemctl", SYSTEMCTL)] {
-            let path = machine.at("bin").join(name);
-            fs::write(&path, machine.filled(text)).unwrap();
+            let path = host.at("bin").join(name);
+            fs::write(&path, host.filled(text)).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         }
         let settings = "port PORT\nbind 127.0.0.1\nrequirepass password\nappendonly yes\ndir DATA\npidfile DATA/pid\n\
                         logfile DATA/log\ndaemonize yes\n";
-        fs::write(machine.at("data/redis.conf"), machine.filled(settings)).unwrap();
-        machine
+        fs::write(host.at("data/redis.conf"), host.filled(settings)).unwrap();
+        host
     }
 
     fn at(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn filled(&self, text: &str) -> String {
         text.replace("DATA", &self.at("data").to_string_lossy()).replace("PORT", &self.port)
     }
 
-    /// Runs a script with other names in it; gives what it says.
+    /// Runs a script with `names` substituted, and returns its output.
     fn run(&self, script: &str, names: &[(&str, &str)]) -> String {
         let mut script = script.to_owned();
-        for (name, ours) in names {
+        for (name, replacement) in names {
             assert!(script.contains(name), "{name}");
-            script = script.replace(name, ours);
+            script = script.replace(name, replacement);
         }
         let path = format!("{}:{}", self.at("bin").display(), std::env::var("PATH").unwrap());
         let output = Command::new("bash").args(["-c", &script]).env("PATH", path).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
-    fn call(&self, words: &[&str]) -> Value {
+    fn call(&self, args: &[&str]) -> Value {
         let stream = TcpStream::connect(format!("127.0.0.1:{}", self.port)).unwrap();
         let mut client = Client::new(stream);
         assert!(client.call(&["auth", "password"]).is_status("OK"));
-        client.call(words)
+        client.call(args)
     }
 }
 
-impl Drop for Machine {
+impl Drop for TestHost {
     fn drop(&mut self) {
-        // It may have ended, or never have begun.
+        // The server may have exited or never started.
         let process = fs::read_to_string(self.at("data/pid")).unwrap_or_default();
         let works_in = fs::read_link(format!("/proc/{}/cwd", process.trim()));
         if works_in.is_ok_and(|works_in| Some(works_in) == self.at("data").canonicalize().ok()) {
@@ -96,25 +96,25 @@ impl Drop for Machine {
 }
 
 fn script(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/guide");
-    fs::read_to_string(folder.join(name)).unwrap()
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/guide");
+    fs::read_to_string(directory.join(name)).unwrap()
 }
 
 #[test]
-fn a_backup_is_made_checked_and_restored_beside_an_append_only_file() {
-    let machine = Machine::new();
-    machine.run("systemctl start redis", &[]);
-    machine.call(&["set", "k", "backup"]);
-    let backups = machine.at("backups").to_string_lossy().into_owned();
-    let said = machine.run(
+fn a_backup_is_created_checked_and_restored_with_aof_enabled() {
+    let host = TestHost::new();
+    host.run("systemctl start redis", &[]);
+    host.call(&["set", "k", "backup"]);
+    let backups = host.at("backups").to_string_lossy().into_owned();
+    let output_text = host.run(
         &script("backup.sh"),
         &[
             ("10.0.1.10", "127.0.0.1"),
-            ("6379", &machine.port),
+            ("6379", &host.port),
             ("strong_master_password", "password"),
             ("/backups/redis", &backups),
-            // The guide's loop compares two replies from after the save, and so never ends, with Redis either. A script
-            // must compare with the reply from before BGSAVE, which has to be of an earlier second.
+            // The guide's loop compares two replies from after the save, so it never terminates, even with Redis. A
+            // script must compare with the reply from before BGSAVE, which has to be from an earlier second.
             (
                 "# Trigger RDB",
                 "LAST=$(redis-cli -p $REDIS_PORT -a $REDIS_PASS LASTSAVE); sleep 1\n# Trigger RDB",
@@ -125,33 +125,33 @@ fn a_backup_is_made_checked_and_restored_beside_an_append_only_file() {
             ),
         ],
     );
-    let verified = said.lines().find_map(|line| line.strip_prefix("Backup verified: "));
-    let name = verified.unwrap_or_else(|| panic!("{said}"));
-    let uploaded = fs::read(machine.at("bin/uploaded.rdb.gz")).unwrap();
-    assert_eq!(uploaded, fs::read(machine.at("backups").join(name)).unwrap());
+    let verified = output_text.lines().find_map(|line| line.strip_prefix("Backup verified: "));
+    let name = verified.unwrap_or_else(|| panic!("{output_text}"));
+    let uploaded = fs::read(host.at("bin/uploaded.rdb.gz")).unwrap();
+    assert_eq!(uploaded, fs::read(host.at("backups").join(name)).unwrap());
 
-    machine.call(&["set", "k", "mistake"]);
+    host.call(&["set", "k", "mistake"]);
     let user = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout).unwrap();
-    let said = machine.run(
+    let output_text = host.run(
         &script("restore.sh"),
         &[
             ("dump_20260412_030000.rdb.gz", name),
             ("dump_20260412_030000.rdb", name.strip_suffix(".gz").unwrap()),
             ("/backups/redis", &backups),
-            ("/data/redis", &machine.at("data").to_string_lossy()),
+            ("/data/redis", &host.at("data").to_string_lossy()),
             ("redis:redis", user.trim()),
-            ("redis-cli -a", &format!("redis-cli -p {} -a", machine.port)),
+            ("redis-cli -a", &format!("redis-cli -p {} -a", host.port)),
         ],
     );
-    assert_eq!(machine.call(&["get", "k"]), Value::Bulk(b"backup".to_vec()), "{said}");
-    let log = fs::read_to_string(machine.at("data/log")).unwrap();
+    assert_eq!(host.call(&["get", "k"]), Value::Bulk(b"backup".to_vec()), "{output_text}");
+    let log = fs::read_to_string(host.at("data/log")).unwrap();
     assert!(log.contains("appendonlydir.kept-"), "{log}");
-    // What it was restored to is what it comes back with.
+    // The restored data survives a restart.
     let has_ended = || {
-        let info = machine.call(&["info", "persistence"]);
+        let info = host.call(&["info", "persistence"]);
         info.as_text().unwrap().contains("aof_rewrite_in_progress:0")
     };
-    wait_until(has_ended, || "the append-only file is not written anew".to_owned());
-    machine.run("systemctl stop redis\nsystemctl start redis", &[]);
-    assert_eq!(machine.call(&["get", "k"]), Value::Bulk(b"backup".to_vec()));
+    wait_until(has_ended, || "the append-only file is not rewritten".to_owned());
+    host.run("systemctl stop redis\nsystemctl start redis", &[]);
+    assert_eq!(host.call(&["get", "k"]), Value::Bulk(b"backup".to_vec()));
 }

@@ -1,4 +1,4 @@
-//! What the programs say when they are asked for help, or for what they do not know, under all their names.
+//! The output of each tool for `--help` and for unknown options, under all of its names.
 
 use crate::server::Server;
 use std::collections::HashSet;
@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 
 const PROGRAMS: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof"];
 
-/// Exit code and what was said, errors behind.
+/// Returns the exit code and the standard output followed by standard error.
 fn run(command: &mut Command) -> (Option<i32>, String) {
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(said).unwrap())
+    let output_text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(output_text).unwrap())
 }
 
-/// Every program, as it is called by a subcommand and by links.
+/// Runs `check` for every tool, invoked as a subcommand and through symbolic links.
 fn all(check: impl Fn(&str, &dyn Fn() -> Command)) {
     let dir = tempfile::tempdir().unwrap();
     for program in PROGRAMS {
@@ -33,35 +33,35 @@ fn all(check: impl Fn(&str, &dyn Fn() -> Command)) {
 }
 
 #[test]
-fn every_program_tells_how_it_is_used_itself() {
+fn every_tool_prints_its_own_usage() {
     all(|name, program| {
-        let (code, said) = run(program().arg("--help"));
-        assert_eq!(code, Some(0), "{name}: {said}");
-        assert!(said.contains(&format!("Usage: {name} ")), "{name}: {said}");
+        let (code, output_text) = run(program().arg("--help"));
+        assert_eq!(code, Some(0), "{name}: {output_text}");
+        assert!(output_text.contains(&format!("Usage: {name} ")), "{name}: {output_text}");
     });
     let texts = PROGRAMS.iter().chain(&["up"]).map(|program| {
-        let (code, said) = run(Command::new(Server::program()).args([program, "--help"]));
-        assert!(code == Some(0) && said.contains("Usage: "), "{program}: {said}");
-        said.replace(program, "")
+        let (code, output_text) = run(Command::new(Server::program()).args([program, "--help"]));
+        assert!(code == Some(0) && output_text.contains("Usage: "), "{program}: {output_text}");
+        output_text.replace(program, "")
     });
     assert_eq!(texts.collect::<HashSet<_>>().len(), PROGRAMS.len() + 1);
 }
 
 #[test]
-fn an_unknown_option_is_named_and_ends_the_program_with_1() {
+fn an_unknown_option_is_reported_with_exit_code_1() {
     all(|name, program| {
-        let (code, said) = run(program().arg("--bogus"));
-        assert!(code == Some(1) && said.contains("bogus"), "{name}: {code:?} {said}");
+        let (code, output_text) = run(program().arg("--bogus"));
+        assert!(code == Some(1) && output_text.contains("bogus"), "{name}: {code:?} {output_text}");
     });
 }
 
 #[test]
-fn what_has_a_short_form_in_stock_has_it_here() {
+fn the_short_help_option_works_as_in_redis() {
     all(|name, program| {
-        // There `-h` is the host, and lacks its argument.
+        // In the benchmark tool, `-h` is the host option, and its argument is missing.
         let expected = i32::from(name.ends_with("benchmark"));
-        let (code, said) = run(program().arg("-h"));
-        assert_eq!(code, Some(expected), "{name}: {said}");
-        assert!(said.contains(&format!("Usage: {name} ")), "{name}: {said}");
+        let (code, output_text) = run(program().arg("-h"));
+        assert_eq!(code, Some(expected), "{name}: {output_text}");
+        assert!(output_text.contains(&format!("Usage: {name} ")), "{name}: {output_text}");
     });
 }

@@ -1,4 +1,4 @@
-//! What a connection may not exceed.
+//! Connection limits.
 
 use crate::server::{Client, Server, request};
 use resp::value::Value;
@@ -7,24 +7,24 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
 #[test]
-fn strangers_send_little() {
+fn unauthenticated_requests_are_limited_in_size() {
     let server = Server::start(&["--requirepass", "secret"]);
-    let words = |count: usize| request(&vec!["x"; count]);
-    let told = server.connect().raw(&words(11));
-    assert_eq!(told, b"-ERR Protocol error: unauthenticated multibulk length\r\n");
-    let told = server.connect().raw(b"*2\r\n$3\r\nGET\r\n$16385\r\n");
-    assert_eq!(told, b"-ERR Protocol error: unauthenticated bulk length\r\n");
+    let args = |count: usize| request(&vec!["x"; count]);
+    let response = server.connect().raw(&args(11));
+    assert_eq!(response, b"-ERR Protocol error: unauthenticated multibulk length\r\n");
+    let response = server.connect().raw(b"*2\r\n$3\r\nGET\r\n$16385\r\n");
+    assert_eq!(response, b"-ERR Protocol error: unauthenticated bulk length\r\n");
     let mut client = server.connect();
     client.send(&[request(&["auth", "secret"]), request(&["del"; 11])].concat());
     client.expect(b"+OK\r\n:0\r\n");
 }
 
 #[test]
-fn too_much_unfinished_input_closes() {
+fn exceeding_the_query_buffer_limit_closes_the_connection() {
     let server = Server::start(&["--client-query-buffer-limit", "1mb"]);
     let mut client = server.connect();
     client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10000000\r\n");
-    // The server may close before all of it is taken.
+    // The server may close the connection before it has read everything.
     let piece = vec![b'x'; 1 << 16];
     let sent = (0..100).try_for_each(|_| std::io::Write::write_all(&mut client.stream, &piece));
     assert!(sent.is_err() || client.rest().is_empty());
@@ -62,14 +62,14 @@ fn a_client_that_does_not_read_is_closed() {
 }
 
 #[test]
-fn clients_that_hold_too_much_go_before_keys() {
+fn large_clients_are_evicted_before_keys() {
     let limits = ["--maxmemory", "24mb", "--maxmemory-clients", "3mb"];
     let server = Server::start(&[&limits[..], &["--maxmemory-policy", "allkeys-lru"]].concat());
     let mut client = server.connect();
     for number in 0..50 {
         client.call(&["setrange", &number.to_string(), "100000", "x"]);
     }
-    // Nobody reads what is more than the limit of memory allows.
+    // This client does not read its replies, which exceed the memory limit.
     let mut greedy = server.connect();
     greedy.send(&b"GET 1\r\n".repeat(300));
     server.wait_for_info("evicted_clients", 1);
@@ -78,14 +78,14 @@ fn clients_that_hold_too_much_go_before_keys() {
 }
 
 #[test]
-fn what_waits_for_a_replica_does_not_count() {
+fn replica_buffers_do_not_count_for_eviction() {
     let server = Server::start(&["--io-threads", "1", "--repl-diskless-sync-delay", "0"]);
     let mut client = server.connect();
     let value = "x".repeat(1_000);
     let request = request(&["setrange", "k", "0", &value]);
     client.send(&request);
     client.expect(b":1000\r\n");
-    // It never takes what follows the snapshot.
+    // This replica never reads the stream after the snapshot.
     let mut replica = server.connect();
     replica.send(b"PSYNC ? -1\r\n");
     server.wait_for_info_that("mem_clients_slaves", |bytes| bytes > 0);
@@ -105,7 +105,7 @@ fn what_waits_for_a_replica_does_not_count() {
 }
 
 #[test]
-fn the_news_of_an_eviction_evict_nothing() {
+fn invalidation_messages_do_not_cause_more_evictions() {
     let server = Server::start(&["--maxmemory-policy", "allkeys-lru", "--latency-tracking", "no"]);
     let mut client = server.connect();
     let mut listeners: Vec<_> = (0..10).map(|_| server.connect()).collect();
@@ -123,7 +123,7 @@ fn the_news_of_an_eviction_evict_nothing() {
     }
     let [used, not_counted] = server.infos(["used_memory", "mem_not_counted_for_evict"]);
     client.set("maxmemory", &(used - not_counted - 40_000).to_string());
-    // Each key that goes is told of to ten, which takes ten times what it frees.
+    // Each eviction sends 10 invalidation messages, which use 10 times the memory that it frees.
     for listener in &mut listeners {
         assert!(matches!(listener.reply(), Value::Push(_)));
     }
@@ -132,11 +132,11 @@ fn the_news_of_an_eviction_evict_nothing() {
 }
 
 #[test]
-fn one_client_too_many() {
+fn a_client_beyond_maxclients_is_rejected() {
     let server = Server::start(&["--maxclients", "3"]);
     let mut clients = Vec::new();
     while clients.len() < 3 {
-        // Those that looked whether the server is up may still have their places.
+        // The connections of the startup probe may still count against the limit.
         let mut client = server.connect();
         if client.call(&["ping"]) == Value::Simple(b"PONG".to_vec()) {
             clients.push(client);
@@ -144,7 +144,7 @@ fn one_client_too_many() {
     }
     assert_eq!(server.connect().rest(), b"-ERR max number of clients reached\r\n");
     drop(clients.pop());
-    // The place is free as soon as the server has seen the end.
+    // A new client is accepted as soon as the server has noticed the close.
     let mut refused = 0;
     while server.connect().raw(b"PING\r\nQUIT\r\n") != b"+PONG\r\n+OK\r\n" {
         refused += 1;
@@ -154,7 +154,7 @@ fn one_client_too_many() {
 }
 
 #[test]
-fn idle_clients_are_closed_but_not_those_that_listen() {
+fn idle_clients_are_closed_but_not_subscribers() {
     let server = Server::start(&["--timeout", "1"]);
     let mut listener = server.connect();
     listener.call(&["subscribe", "c"]);
@@ -162,7 +162,7 @@ fn idle_clients_are_closed_but_not_those_that_listen() {
     idle.send(b"PING\r\n");
     assert_eq!(idle.rest(), b"+PONG\r\n");
     server.connect().call(&["publish", "c", "m"]);
-    assert!(matches!(listener.reply(), Value::Array(words) if words.len() == 3));
+    assert!(matches!(listener.reply(), Value::Array(args) if args.len() == 3));
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn unix_sockets() {
     client.expect(b"+OK\r\n");
     let Value::Bulk(list) = client.reply() else { panic!("a list") };
     assert!(String::from_utf8(list).unwrap().contains(" addr=here.sock:0 "));
-    // What was sent before the end is run.
+    // Requests that were sent before the close still run.
     client.send(&b"INCR n\r\n".repeat(1_000));
     drop(client);
     let mut other = server.connect();
@@ -185,7 +185,7 @@ fn unix_sockets() {
 }
 
 #[test]
-fn many_clients_may_come_and_go() {
+fn many_clients_can_connect_and_disconnect() {
     let server = Server::start(&[]);
     for _ in 0..20 {
         let mut streams: Vec<TcpStream> = (0..50).map(|_| server.connect().stream).collect();

@@ -1,4 +1,4 @@
-//! Where a server listens: from the first connection on, by names, and while that changes.
+//! Listening sockets: the first connection, binding by host name, and address changes at run time.
 
 use crate::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
@@ -13,7 +13,7 @@ fn ok() -> Value {
     Value::Simple("OK".into())
 }
 
-/// Connects and says PING.
+/// Connects, sends `PING` and returns the replies.
 fn pings(at: (&str, u16)) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(at)?;
     stream.write_all(b"PING\r\nQUIT\r\n").unwrap();
@@ -23,7 +23,7 @@ fn pings(at: (&str, u16)) -> std::io::Result<String> {
 }
 
 #[test]
-fn who_connects_first_is_served() {
+fn the_first_connection_is_served() {
     for _ in 0..8 {
         let dir = tempfile::tempdir().unwrap();
         let port = ports::free(1).unwrap();
@@ -36,7 +36,7 @@ fn who_connects_first_is_served() {
             reply = pings(("127.0.0.1", port)).ok();
             reply.is_some()
         };
-        wait_until(&mut try_it, || "nobody listens".to_owned());
+        wait_until(&mut try_it, || "the server is not listening".to_owned());
         assert_eq!(reply.unwrap(), "+PONG\r\n+OK\r\n");
     }
 }
@@ -45,7 +45,7 @@ fn who_connects_first_is_served() {
 fn every_address_of_a_name_is_served() {
     let server = Server::start(&["--bind", "localhost"]);
     assert_eq!(pings(("127.0.0.1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
-    // Not every machine has the other protocol.
+    // Not every host has IPv6.
     if TcpListener::bind("[::1]:0").is_ok() && has_v6_localhost() {
         assert_eq!(pings(("::1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
     }
@@ -57,11 +57,11 @@ fn has_v6_localhost() -> bool {
 }
 
 #[test]
-fn nobody_is_turned_away_while_the_addresses_change() {
+fn no_connection_is_refused_while_the_addresses_change() {
     let server = Server::start(&[]);
     let (port, served) = (server.port, &AtomicU64::new(0));
-    // Dropped at the end, also at that of a test that fails.
-    let (goes_on, is_over) = channel::<()>();
+    // The sender is dropped at the end, even if the test fails.
+    let (running, is_over) = channel::<()>();
     let mut control = server.connect();
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -76,19 +76,19 @@ fn nobody_is_turned_away_while_the_addresses_change() {
                 let before = served.load(Ordering::Relaxed);
                 assert_eq!(control.call(&["config", "set", "bind", bind]), ok(), "{round} {bind}");
                 let is_served = || served.load(Ordering::Relaxed) > before + 1;
-                wait_until(is_served, || format!("nobody is served with {bind}"));
+                wait_until(is_served, || format!("no client is served with {bind}"));
             }
         }
-        drop(goes_on);
+        drop(running);
     });
     assert!(pings(("127.0.0.2", server.port)).is_ok());
     control.set("bind", "127.0.0.1");
     let is_closed = || pings(("127.0.0.2", server.port)).is_err();
-    wait_until(is_closed, || "an address that is not wanted is served".to_owned());
+    wait_until(is_closed, || "a removed address still accepts connections".to_owned());
 }
 
 #[test]
-fn a_change_that_cannot_be_changes_nothing() {
+fn a_failed_bind_change_has_no_effect() {
     let server = Server::start(&[]);
     let mut control = server.connect();
     let _other = TcpListener::bind(("127.0.0.3", server.port)).unwrap();
@@ -102,18 +102,18 @@ fn a_change_that_cannot_be_changes_nothing() {
         );
         assert!(pings(("127.0.0.2", server.port)).is_err(), "{bind}");
     }
-    let words = ["bind", "127.0.0.1"].map(|word| Value::Bulk(word.into()));
-    assert_eq!(control.call(&["config", "get", "bind"]), Value::Array(words.into()));
+    let args = ["bind", "127.0.0.1"].map(|word| Value::Bulk(word.into()));
+    assert_eq!(control.call(&["config", "get", "bind"]), Value::Array(args.into()));
     Client::new(TcpStream::connect(("127.0.0.1", server.port)).unwrap());
     assert_eq!(pings(("127.0.0.1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
 }
 
 #[test]
-fn a_server_that_would_listen_nowhere_does_not_start() {
+fn a_server_without_listeners_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Command::new(Server::program());
     let ended = server.args(["server", "--port", "0"]).current_dir(dir.path()).output().unwrap();
     assert_eq!(ended.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(said.contains("Configured to not listen anywhere, exiting."), "{said}");
+    let output_text = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert!(output_text.contains("Configured to not listen anywhere, exiting."), "{output_text}");
 }

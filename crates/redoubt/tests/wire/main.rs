@@ -1,10 +1,10 @@
-//! The server seen through real sockets: framing, limits, ends of connections, and several loops.
+//! Black-box tests of the server over real sockets: framing, limits, closing connections, and multiple event loops.
 //!
-//! Each test starts a server of its own on a free loopback port. What is expected are the bytes that
-//! Redis 7.0.15 sends, unless a test says otherwise.
+//! Each test starts its own server on a free loopback port. Unless a test notes otherwise, the expected bytes are those
+//! that Redis 7.0.15 sends.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-/// What moves bytes in the servers under test.
+/// The I/O backend of the servers under test.
 const IO_BACKEND: &str = "epoll";
 
 mod backup;
@@ -12,6 +12,7 @@ mod closing;
 mod cluster;
 mod cluster_admin;
 mod credentials;
+mod data_directory;
 mod databases;
 mod debugger;
 mod doctor;
@@ -19,7 +20,6 @@ mod drill;
 mod durable;
 mod failover;
 mod failures;
-mod folders;
 mod forward_rights;
 mod forwards;
 mod groups;

@@ -1,27 +1,27 @@
-//! The pages of a server with `metrics-port`: who may see them, and that they are there when they are needed.
+//! The HTTP endpoints on `metrics-port`: access control and availability.
 
 use crate::server::{Server, ask};
 use resp::value::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-/// `default` with the password `secret`, and `guest` with the same, in base 64.
+/// The Base64 credentials of the users `default` and `guest`, both with the password `secret`.
 const DEFAULT: &str = "ZGVmYXVsdDpzZWNyZXQ=";
 const GUEST: &str = "Z3Vlc3Q6c2VjcmV0";
 
-/// A server with pages, and their port.
+/// Starts a server with a metrics port, and returns that port as well.
 fn start(options: &[&str]) -> (Server, u16) {
     let port = ports::free(1).unwrap();
     let server = Server::start(&[&["--metrics-port", &port.to_string()][..], options].concat());
     (server, port)
 }
 
-/// The status and the body of a page, which is asked for with `login`.
+/// Requests `path` with the credentials `login`, and returns the status and the body.
 fn get(port: u16, path: &str, login: &str) -> (u16, String) {
     get_from("localhost", port, path, login)
 }
 
-/// The same by a client that believes to speak to `host`.
+/// Like `get`, with `host` as the `Host` header.
 fn get_from(host: &str, port: u16, path: &str, login: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let login =
@@ -35,7 +35,7 @@ fn get_from(host: &str, port: u16, path: &str, login: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_server_shows_its_metrics_also_when_it_is_full() {
+fn metrics_are_served_at_the_client_limit() {
     let (server, port) = start(&[]);
     let mut client = server.connect();
     client.set("maxclients", "1");
@@ -47,12 +47,12 @@ fn a_server_shows_its_metrics_also_when_it_is_full() {
     }
     assert!(get(port, "/", "").1.contains("<title>Redoubt</title>"));
     assert_eq!(get(port, "/nothing", "").0, 404);
-    // A page of somebody else's, whose name was made to lead here.
+    // DNS rebinding: a foreign site whose name resolves to this server.
     assert_eq!(get_from("example.com", port, "/metrics", "").0, 403);
 }
 
 #[test]
-fn whoever_asks_may_see_what_the_server_would_tell() {
+fn the_endpoints_enforce_the_users_permissions() {
     let (server, port) = start(&["--requirepass", "secret"]);
     let mut client = server.connect();
     client.call(&["auth", "secret"]);
@@ -67,7 +67,7 @@ fn whoever_asks_may_see_what_the_server_would_tell() {
 }
 
 #[test]
-fn a_server_whose_port_for_metrics_is_taken_serves() {
+fn a_server_starts_if_its_metrics_port_is_in_use() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let server = Server::start(&["--metrics-port", &port]);

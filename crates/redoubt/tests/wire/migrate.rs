@@ -1,10 +1,10 @@
-//! MIGRATE, towards targets that answer late or not at all.
+//! `MIGRATE` to targets that reply late or never.
 
 use crate::server::{Client, Server, request};
 use resp::value::Value;
 use std::net::{TcpListener, TcpStream};
 
-/// A target that answers what the test says.
+/// A mock target whose replies the test controls.
 struct Target(TcpListener);
 
 impl Target {
@@ -12,7 +12,7 @@ impl Target {
         Target(TcpListener::bind("127.0.0.1:0").unwrap())
     }
 
-    /// MIGRATE to it, with a minute's patience.
+    /// Returns a `MIGRATE` request for this target with a timeout of 60 s.
     fn migrate(&self, keys: &[&str]) -> Vec<u8> {
         let port = self.0.local_addr().unwrap().port().to_string();
         let head = ["migrate", "127.0.0.1", &port, "", "0", "60000", "keys"];
@@ -24,16 +24,16 @@ impl Target {
     }
 }
 
-/// The name of the key that the target is asked to restore.
+/// Reads a `RESTORE` request on the target and returns its key.
 fn restored(target: &mut Client<TcpStream>) -> Vec<u8> {
-    let Value::Array(words) = target.reply() else { panic!("a request") };
-    assert_eq!(words[0], Value::Bulk(b"RESTORE".to_vec()));
-    let Value::Bulk(key) = &words[1] else { panic!("a key") };
+    let Value::Array(args) = target.reply() else { panic!("a request") };
+    assert_eq!(args[0], Value::Bulk(b"RESTORE".to_vec()));
+    let Value::Bulk(key) = &args[1] else { panic!("a key") };
     key.clone()
 }
 
 #[test]
-fn who_names_a_moving_key_waits_and_others_do_not() {
+fn only_commands_on_a_migrating_key_wait() {
     let server = Server::start(&[]);
     let target = Target::new();
     let mut client = server.connect();
@@ -58,7 +58,7 @@ fn who_names_a_moving_key_waits_and_others_do_not() {
     server.wait_for_parked(waiting.len());
     assert_eq!(client.call(&["get", "other"]), Value::Bulk(b"2".to_vec()));
     assert_eq!(client.call(&["exists", "seen"]), Value::Integer(0));
-    // Whoever looks through everything still finds it here.
+    // Commands on the entire keyspace still see the key.
     assert_eq!(client.call(&["dbsize"]), Value::Integer(2));
     there.send(b"+OK\r\n");
     mover.expect(b"+OK\r\n");
@@ -86,7 +86,7 @@ fn keys_that_the_target_refuses_stay() {
     client.send(b"EXISTS a c\r\nEXISTS b\r\n");
     client.expect(b":0\r\n:1\r\n");
     assert_eq!(server.info("migrate_cached_sockets"), 1);
-    // The connection is used again, or made anew if the target has closed it.
+    // The connection is reused, or reopened if the target has closed it.
     drop(there);
     client.send(&target.migrate(&["b"]));
     let mut there = target.accept();
@@ -120,7 +120,7 @@ fn a_waiter_that_would_fill_a_moving_key_is_served_when_it_has_moved() {
 }
 
 #[test]
-fn a_client_that_leaves_does_not_keep_its_keys_from_moving() {
+fn a_migration_completes_after_its_client_disconnects() {
     let server = Server::start(&[]);
     let target = Target::new();
     let mut client = server.connect();

@@ -14,7 +14,7 @@ const ARRAY: &[u8] = b"\x1c\x01a\x01\x00\x00\x03\x01x";
 /// Auxiliary data of a module.
 const AUXILIARY: &[u8] = b"\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x05\x03abc\x00";
 
-/// A server that has loaded a snapshot with these records.
+/// Starts a server that has loaded a snapshot with these records.
 fn start_with(records: &[&[u8]], options: &[&str]) -> Server {
     let dir = tempfile::tempdir().unwrap();
     let file = [b"REDIS0014\xfe\x00", &records.concat()[..], b"\xff\0\0\0\0\0\0\0\0"].concat();
@@ -27,7 +27,7 @@ fn log(server: &Server) -> String {
     fs::read_to_string(server.dir.path().join("log")).unwrap()
 }
 
-/// The standard output of a subcommand.
+/// Returns the standard output of a subcommand.
 fn output(arguments: &[&str]) -> String {
     String::from_utf8(Command::new(Server::program()).args(arguments).output().unwrap().stdout)
         .unwrap()
@@ -90,7 +90,7 @@ fn a_valkey_replica_gets_no_snapshot_without_the_arrays() {
 fn dropped_keys_are_reported_and_their_names_can_be_hidden() {
     for (hides, name) in [("no", "\"secret\""), ("yes", "\"*redacted*\"")] {
         let server = start_with(&[b"\x10\x06secret\x03odd"], &["--hide-user-data-from-log", hides]);
-        assert!(log(&server).contains(&format!("The key {name} of database 0 is lost")));
+        assert!(log(&server).contains(&format!("Dropped corrupt key {name} in database 0")));
         assert_eq!(log(&server).contains("secret"), hides == "no");
         let report = output(&["doctor", &format!("127.0.0.1:{}", server.port)]);
         assert!(report.contains("dropped 1 keys"), "{report}");

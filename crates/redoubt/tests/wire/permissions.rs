@@ -1,8 +1,9 @@
-//! Every command, through every way in, as a restricted user: the outcome must be that of a direct request.
+//! Runs every command through every execution path as a restricted user. The outcome must be that of a direct request.
 //!
-//! Requests are generated from the command table. Each is sent by a user who may run no command, and by a user who may run most
-//! commands on `app:*`: once with only such names, and once with a forbidden name in each position. The node that finally runs a
-//! forwarded request grants these users everything, or does not have them, so only the forwarded rules can deny it.
+//! Requests are generated from the command table. Each is sent by a user that may run no command, and by a user that
+//! may run most commands on `app:*`: once with only such names, and once with a forbidden name in each position. The
+//! node that finally runs a forwarded request grants these users everything, or does not have them, so only the
+//! forwarded rules can deny it.
 
 use crate::cluster::cluster_with;
 use crate::forward_rights::{link_up, login, replica_of};
@@ -88,7 +89,7 @@ impl Generator {
     }
 }
 
-/// All cases. An address among the arguments is that of `listener`.
+/// Returns all cases. Any address in the arguments is that of `listener`.
 fn cases(listener: &TcpListener) -> Vec<Case> {
     let mut rows = Vec::new();
     for command in commands::all() {
@@ -136,7 +137,7 @@ impl Case {
         self.spec.flag_set().has(flag)
     }
 
-    /// Whether the command works on keys and leaves the connection as it was.
+    /// Returns whether the command operates on keys and does not change the connection state.
     fn is_for_data(&self) -> bool {
         !self.spec.keys.is_empty() && self.name != "watch" && self.spec.group != Group::PubSub
     }
@@ -170,9 +171,9 @@ impl Case {
         }
     }
 
-    /// Whether the manual or the command's flags exclude it from this way in.
+    /// Returns whether the manual or the command's flags exclude it from this execution path.
     fn may_be_unavailable(&self, wrapper: Wrapper, is_forwarded: bool) -> bool {
-        let is_local = self.name == "watch" || self.has(Flag::AnswersByPush);
+        let is_local = self.name == "watch" || self.has(Flag::RepliesByPush);
         match wrapper {
             Wrapper::None => is_forwarded && (is_local || self.has(Flag::Blocking)),
             Wrapper::Multi => self.has(Flag::NoMulti) || is_forwarded && is_local,
@@ -223,7 +224,7 @@ fn reset_data(server: &Server) {
     assert_eq!(ask(&mut admin, "flushall"), "OK");
 }
 
-/// The outcomes of direct requests.
+/// Returns the outcomes of direct requests.
 fn direct(server: &Server, cases: &[Case]) -> Vec<Outcome> {
     define_users(server, None);
     let mut clients = Clients(server, [None, None]);
@@ -276,7 +277,7 @@ fn compare(
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// As [`compare`], with clients of `front` and the data on `back`.
+/// Runs [`compare`] with clients of `front` and the data on `back`.
 fn compare_at(front: &Server, back: &Server, cases: &[Case], expected: &[Outcome]) {
     let mut clients = Clients(front, [None, None]);
     compare(cases, expected, front.port != back.port, |case, wrapper| {

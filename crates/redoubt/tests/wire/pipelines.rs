@@ -1,4 +1,4 @@
-//! Clients that send a whole pipeline before they read the first reply, as most do.
+//! Clients that send an entire pipeline before they read the first reply, as most clients do.
 
 use crate::server::{Client, Server, request, wait_until};
 use resp::value::Value;
@@ -6,14 +6,14 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// The longest that a socket is waited for.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout of socket operations.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection through the server's unix socket `s`, which takes little that is not read.
-fn connect_near(server: &Server) -> Client<UnixStream> {
+/// Connects through the server's Unix socket `s`, which buffers little unread data.
+fn connect_unix(server: &Server) -> Client<UnixStream> {
     let stream = UnixStream::connect(server.dir.path().join("s")).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     Client::new(stream)
 }
 
@@ -30,38 +30,38 @@ fn send_all_then_read<S: Read + Write>(
 }
 
 #[test]
-fn all_may_be_sent_before_anything_is_read() {
+fn a_pipeline_can_be_sent_before_any_reply_is_read() {
     let server = Server::start(&["--unixsocket", "s", "--appendonly", "yes"]);
     let mut other = server.connect();
     let value = "x".repeat(10_000);
-    let told = format!("$10000\r\n{value}\r\n").into_bytes();
+    let response = format!("$10000\r\n{value}\r\n").into_bytes();
     other.call(&["set", "k", &value]);
     other.call(&["rpush", "l", &value, &value]);
-    let list = [&b"*2\r\n"[..], &told, &told].concat();
-    for (words, reply) in [
-        (&["get", "k"][..], &told),
+    let list = [&b"*2\r\n"[..], &response, &response].concat();
+    for (args, reply) in [
+        (&["get", "k"][..], &response),
         (&["lrange", "l", "0", "-1"], &list),
-        (&["getset", "k", &value], &told),
+        (&["getset", "k", &value], &response),
     ] {
-        send_all_then_read(&mut connect_near(&server), (&request(words), reply), 1_500);
+        send_all_then_read(&mut connect_unix(&server), (&request(args), reply), 1_500);
     }
-    // Here both sides have room for some megabytes.
+    // Over TCP, both sides buffer several megabytes.
     let echo = request(&["echo", &value]);
-    send_all_then_read(&mut server.connect(), (&echo, &told), 3_000);
+    send_all_then_read(&mut server.connect(), (&echo, &response), 3_000);
     other.set("appendfsync", "always");
     let append = request(&["setrange", "k", "0", &value]);
     let both = [&append[..], &request(&["get", "k"])].concat();
-    let replies = [&b":10000\r\n"[..], &told].concat();
-    send_all_then_read(&mut connect_near(&server), (&both, &replies), 1_500);
+    let replies = [&b":10000\r\n"[..], &response].concat();
+    send_all_then_read(&mut connect_unix(&server), (&both, &replies), 1_500);
 }
 
 #[test]
-fn replies_that_nobody_reads_take_their_own_size_and_stop_nobody() {
+fn unread_replies_use_only_their_size_and_block_no_other_client() {
     const COUNT: usize = 20_000;
     let server = Server::start(&["--unixsocket", "s", "--io-threads", "1"]);
     let mut other = server.connect();
     other.call(&["set", "k", &"x".repeat(990)]);
-    let mut client = connect_near(&server);
+    let mut client = connect_unix(&server);
     client.send(&request(&["get", "k"]).repeat(COUNT));
     server.wait_for_info_that("total_commands_processed", |count| count > COUNT as u64);
     let held = server.info("mem_clients_normal");
@@ -74,28 +74,28 @@ fn replies_that_nobody_reads_take_their_own_size_and_stop_nobody() {
     server.wait_for_info_that("mem_clients_normal", |bytes| bytes < 1_000_000);
 }
 
-/// As Redis does from 7.4.3 on.
+/// Matches the behavior of Redis 7.4.3 and later.
 #[test]
-fn a_stranger_who_does_not_read_is_closed() {
+fn an_unauthenticated_client_that_does_not_read_is_closed() {
     let server = Server::start(&["--unixsocket", "s", "--requirepass", "secret"]);
     let mut other = server.connect();
     other.call(&["auth", "secret"]);
-    let mut stranger = connect_near(&server);
-    // The server may close before all of it is taken.
-    let _ = stranger.stream.write_all(&b"PING\r\n".repeat(100_000));
+    let mut unauthenticated = connect_unix(&server);
+    // The server may close the connection before it has read everything.
+    let _ = unauthenticated.stream.write_all(&b"PING\r\n".repeat(100_000));
     let mut clients = || {
         let Value::Bulk(list) = other.call(&["client", "list"]) else { panic!("a list") };
         String::from_utf8(list).unwrap().lines().count()
     };
-    wait_until(|| clients() == 1, || "the stranger is still there".to_owned());
-    assert!(stranger.rest().len() < 1 << 20);
+    wait_until(|| clients() == 1, || "the unauthenticated client is still connected".to_owned());
+    assert!(unauthenticated.rest().len() < 1 << 20);
 }
 
 #[test]
-fn who_has_sent_the_last_byte_gets_all_replies() {
+fn a_half_closed_client_gets_all_replies() {
     let server = Server::start(&["--unixsocket", "s"]);
     server.connect().call(&["set", "k", &"x".repeat(10_000)]);
-    let mut client = connect_near(&server);
+    let mut client = connect_unix(&server);
     client.send(&request(&["get", "k"]).repeat(1_000));
     client.stream.shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!(client.rest().len(), 1_000 * (10_000 + b"$10000\r\n\r\n".len()));
@@ -103,11 +103,11 @@ fn who_has_sent_the_last_byte_gets_all_replies() {
 }
 
 #[test]
-fn who_leaves_without_reading_leaves_nothing() {
+fn a_client_that_disconnects_without_reading_is_freed() {
     let server = Server::start(&["--unixsocket", "s"]);
     server.connect().call(&["set", "k", &"x".repeat(10_000)]);
     for wait in [false, true] {
-        let mut client = connect_near(&server);
+        let mut client = connect_unix(&server);
         client.send(&request(&["get", "k"]).repeat(3_000));
         if wait {
             server.wait_for_info_that("mem_clients_normal", |bytes| bytes > 20_000_000);

@@ -1,23 +1,23 @@
-//! `redoubt plan` beside servers that hold what it plans for.
+//! Compares the estimates of `redoubt plan` with servers that contain the planned data.
 
 use crate::cluster;
 use crate::server::{Server, request};
 use std::process::Command;
 
-/// The output of `redoubt plan`.
+/// Returns the output of `redoubt plan`.
 fn plan(arguments: &[&str]) -> String {
     let output = Command::new(Server::program()).arg("plan").args(arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
-/// A figure of the plan for `words`.
-fn data(words: &[&str]) -> u64 {
-    let told = plan(&[&["--json"], words].concat());
-    let figure = told.strip_prefix("{\"data\":").and_then(|rest| rest.split(',').next());
-    figure.unwrap_or_else(|| panic!("{told}")).parse().unwrap()
+/// Returns the estimated data size in the plan for `args`.
+fn data(args: &[&str]) -> u64 {
+    let report = plan(&[&["--json"], args].concat());
+    let size = report.strip_prefix("{\"data\":").and_then(|rest| rest.split(',').next());
+    size.unwrap_or_else(|| panic!("{report}")).parse().unwrap()
 }
 
-/// A tenth more or less, and what any server takes for tables that are empty.
+/// Asserts that the estimate is within 10% of the memory used.
 #[track_caller]
 fn is_close(planned: u64, used: u64, what: &str) {
     let tenth = used / 10;
@@ -25,11 +25,11 @@ fn is_close(planned: u64, used: u64, what: &str) {
 }
 
 #[test]
-fn planned_memory_is_what_a_filled_server_uses() {
+fn the_memory_estimate_matches_a_filled_server() {
     const ELEMENTS: usize = 200_000;
-    /// Requests that are sent before their replies are read.
+    /// The number of requests that are sent before their replies are read.
     const AHEAD: usize = 100;
-    // A word that no other number gives.
+    // Generates a unique string for each number.
     let word = |number: usize, bytes: usize| format!("{number:x>bytes$}");
     for (kind, command, elements, bytes) in [
         ("string", "set", 1, 64),
@@ -44,16 +44,16 @@ fn planned_memory_is_what_a_filled_server_uses() {
         let empty = server.info("used_memory");
         let keys = ELEMENTS / elements;
         for number in 0..keys {
-            let mut words = vec![command.to_owned(), word(number, 20)];
+            let mut args = vec![command.to_owned(), word(number, 20)];
             for element in 0..elements {
                 match kind {
-                    "hash" => words.push(word(element, 10)),
-                    "zset" => words.push(element.to_string()),
+                    "hash" => args.push(word(element, 10)),
+                    "zset" => args.push(element.to_string()),
                     _ => {}
                 }
-                words.push(word(element, bytes));
+                args.push(word(element, bytes));
             }
-            client.send(&request(&words.iter().map(String::as_str).collect::<Vec<_>>()));
+            client.send(&request(&args.iter().map(String::as_str).collect::<Vec<_>>()));
             if number >= AHEAD {
                 client.reply();
             }
@@ -67,7 +67,7 @@ fn planned_memory_is_what_a_filled_server_uses() {
             ["--key-bytes", "20", "--value-bytes", &bytes.to_string(), "--field-bytes", "10"];
         is_close(data(&[shape, sizes].concat()), used, kind);
         is_close(data(&[&format!("127.0.0.1:{}", server.port)]), used, &format!("a live {kind}"));
-        // Values that were loaded have no room to grow.
+        // Loaded values have no spare capacity.
         let dir = server.kill();
         let snapshot = data(&[dir.path().join("dump.rdb").to_str().unwrap()]);
         let loaded = Server::start_in(dir, &[]).ok().unwrap();
@@ -104,5 +104,5 @@ fn a_cluster_is_planned_with_all_its_shards() {
     }
     let report = plan(&[&format!("127.0.0.1:{}", nodes[3].server.port)]);
     assert!(report.contains(" in 3 keys") && !report.contains("sentinel"), "{report}");
-    assert!(report.contains("machines: 6, a cluster of 3 primaries"), "{report}");
+    assert!(report.contains("hosts: 6, a cluster of 3 primaries"), "{report}");
 }

@@ -1,5 +1,5 @@
-//! The process: its title, where its threads run, stops by signal, called off and insisted on, and what a background save says
-//! of itself.
+//! The server process: its title, CPU affinity, shutdown by signal (aborted and forced), and background save
+//! statistics.
 
 use crate::server::{Client, Server, request, wait_until};
 use resp::value::Value;
@@ -12,7 +12,7 @@ fn ok() -> Value {
 }
 
 #[test]
-fn a_signal_is_called_off() {
+fn a_shutdown_by_signal_can_be_aborted() {
     let mut server = Server::start(&["--enable-debug-command", "yes"]);
     let mut client = server.connect();
     let nothing = Value::Error("ERR No shutdown in progress.".into());
@@ -20,18 +20,18 @@ fn a_signal_is_called_off() {
     for _ in 0..2 {
         client.call(&["debug", "pause-cron", "1"]);
         server.signal("TERM");
-        // It arrives when it arrives.
+        // The signal is delivered asynchronously.
         while client.call(&["shutdown", "abort"]) == nothing {}
         client.call(&["debug", "pause-cron", "0"]);
         assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
     }
-    // Each was taken up by now, and none of them has ended it.
+    // All signals have been handled by now, and none has stopped the server.
     server.signal("TERM");
     assert_eq!(server.code(), Some(0));
 }
 
 #[test]
-fn the_title_is_what_the_template_says() {
+fn the_title_matches_the_template() {
     let server = Server::start(&[]);
     assert_eq!(server.title(), format!("{} 127.0.0.1:{}", Server::program(), server.port));
     let long = "x".repeat(400);
@@ -55,9 +55,10 @@ fn a_second_interrupt_ends_a_save_at_once() {
     server.wait_for_file("dump.rdb", false);
 }
 
-/// The pause of a stop is not that of clients: what is acknowledged during the last save would be lost.
+/// The shutdown pause is independent of `CLIENT PAUSE`, because writes acknowledged during the final save would be
+/// lost.
 #[test]
-fn nobody_lifts_the_pause_of_a_stop() {
+fn clients_cannot_lift_the_shutdown_pause() {
     let mut server = Server::start(&[]);
     let mut control = server.connect();
     control.fill(100);
@@ -68,17 +69,17 @@ fn nobody_lifts_the_pause_of_a_stop() {
     assert_eq!(control.call(&["client", "pause", "100000", "write"]), ok());
     assert_eq!(control.call(&["client", "unpause"]), ok());
     writer.send(&request(&["set", "late", "v"]));
-    // It waits, and so does who has asked for the stop.
+    // The writer waits, and so does the client that sent SHUTDOWN.
     server.wait_for_parked(2);
     control.set("rdb-key-save-delay", "0");
-    assert!(writer.rest().is_empty(), "what the file lacks is acknowledged");
+    assert!(writer.rest().is_empty(), "a write that is not in the snapshot was acknowledged");
     assert_eq!(server.code(), Some(0));
 }
 
 #[test]
-fn a_stop_that_fails_leaves_the_pause_of_clients() {
+fn a_failed_shutdown_preserves_client_pause() {
     let server = Server::start(&[]);
-    // The snapshot cannot take this name.
+    // The snapshot cannot replace a directory.
     std::fs::create_dir(server.dir.path().join("dump.rdb")).unwrap();
     let (mut control, mut writer) = (server.connect(), server.connect());
     assert_eq!(control.call(&["client", "pause", "100000", "write"]), ok());
@@ -86,14 +87,14 @@ fn a_stop_that_fails_leaves_the_pause_of_clients() {
     assert_eq!(control.call(&["shutdown", "save"]), Value::Error(failed.into()));
     control.send(&request(&["set", "k", "v"]));
     writer.send(&request(&["incr", "n"]));
-    // There is nobody else who waits.
+    // No other client is waiting.
     server.wait_for_parked(2);
     assert_eq!(server.connect().call(&["client", "unpause"]), ok());
     assert_eq!((control.reply(), writer.reply()), (ok(), Value::Integer(1)));
 }
 
 #[test]
-fn a_save_tells_how_far_it_is_and_what_was_saved_ahead() {
+fn a_save_reports_its_progress_and_copy_on_write_size() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     for number in 0..1000 {
@@ -106,7 +107,7 @@ fn a_save_tells_how_far_it_is_and_what_was_saved_ahead() {
     for number in 0..1000 {
         client.call(&["setrange", &format!("k{number}"), "0", "B"]);
     }
-    // The walk stands at its first keys.
+    // The snapshot scan is stalled at its first keys.
     let ahead = server.info("current_cow_size");
     assert!(ahead > 900 * 500, "{ahead}");
     client.set("rdb-key-save-delay", "0");
@@ -116,16 +117,16 @@ fn a_save_tells_how_far_it_is_and_what_was_saved_ahead() {
     assert_eq!(server.info("rdb_saves"), 1);
 }
 
-/// The processors of a thread or process, by its file under `/proc`.
-fn processors(status: &str) -> String {
+/// Returns the CPU list of a thread or process from its status file in `/proc`.
+fn cpu_list(status: &str) -> String {
     let status = std::fs::read_to_string(status).unwrap_or_default();
     let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
     list.unwrap_or_default().trim().to_owned()
 }
 
 #[test]
-fn threads_run_on_the_processors_that_are_named() {
-    let all = processors("/proc/thread-self/status");
+fn threads_run_on_the_configured_cpus() {
+    let all = cpu_list("/proc/thread-self/status");
     let first: String = all.chars().take_while(char::is_ascii_digit).collect();
     for (setting, bound, free) in [
         ("server-cpulist", &["loop-0", "loop-1", "repl-link", "repl-replicas"][..], "redoubt"),
@@ -138,7 +139,7 @@ fn threads_run_on_the_processors_that_are_named() {
         let mut client = server.connect();
         client.call(&["set", "key", "value"]);
         for thread in bound {
-            // A thread that saves is there while it has to wait at a key.
+            // The key delay keeps the save thread alive.
             client.set("rdb-key-save-delay", "100000000");
             match *thread {
                 "saver" => drop(client.call(&["bgsave"])),
@@ -146,30 +147,30 @@ fn threads_run_on_the_processors_that_are_named() {
                 "freeing" => free_a_set(&mut client),
                 _ => {}
             }
-            server.wait_for_thread(thread, &first, processors);
+            server.wait_for_thread(thread, &first, cpu_list);
             client.set("rdb-key-save-delay", "0");
             server.wait_for_info("rdb_bgsave_in_progress", 0);
             server.wait_for_info("aof_rewrite_in_progress", 0);
         }
-        server.wait_for_thread(free, &all, processors);
+        server.wait_for_thread(free, &all, cpu_list);
     }
 }
 
-/// Has a large set freed behind.
+/// Makes the server free a large set in the background.
 fn free_a_set(client: &mut Client<TcpStream>) {
     let members: Vec<String> = (0..10_000).map(|number| format!("member:{number}")).collect();
-    let words = ["sadd", "set"].into_iter().chain(members.iter().map(String::as_str));
-    client.call(&words.collect::<Vec<_>>());
+    let args = ["sadd", "set"].into_iter().chain(members.iter().map(String::as_str));
+    client.call(&args.collect::<Vec<_>>());
     assert_eq!(client.call(&["unlink", "set"]), Value::Integer(1));
 }
 
 #[test]
-fn a_load_waits_for_each_key_until_it_is_told_not_to() {
+fn key_load_delay_can_be_disabled_during_a_load() {
     let primary = Server::start(&[]);
     let mut client = primary.connect();
     client.fill(100);
     client.call(&["save"]);
-    // An hour for each key.
+    // The maximum delay for each key.
     let replica = Server::start(&["--key-load-delay", "2147483647"]);
     let mut to = replica.connect();
     to.call(&["replicaof", "127.0.0.1", &primary.port.to_string()]);
@@ -180,22 +181,25 @@ fn a_load_waits_for_each_key_until_it_is_told_not_to() {
 }
 
 #[test]
-fn a_hangup_is_passed_over() {
+fn sighup_is_ignored() {
     let mut server = Server::start(&[]);
     server.signal("HUP");
     server.signal("TERM");
-    assert_eq!(server.code(), Some(0), "of the second signal");
+    assert_eq!(server.code(), Some(0), "SIGTERM stops the server");
 }
 
 #[test]
-fn a_log_that_cannot_be_opened_ends_the_start() {
+fn startup_fails_if_the_log_cannot_be_opened() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, said) = Server::start_in(dir, &["--logfile", "absent/log"]).err().unwrap();
-    assert!(said.contains("Can't open the log file: No such file or directory"), "{said}");
+    let (_, output_text) = Server::start_in(dir, &["--logfile", "absent/log"]).err().unwrap();
+    assert!(
+        output_text.contains("Can't open the log file: No such file or directory"),
+        "{output_text}"
+    );
 }
 
 #[test]
-fn a_daemon_reads_what_came_from_standard_input() {
+fn a_daemon_reads_its_configuration_from_standard_input() {
     let dir = tempfile::tempdir().unwrap();
     let port = ports::free(1).unwrap();
     let path = dir.path().to_str().unwrap();

@@ -1,5 +1,5 @@
-//! Lua programs over a socket: the server answers what stock Redis 7.0.15 answers, by the tables of this crate and
-//! of `scripting`.
+//! Lua scripts and functions over a socket: the replies must match those of Redis 7.0.15, as recorded in the tables of
+//! this crate and of `scripting`.
 
 #[path = "../programs/asked.rs"]
 mod asked;
@@ -12,21 +12,23 @@ use std::fs;
 use std::path::Path;
 use table::{Case, Table};
 
-/// Where tables are.
-const FOLDERS: [&str; 2] = ["tests/programs", "../scripting/tests/programs"];
-/// What programs see of the server's version, which is not that of the tables.
+/// The directories that contain the tables.
+const DIRECTORIES: [&str; 2] = ["tests/programs", "../scripting/tests/programs"];
+/// Identifies the cases that read the server version, which differs from the version in the tables.
 const VERSION: &str = "REDIS_VERSION,";
 
 #[test]
-fn programs_answer_what_stock_answers() {
+fn script_replies_match_redis() {
     let server = Server::start(&[]);
     let ask = |case: &Case, is_library: bool, protocol: &str| {
         let exchange = |bytes: &[u8]| Ok::<_, DecodeError>(server.connect().raw(bytes));
         asked::replies(case, is_library, protocol, exchange).unwrap()
     };
     let (mut asked, mut wrong) = (0, Vec::new());
-    for folder in FOLDERS.map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)) {
-        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+    for directory in
+        DIRECTORIES.map(|directory| Path::new(env!("CARGO_MANIFEST_DIR")).join(directory))
+    {
+        for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
             if path.extension().is_none_or(|extension| extension != "txt") {
                 continue;
             }
@@ -36,11 +38,11 @@ fn programs_answer_what_stock_answers() {
             assert_eq!(table.write(), text, "not as `cargo xtask programs` writes it");
             for case in table.cases.iter().filter(|case| !case.program.contains(VERSION)) {
                 let (resp2, resp3) = (ask(case, is_library, "2"), ask(case, is_library, "3"));
-                let ours: Vec<_> = resp2.into_iter().zip(resp3).map(|(a, b)| [a, b]).collect();
+                let actual: Vec<_> = resp2.into_iter().zip(resp3).map(|(a, b)| [a, b]).collect();
                 asked += 1;
-                if (ours == case.replies) != case.difference.is_none() {
-                    let (program, stock) = (&case.program, &case.replies);
-                    wrong.push(format!("{program}\n  ours  {ours:?}\n  stock {stock:?}"));
+                if (actual == case.replies) != case.difference.is_none() {
+                    let (program, expected) = (&case.program, &case.replies);
+                    wrong.push(format!("{program}\n  Redoubt {actual:?}\n  Redis   {expected:?}"));
                 }
             }
         }

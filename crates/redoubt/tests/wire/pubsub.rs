@@ -1,4 +1,4 @@
-//! Messages across loops: everybody sees one order, and nobody what it has ceased to ask for.
+//! Pub/Sub across event loops: all subscribers see the same order, and none receives messages after unsubscribing.
 
 use crate::server::{Server, request};
 use resp::value::Value;
@@ -29,7 +29,7 @@ fn all_subscribers_see_one_order() {
     let (one, other) = (thread::spawn(publish("a")), thread::spawn(publish("b")));
     let mut orders = subscribers.iter_mut().map(|subscriber| {
         let next = |_| match subscriber.reply() {
-            Value::Array(words) => text(&words[2]),
+            Value::Array(args) => text(&args[2]),
             other => panic!("{other:?}"),
         };
         (0..2 * MESSAGES).map(next).collect::<Vec<String>>()
@@ -46,7 +46,7 @@ fn all_subscribers_see_one_order() {
 }
 
 #[test]
-fn pushes_stand_between_replies() {
+fn pushes_are_sent_between_replies() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["hello", "3"]);
@@ -57,13 +57,12 @@ fn pushes_stand_between_replies() {
     client.expect(b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
     client.send(b"SET k v\r\nGET k\r\n");
     client.expect(b"+OK\r\n$1\r\nv\r\n");
-    // A message to itself comes before the next reply.
+    // A message to the publisher itself arrives before the next reply.
     client.send(b"PUBLISH c own\r\nPING\r\n");
     client.expect(b":1\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n+PONG\r\n");
 }
 
-/// A RESP2 client that has left all channels reads replies again: a late message would be taken for
-/// one.
+/// A RESP2 client that has left all channels expects replies again, and would mistake a late message for one.
 #[test]
 fn no_message_comes_after_the_end_of_a_subscription() {
     let server = Server::start(&[]);
@@ -82,9 +81,9 @@ fn no_message_comes_after_the_end_of_a_subscription() {
             let mut subscribed = true;
             loop {
                 match client.reply() {
-                    Value::Array(words) => {
-                        assert!(subscribed, "{words:?} after the end");
-                        subscribed = text(&words[0]) != "unsubscribe";
+                    Value::Array(args) => {
+                        assert!(subscribed, "{args:?} after the end");
+                        subscribed = text(&args[0]) != "unsubscribe";
                     }
                     end => break assert_eq!(end, Value::Bulk(b"end".to_vec())),
                 }

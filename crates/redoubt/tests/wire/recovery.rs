@@ -1,4 +1,5 @@
-//! `redoubt backup` after things have gone wrong: accidents, missing objects, killed processes, and stores of older releases.
+//! Disaster recovery with `redoubt backup`: accidental writes, missing objects, killed processes, and stores of older
+//! releases.
 //!
 //! Object stores and their credentials are tested by `tests/backup`.
 
@@ -26,7 +27,7 @@ impl Site {
         Site { server, store: tempfile::tempdir().unwrap(), address }
     }
 
-    /// Starts `backup run` and waits until it has everything.
+    /// Starts `backup run` and waits until it has caught up.
     fn run(&self) -> Process {
         let mut run = command(&["run", &self.address], self.store.path());
         let process = Process(run.stdout(Stdio::null()).spawn().unwrap());
@@ -52,7 +53,7 @@ impl Site {
         backup(arguments, self.store.path())
     }
 
-    /// The time at which the last command that matches `pattern` was received.
+    /// Returns the time at which the last command that matches `pattern` was received.
     fn time_of(&self, pattern: &str) -> String {
         let log = self.backup(&["log", "--grep", pattern]);
         log.lines().last().unwrap().split(' ').next().unwrap().to_owned()
@@ -65,7 +66,7 @@ impl Site {
     }
 }
 
-/// All files below `directory`, sorted.
+/// Returns all files below `directory`, sorted.
 fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut found: Vec<_> =
@@ -74,7 +75,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The output of a subcommand that must fail.
+/// Returns the output of a subcommand that must fail.
 #[track_caller]
 fn failure(arguments: &[&str], store: &Path) -> String {
     let output = command(arguments, store).output().unwrap();
@@ -88,7 +89,7 @@ fn stop(mut process: Process) {
     assert!(process.0.wait().unwrap().success());
 }
 
-/// The values of `keys` in database `db` after a restore into `target` with `options`.
+/// Returns the values of `keys` in database `db` after a restore into `target` with `options`.
 fn restored(store: &Path, target: &Server, options: &[&str], db: &str, keys: &[&str]) -> String {
     let address = format!("127.0.0.1:{}", target.port);
     backup(&[&["restore", &address, "--flush"], options].concat(), store);
@@ -188,7 +189,7 @@ fn a_second_writer_is_refused_and_a_killed_one_is_replaced() {
     }
     site.backup(&["verify"]);
     drop(run);
-    // What a kill during a snapshot leaves behind.
+    // Simulates the leftovers of a process that was killed during a snapshot.
     let leftover = site.store.path().join("20990101T000000.000Z");
     fs::create_dir(&leftover).unwrap();
     fs::write(leftover.join("snapshot.rdb.part"), "x").unwrap();
@@ -260,7 +261,7 @@ fn exported_rdb_files_are_imported_into_a_cluster() {
     let nodes = crate::cluster::cluster();
     let (second, address) =
         (paths[1].to_str().unwrap(), format!("127.0.0.1:{}", nodes[0].server.port));
-    assert!(backup(&["restore", second, &address], &paths[0]).contains(" took 100 keys"));
+    assert!(backup(&["restore", second, &address], &paths[0]).contains(" restored 100 keys"));
     fs::write(second, "REDIS0011 damaged").unwrap();
     assert!(
         failure(&["restore", second, &address, "--flush"], &paths[0])

@@ -1,10 +1,10 @@
-//! Framing: requests in pieces, in pipelines, typed, large, and broken.
+//! Request framing: fragmented, pipelined, inline, large and malformed requests.
 
 use crate::server::{Server, request};
 use std::fmt::Write as _;
 
 #[test]
-fn a_request_may_come_in_any_pieces() {
+fn a_request_can_be_split_at_any_byte() {
     let server = Server::start(&[]);
     let mut sent = request(&["set", "key", "a\r\nb"]);
     sent.extend_from_slice(b"\r\nECHO \"typed in\"\r\n*0\r\n");
@@ -15,7 +15,7 @@ fn a_request_may_come_in_any_pieces() {
     let mut other = server.connect();
     for at in 0..=sent.len() {
         client.send(&sent[..at]);
-        // A round trip elsewhere gives the loop time to take the first piece alone.
+        // A round trip on another connection gives the event loop time to read the first fragment separately.
         other.send(b"PING\r\n");
         other.expect(b"+PONG\r\n");
         client.send(&sent[at..]);
@@ -60,17 +60,17 @@ fn state_changes_in_the_middle_of_a_pipeline() {
 }
 
 #[test]
-fn who_speaks_http_is_cut_off_and_runs_nothing() {
+fn an_http_client_is_disconnected_and_runs_nothing() {
     let server = Server::start(&[]);
     for head in ["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n", "host: h\r\n"] {
-        let told = server.connect().raw(format!("{head}\r\nSET k v\r\n").as_bytes());
-        assert!(!told.contains(&b'+'), "{head}: {}", String::from_utf8_lossy(&told));
+        let response = server.connect().raw(format!("{head}\r\nSET k v\r\n").as_bytes());
+        assert!(!response.contains(&b'+'), "{head}: {}", String::from_utf8_lossy(&response));
     }
     assert_eq!(server.connect().call(&["exists", "k"]), resp::value::Value::Integer(0));
 }
 
 #[test]
-fn who_has_read_every_reply_holds_no_output() {
+fn a_client_that_has_read_every_reply_has_no_output_buffer() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["ping"]);
@@ -80,7 +80,7 @@ fn who_has_read_every_reply_holds_no_output() {
 }
 
 #[test]
-fn typed_lines() {
+fn inline_commands() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.send(b"\r\n   \r\nset \"a b\" 'c \\' d'\r\nget \"\\x61 b\"\r\n  ping  \r\n");
@@ -88,7 +88,7 @@ fn typed_lines() {
 }
 
 #[test]
-fn broken_requests_are_told_and_closed() {
+fn malformed_requests_get_an_error_and_close_the_connection() {
     let server = Server::start(&[]);
     for (sent, expected) in [
         (
@@ -102,8 +102,8 @@ fn broken_requests_are_told_and_closed() {
         assert_eq!(server.connect().raw(sent), expected);
     }
     let long = vec![b'x'; 70_000];
-    let told = server.connect().raw(&long);
-    assert_eq!(told, b"-ERR Protocol error: too big inline request\r\n");
+    let response = server.connect().raw(&long);
+    assert_eq!(response, b"-ERR Protocol error: too big inline request\r\n");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn large_values_go_in_and_out() {
     client.expect(&expected);
     client.expect(format!(":{}\r\n", value.len()).as_bytes());
     client.expect(&expected);
-    // What came with a large pipeline runs although its replies have to wait for the reader.
+    // All requests of a large pipeline run, although their replies wait for the client to read them.
     expected.clear();
     client.send(&request(&["set", "medium", &value[..2 << 20]]));
     client.expect(b"+OK\r\n");
@@ -137,7 +137,7 @@ fn large_values_go_in_and_out() {
 }
 
 #[test]
-fn unanswered_requests() {
+fn client_reply_suppresses_replies() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.send(
@@ -149,12 +149,12 @@ fn unanswered_requests() {
 }
 
 #[test]
-fn each_command_sees_what_time_it_is() {
+fn each_command_sees_the_current_time() {
     let server = Server::start(&["--enable-debug-command", "yes"]);
     let mut client = server.connect();
     client.send(b"SET k v PX 100\r\nDEBUG SLEEP 0.2\r\nGET k\r\nPTTL k\r\n");
     client.expect(b"+OK\r\n+OK\r\n$-1\r\n:-2\r\n");
-    // Those of a transaction are of one time.
+    // All commands of a transaction see the same time.
     client.send(b"MULTI\r\nSET k v PX 100\r\nDEBUG SLEEP 0.2\r\nGET k\r\nEXEC\r\n");
     client.expect(b"+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n+OK\r\n+OK\r\n$1\r\nv\r\n");
 }

@@ -1,10 +1,10 @@
-//! Scripts and functions over real links: what they have written is at the replica and in the file.
+//! Scripts and functions over real replication links: their writes reach the replica and the append-only file.
 
 use crate::server::{Client, Server, request};
 use resp::value::Value;
 use std::net::TcpStream;
 
-/// Changes a key that is named, one that is not, and a large one; the last ends with an error.
+/// Scripts that modify a declared key, an undeclared key and a large key. The last script ends with an error.
 const SCRIPTS: [&str; 3] = [
     "redis.call('incr', KEYS[1]) return redis.call('append', ARGV[1], redis.call('time')[2])",
     "for i = 1, 300 do redis.call('zadd', KEYS[1] .. 'z', math.random(), i) end return 1",
@@ -46,7 +46,7 @@ fn replicas_and_the_file_agree() {
     assert_eq!(digest(&restarted), expected);
 }
 
-/// The guide's limiter, as it stands there: so many requests in so many seconds.
+/// The rate limiter from the guide, unchanged. It allows `ARGV[1]` requests in `ARGV[2]` seconds.
 const LIMITER: &str = "\
     local current = redis.call('INCR', KEYS[1]) \
     if current == 1 then redis.call('EXPIRE', KEYS[1], ARGV[2]) end \
@@ -54,16 +54,16 @@ const LIMITER: &str = "\
     return 1";
 
 #[test]
-fn a_limiter_lets_no_more_pass_than_its_limit() {
+fn a_rate_limiter_enforces_its_limit() {
     let server = Server::start(&["--io-threads", "2"]);
-    let (port, words) = (server.port.to_string(), ["1", "ratelimit:user:123", "100", "60"]);
+    let (port, args) = (server.port.to_string(), ["1", "ratelimit:user:123", "100", "60"]);
     let mut cli = std::process::Command::new(Server::program());
-    let said = cli.args(["cli", "-p", &port, "EVAL", LIMITER]).args(words).output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&said.stdout), "1\n");
+    let output_text = cli.args(["cli", "-p", &port, "EVAL", LIMITER]).args(args).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output_text.stdout), "1\n");
     let passed = || {
         let mut client = server.connect();
         let passes = |_: &i32| {
-            let asked = [&["eval", LIMITER][..], &words].concat();
+            let asked = [&["eval", LIMITER][..], &args].concat();
             client.call(&asked) == Value::Integer(1)
         };
         (0..10).filter(passes).count()
@@ -73,13 +73,13 @@ fn a_limiter_lets_no_more_pass_than_its_limit() {
         clients.into_iter().map(|client| client.join().unwrap()).sum()
     });
     assert_eq!(passed, 99);
-    let left = server.connect().call(&["ttl", words[1]]);
+    let left = server.connect().call(&["ttl", args[1]]);
     assert!(matches!(left, Value::Integer(1..=60)), "{left:?}");
 }
 
 /// Source: the documentation of `redis.set_repl`.
 #[test]
-fn a_script_chooses_who_learns_of_its_changes() {
+fn a_script_selects_its_propagation_targets() {
     let options =
         ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"];
     let options = [&options[..], &["--repl-ping-replica-period", "3600"]].concat();
@@ -99,7 +99,7 @@ fn a_script_chooses_who_learns_of_its_changes() {
     client.call(&["set", "before", "1"]);
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
     client.call(&["eval", script, "0"]);
-    // The next program begins with everybody.
+    // The next script starts with propagation to all targets again.
     client.call(&["eval", "redis.call('set', 'later', 1)", "0"]);
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
     has(&mut client, [1; 5]);
@@ -112,8 +112,8 @@ fn a_script_chooses_who_learns_of_its_changes() {
     assert_eq!(restarted.info("master_repl_offset"), offset);
 }
 
-/// A program that has run for long enough to be refused to others.
-fn begin_late(server: &Server, script: &str, keys: &[&str]) -> Client<TcpStream> {
+/// Starts a script and waits until other clients receive `BUSY`.
+fn start_busy_script(server: &Server, script: &str, keys: &[&str]) -> Client<TcpStream> {
     let mut runner = server.connect();
     let count = keys.len().to_string();
     runner.send(&request(&[&["eval", script, &count], keys].concat()));
@@ -128,12 +128,13 @@ fn begin_late(server: &Server, script: &str, keys: &[&str]) -> Client<TcpStream>
 const THRESHOLD: [&str; 4] = ["--busy-reply-threshold", "50", "--io-threads", "2"];
 
 #[test]
-fn a_server_ends_without_a_program_that_does_not() {
+fn a_server_shuts_down_during_an_endless_script() {
     let options = [&THRESHOLD[..], &["--appendonly", "yes"]].concat();
     let mut server = Server::start(&options);
     let mut client = server.connect();
     client.call(&["set", "k", "1"]);
-    let _runner = begin_late(&server, "redis.call('incr', KEYS[1]) while true do end", &["k"]);
+    let _runner =
+        start_busy_script(&server, "redis.call('incr', KEYS[1]) while true do end", &["k"]);
     let refused = client.call(&["shutdown"]);
     assert!(matches!(&refused, Value::Error(text) if text.starts_with(b"BUSY")), "{refused:?}");
     client.send(b"SHUTDOWN NOSAVE\r\n");
@@ -142,18 +143,18 @@ fn a_server_ends_without_a_program_that_does_not() {
     assert_eq!(restarted.connect().call(&["get", "k"]), Value::Bulk(b"1".to_vec()));
 }
 
-/// A signal does not wait for what has written nothing.
+/// A shutdown by signal does not wait for a script that has not written.
 #[test]
-fn a_signal_ends_a_harmless_program() {
+fn a_signal_stops_a_script_that_has_not_written() {
     let mut server = Server::start(&THRESHOLD);
-    let _runner = begin_late(&server, "while true do end", &[]);
+    let _runner = start_busy_script(&server, "while true do end", &[]);
     server.signal("TERM");
     assert_eq!(server.code(), Some(0));
 }
 
-/// Commands of one connection are answered in order, whoever runs them.
+/// The replies of one connection are in order, whichever thread runs the commands.
 #[test]
-fn what_is_behind_a_long_program_waits_for_it() {
+fn requests_after_a_long_script_wait_for_it() {
     let server = Server::start(&THRESHOLD);
     let mut client = server.connect();
     let spins = "redis.call('set', KEYS[1], 1) for i = 1, 3000000 do end return 'done'";

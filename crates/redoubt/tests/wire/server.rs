@@ -1,4 +1,4 @@
-//! A server process and connections to it.
+//! The test harness: a server process and client connections to it.
 
 use resp::value::{Decoder, Value};
 use std::borrow::Cow;
@@ -11,16 +11,16 @@ use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The longest a test waits for anything.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-/// Attempts to start, since somebody else may take the port first.
+/// The timeout for every wait in a test.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of start attempts, because another process may bind the port first.
 const STARTS_MAX: usize = 20;
 
-/// A process that ends with the test.
+/// A process that is killed when it is dropped.
 pub struct Process(pub Child);
 
 impl Process {
-    /// Sends SIGTERM (`TERM`), SIGINT (`INT`) or another.
+    /// Sends the signal `name`, such as `TERM` or `INT`.
     pub fn signal(&self, name: &str) {
         let process = self.0.id().to_string();
         let sent = Command::new("kill").args([&format!("-{name}"), &process]).status().unwrap();
@@ -35,11 +35,11 @@ impl Drop for Process {
     }
 }
 
-/// What a process says; shown if the test fails.
+/// The output of a process, which is printed if the test fails.
 struct Output(File);
 
 impl Output {
-    /// All of it. The place at which the process writes stays.
+    /// Returns the entire output without changing the file offset at which the process writes.
     fn text(&self) -> String {
         let mut bytes = vec![0; usize::try_from(self.0.metadata().unwrap().len()).unwrap()];
         self.0.read_exact_at(&mut bytes, 0).unwrap();
@@ -47,7 +47,10 @@ impl Output {
     }
 }
 
-#[allow(clippy::print_stdout, reason = "what is written otherwise is not shown beside the test")]
+#[allow(
+    clippy::print_stdout,
+    reason = "the test harness captures only output from the print macros"
+)]
 impl Drop for Output {
     fn drop(&mut self) {
         if thread::panicking() {
@@ -56,10 +59,10 @@ impl Drop for Output {
     }
 }
 
-/// A server that ends with the test.
+/// A server that is killed when it is dropped.
 pub struct Server {
     process: Process,
-    /// The first address that it listens on.
+    /// The first address that the server listens on.
     host: String,
     pub port: u16,
     pub dir: TempDir,
@@ -67,19 +70,20 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server with two loops and these options.
+    /// Starts a server with two event loops and `options`.
     pub fn start(options: &[&str]) -> Server {
         let started = Server::start_in(tempfile::tempdir().unwrap(), options);
-        started.unwrap_or_else(|(_, said)| panic!("the server does not start: {said}"))
+        started
+            .unwrap_or_else(|(_, output_text)| panic!("the server does not start: {output_text}"))
     }
 
-    /// The same in a directory that may hold data; gives that back, and what the server said, if it does
-    /// not start.
+    /// Starts a server in a directory that may contain data. Returns the directory and the server's output if it fails
+    /// to start.
     pub fn start_in(dir: TempDir, options: &[&str]) -> Result<Server, (TempDir, String)> {
-        let mut said = String::new();
+        let mut output_text = String::new();
         let option = |name| options.windows(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
         let host = option("--bind").unwrap_or("127.0.0.1");
-        // Without its password a server does not say that it loads.
+        // A server with a password returns LOADING only to authenticated clients.
         let auth = option("--requirepass").map_or(String::new(), |word| format!("AUTH {word}\r\n"));
         for _ in 0..STARTS_MAX {
             let free = || ports::free(1).unwrap();
@@ -99,34 +103,34 @@ impl Server {
             if wait_for(&mut process.0, (host, port), &auth) {
                 return Ok(Server { process, host: host.to_owned(), port, dir, _output: output });
             }
-            said = output.text();
-            if !said.contains("Failed listening on port") {
+            output_text = output.text();
+            if !output_text.contains("Failed listening on port") {
                 break;
             }
         }
-        Err((dir, said))
+        Err((dir, output_text))
     }
 
-    /// Kills the process; gives the directory that it leaves.
+    /// Kills the process and returns its directory.
     pub fn kill(self) -> TempDir {
         self.dir
     }
 
-    /// A connection.
+    /// Opens a connection.
     pub fn connect(&self) -> Client<TcpStream> {
         let stream = TcpStream::connect((self.host.as_str(), self.port)).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Client::new(stream)
     }
 
-    /// The figure that INFO shows under `name`.
+    /// Returns the numeric `INFO` field `name`.
     pub fn info(&self, name: &str) -> u64 {
         self.infos([name])[0]
     }
 
-    /// The figures that one INFO shows under `names`.
+    /// Returns the numeric fields `names` from a single `INFO` reply.
     pub fn infos<const N: usize>(&self, names: [&str; N]) -> [u64; N] {
         let mut client = self.connect();
         let Value::Bulk(text) = client.call(&["info", "everything"]) else { panic!("INFO") };
@@ -137,7 +141,7 @@ impl Server {
         })
     }
 
-    /// Waits until `count` connections are held back.
+    /// Waits until `count` connections are blocked.
     pub fn wait_for_parked(&self, count: usize) {
         let mut client = self.connect();
         let is_held = |line: &&str| line.contains(" flags=b ") || line.contains(" flags=xb ");
@@ -148,12 +152,12 @@ impl Server {
         wait_until(|| held() == count, || format!("not {count} are held"));
     }
 
-    /// The path of the program.
+    /// Returns the path of the binary.
     pub fn program() -> &'static str {
         env!("CARGO_BIN_EXE_redoubt")
     }
 
-    /// The process's title.
+    /// Returns the process title.
     pub fn title(&self) -> String {
         let shown = std::fs::read(format!("/proc/{}/cmdline", self.process.0.id())).unwrap();
         String::from_utf8(shown).unwrap().trim_end_matches('\0').to_owned()
@@ -164,7 +168,7 @@ impl Server {
         self.process.signal(name);
     }
 
-    /// Stops the process until SIGCONT (`CONT`); none of its threads runs when this comes back.
+    /// Pauses the process until SIGCONT (`CONT`). All of its threads are stopped when this returns.
     pub fn freeze(&self) {
         self.signal("STOP");
         let tasks = format!("/proc/{}/task", self.process.0.id());
@@ -174,56 +178,59 @@ impl Server {
                 stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('T'))
             })
         };
-        wait_until(is_frozen, || "it runs on".to_owned());
+        wait_until(is_frozen, || "the process is not paused".to_owned());
     }
 
-    /// Waits for the end; gives the exit code, `None` after a signal.
+    /// Waits for the process to exit. Returns the exit code, or `None` if a signal killed it.
     pub fn code(&mut self) -> Option<i32> {
         self.process.0.wait().unwrap().code()
     }
 
-    /// The names of the files in its directory.
+    /// Returns the names of the files in the server's directory.
     pub fn names(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.dir.path()).unwrap();
         entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
     }
 
-    /// Waits until a file whose name begins so is there, or is not.
-    pub fn wait_for_file(&self, name: &str, is_there: bool) {
+    /// Waits until a file with the prefix `name` exists or, if `exists` is false, until none does.
+    pub fn wait_for_file(&self, name: &str, exists: bool) {
         let found = || self.names().iter().any(|found| found.starts_with(name));
-        wait_until(|| found() == is_there, || format!("{name} there is not {is_there}"));
+        wait_until(
+            || found() == exists,
+            || format!("expected the existence of {name} to be {exists}"),
+        );
     }
 
-    /// Waits until the thread `name` is there and `fact` of its status file is `expected`.
-    pub fn wait_for_thread(&self, name: &str, expected: &str, fact: impl Fn(&str) -> String) {
+    /// Waits until the thread `name` exists and `extract` returns `expected` for its status file.
+    pub fn wait_for_thread(&self, name: &str, expected: &str, extract: impl Fn(&str) -> String) {
         let tasks = format!("/proc/{}/task", self.process.0.id());
         let holds = || {
             std::fs::read_dir(&tasks).unwrap().flatten().any(|task| {
                 let file = |file: &str| task.path().join(file).to_string_lossy().into_owned();
                 let found = std::fs::read_to_string(file("comm")).unwrap_or_default();
-                found.trim_end() == name && fact(&file("status")) == expected
+                found.trim_end() == name && extract(&file("status")) == expected
             })
         };
         wait_until(holds, || format!("{name} is not on {expected}"));
     }
 
-    /// Waits until what INFO shows under `name` is as asked for.
-    pub fn wait_for_info_that(&self, name: &str, is_so: impl Fn(u64) -> bool) {
-        wait_until(|| is_so(self.info(name)), || format!("{name} stays {}", self.info(name)));
+    /// Waits until the `INFO` field `name` satisfies `predicate`.
+    pub fn wait_for_info_that(&self, name: &str, predicate: impl Fn(u64) -> bool) {
+        wait_until(|| predicate(self.info(name)), || format!("{name} stays {}", self.info(name)));
     }
 
-    /// Waits until INFO shows `value` under `name`.
+    /// Waits until the `INFO` field `name` equals `value`.
     pub fn wait_for_info(&self, name: &str, value: u64) {
         self.wait_for_info_that(name, |shown| shown == value);
     }
 }
 
-/// Waits until something holds, and panics with what `otherwise` says if it does not come to that.
+/// Waits until `holds` returns true. Panics with the message from `otherwise` on timeout.
 pub fn wait_until(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> String) {
     let began = base::clock::monotonic();
     while !holds() {
         let waited = base::clock::monotonic().since(began).0;
-        assert!(u128::from(waited) < PATIENCE.as_millis(), "{}", otherwise());
+        assert!(u128::from(waited) < TIMEOUT.as_millis(), "{}", otherwise());
         thread::yield_now();
     }
 }
@@ -235,22 +242,22 @@ fn wait_for(child: &mut Child, at: (&str, u16), auth: &str) -> bool {
             return false;
         }
         if let Ok(stream) = TcpStream::connect(at) {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let mut client = Client::new(stream);
-            // While it loads, it says so; when it ends, it resets the connection.
+            // The server returns LOADING while it loads, and resets the connection if it exits.
             let is_sent = write!(client.stream, "{auth}PING\r\nQUIT\r\n").is_ok();
-            let told = if is_sent { client.rest() } else { Vec::new() };
-            let told = String::from_utf8_lossy(&told);
-            if !told.is_empty() && !told.contains("-LOADING") {
+            let response = if is_sent { client.rest() } else { Vec::new() };
+            let response = String::from_utf8_lossy(&response);
+            if !response.is_empty() && !response.contains("-LOADING") {
                 return true;
             }
         }
-        assert!(u128::from(base::clock::monotonic().since(began).0) < PATIENCE.as_millis());
+        assert!(u128::from(base::clock::monotonic().since(began).0) < TIMEOUT.as_millis());
         thread::yield_now();
     }
 }
 
-/// A connection.
+/// A client connection.
 pub struct Client<S> {
     pub stream: S,
     buffer: Vec<u8>,
@@ -265,12 +272,12 @@ impl<S: Read + Write> Client<S> {
         self.stream.write_all(bytes).unwrap();
     }
 
-    /// The next reply.
+    /// Reads the next reply.
     pub fn reply(&mut self) -> Value {
-        self.try_reply().unwrap().expect("a reply, not the end")
+        self.try_reply().unwrap().expect("the connection closed before the reply")
     }
 
-    /// The next reply, `None` at the end of the connection.
+    /// Reads the next reply. Returns `None` if the connection is closed.
     pub fn try_reply(&mut self) -> io::Result<Option<Value>> {
         let mut decoder = Decoder::new();
         loop {
@@ -290,13 +297,13 @@ impl<S: Read + Write> Client<S> {
         }
     }
 
-    /// Sends a request and gives its reply.
-    pub fn call(&mut self, words: &[&str]) -> Value {
-        self.send(&request(words));
+    /// Sends a request and returns its reply.
+    pub fn call(&mut self, args: &[&str]) -> Value {
+        self.send(&request(args));
         self.reply()
     }
 
-    /// Reads exactly what is expected.
+    /// Reads bytes and asserts that they equal `expected`.
     #[track_caller]
     pub fn expect(&mut self, expected: &[u8]) {
         while self.buffer.len() < expected.len() {
@@ -314,7 +321,7 @@ impl<S: Read + Write> Client<S> {
         );
     }
 
-    /// Everything up to the end of the connection.
+    /// Reads until the connection closes.
     pub fn rest(&mut self) -> Vec<u8> {
         let mut rest = std::mem::take(&mut self.buffer);
         match self.stream.read_to_end(&mut rest) {
@@ -323,17 +330,17 @@ impl<S: Read + Write> Client<S> {
         }
     }
 
-    /// Sends bytes and gives everything up to the end of the connection.
+    /// Sends `bytes` and reads until the connection closes.
     pub fn raw(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.send(bytes);
         self.rest()
     }
 }
 
-/// What the server answers to a line of words, as text.
+/// Sends a space-separated command and returns the reply as text.
 pub fn ask(client: &mut Client<TcpStream>, line: &str) -> String {
-    let words: Vec<&str> = line.split(' ').collect();
-    let reply = client.call(&words);
+    let args: Vec<&str> = line.split(' ').collect();
+    let reply = client.call(&args);
     let text = reply.as_error().or(reply.as_text()).map(Cow::into_owned);
     text.unwrap_or_else(|| format!("{reply:?}"))
 }
@@ -343,29 +350,29 @@ impl Client<TcpStream> {
         self.stream.shutdown(Shutdown::Write).unwrap();
     }
 
-    /// Sets as many keys.
+    /// Sets `keys` keys.
     pub fn fill(&mut self, keys: u32) {
         for number in 0..keys {
             self.call(&["set", &number.to_string(), "v"]);
         }
     }
 
-    /// Sets the setting `name`.
+    /// Sets the configuration parameter `name`.
     pub fn set(&mut self, name: &str, value: &str) {
         assert_eq!(self.call(&["config", "set", name, value]), Value::Simple("OK".into()));
     }
 
-    /// The client's id.
+    /// Returns the client ID.
     pub fn id(&mut self) -> String {
         let Value::Integer(id) = self.call(&["client", "id"]) else { panic!("an id") };
         id.to_string()
     }
 }
 
-/// A request as clients send it.
-pub fn request(words: &[&str]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
+/// Encodes a request as a RESP array.
+pub fn request(args: &[&str]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
+    for word in args {
         bytes.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes());
     }
     bytes

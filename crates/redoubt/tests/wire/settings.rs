@@ -1,4 +1,4 @@
-//! CONFIG SET at a server that runs: what the system must agree to, and what is taken back when it does not.
+//! `CONFIG SET` on a running server: changes that depend on the operating system, and their rollback on failure.
 
 use crate::server::{Client, Server, wait_until};
 use resp::value::Value;
@@ -10,13 +10,13 @@ fn ok() -> Value {
 
 fn get(client: &mut Client<TcpStream>, name: &str) -> String {
     match client.call(&["config", "get", name]) {
-        Value::Array(words) => String::from_utf8(words[1].as_bytes().unwrap().to_vec()).unwrap(),
+        Value::Array(args) => String::from_utf8(args[1].as_bytes().unwrap().to_vec()).unwrap(),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_directory_is_gone_to_or_left_as_it_was() {
+fn a_directory_change_is_applied_or_rolled_back() {
     let server = Server::start(&["--enable-protected-configs", "yes"]);
     let mut client = server.connect();
     let home = server.dir.path().canonicalize().unwrap();
@@ -25,7 +25,7 @@ fn a_directory_is_gone_to_or_left_as_it_was() {
     let absent =
         "ERR CONFIG SET failed (possibly related to argument 'dir') - No such file or directory";
     assert_eq!(client.call(&["config", "set", "dir", "absent"]), Value::Error(absent.into()));
-    // What was done before something else failed is done back.
+    // An applied change is rolled back if a later one fails.
     let busy = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = busy.local_addr().unwrap().port().to_string();
     let both = ["config", "set", "dir", "sub", "port", &port];
@@ -56,7 +56,7 @@ fn more_clients_than_there_are_descriptors_are_refused() {
 }
 
 #[test]
-fn a_file_is_turned_on_behind_a_rewrite_without_one() {
+fn aof_can_be_enabled_during_a_rewrite() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["set", "k", "v"]);
@@ -71,7 +71,7 @@ fn a_file_is_turned_on_behind_a_rewrite_without_one() {
 }
 
 #[test]
-fn a_rewrite_that_waits_goes_on_waiting_when_other_settings_change() {
+fn a_scheduled_rewrite_stays_scheduled_when_other_settings_change() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["set", "k", "v"]);
@@ -86,12 +86,12 @@ fn a_rewrite_that_waits_goes_on_waiting_when_other_settings_change() {
 }
 
 #[test]
-fn a_node_stays_who_it_is_when_its_data_moves() {
+fn a_node_keeps_its_id_when_its_data_directory_changes() {
     let server = Server::start(&["--enable-protected-configs", "yes"]);
     let elsewhere = tempfile::tempdir().unwrap();
     let mut client = server.connect();
     client.call(&["config", "set", "dir", elsewhere.path().to_str().unwrap()]);
-    // A promotion begins an epoch, which the node notes.
+    // A promotion starts a new epoch, which the node persists.
     client.call(&["replicaof", "127.0.0.1", &server.port.to_string()]);
     client.call(&["replicaof", "no", "one"]);
     let noted = || std::fs::read_to_string(server.dir.path().join("redoubt.id")).unwrap();

@@ -1,15 +1,15 @@
-//! Starts beside what another process has left.
+//! Startup with the files of an earlier process.
 
 use crate::server::{Client, Server, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
 
-/// Starts in a row.
+/// The number of consecutive starts.
 const STARTS: usize = 4;
-/// Keys that a replica has to be sent after a start.
+/// The number of keys by which a replica is behind when it starts.
 const KEYS_BEHIND: usize = 300;
 
-/// The options of a replica of `primary` that keeps a file.
+/// Returns the options of a replica with an append-only file whose primary is on `port`.
 fn options(port: &str) -> [&str; 5] {
     ["--appendonly", "yes", "--replicaof", "127.0.0.1", port]
 }
@@ -18,7 +18,7 @@ fn keys(client: &mut Client<TcpStream>) -> Value {
     client.call(&["dbsize"])
 }
 
-/// Waits until the file of the replica holds everything.
+/// Waits until the replica's append-only file contains all writes.
 fn wait_for_file(client: &mut Client<TcpStream>) {
     client.call(&["set", "last", "v"]);
     let all = Value::Array(vec![Value::Integer(0), Value::Integer(1)]);
@@ -26,7 +26,7 @@ fn wait_for_file(client: &mut Client<TcpStream>) {
 }
 
 #[test]
-fn a_replica_that_starts_again_goes_on_in_its_file_and_lacks_nothing() {
+fn a_restarted_replica_continues_its_aof_and_catches_up() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let mut client = primary.connect();
@@ -35,15 +35,15 @@ fn a_replica_that_starts_again_goes_on_in_its_file_and_lacks_nothing() {
         wait_for_file(&mut client);
         let dir = replica.kill();
         let alone = Server::start_in(dir, &["--appendonly", "yes"]).unwrap();
-        assert_eq!(keys(&mut alone.connect()), keys(&mut client), "of the file");
+        assert_eq!(keys(&mut alone.connect()), keys(&mut client), "keys in the AOF");
         let dir = alone.kill();
         for key in 0..KEYS_BEHIND {
             client.call(&["set", &format!("{round}:{key}"), "v"]);
         }
-        // What has come meanwhile is sent as soon as it is there again.
+        // The replica receives the missed writes as soon as it reconnects.
         replica = Server::start_in(dir, &options(&port)).unwrap();
         wait_for_file(&mut client);
-        assert_eq!(keys(&mut replica.connect()), keys(&mut client), "of the replica");
+        assert_eq!(keys(&mut replica.connect()), keys(&mut client), "keys on the replica");
         for fact in ["aof_rewrites", "aof_rewrite_in_progress", "aof_rewrite_scheduled"] {
             assert_eq!(replica.info(fact), 0, "{fact}");
         }
@@ -52,7 +52,7 @@ fn a_replica_that_starts_again_goes_on_in_its_file_and_lacks_nothing() {
 }
 
 #[test]
-fn a_replica_starts_although_a_full_sync_is_there_at_once() {
+fn a_replica_starts_although_a_full_sync_arrives_immediately() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let mut client = primary.connect();
@@ -64,25 +64,28 @@ fn a_replica_starts_although_a_full_sync_is_there_at_once() {
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_opened_ends_the_start() {
+fn startup_fails_if_the_snapshot_cannot_be_opened() {
     for options in [&[][..], &["--appendonly", "yes"], &["--allow-empty-start"]] {
         let dir = tempfile::tempdir().unwrap();
-        // Nobody can open that, not even root.
+        // Not even root can open a symbolic link loop.
         std::os::unix::fs::symlink("dump.rdb", dir.path().join("dump.rdb")).unwrap();
-        let (_, said) = Server::start_in(dir, options).err().unwrap();
+        let (_, output_text) = Server::start_in(dir, options).err().unwrap();
         assert!(
-            said.contains("can't open the RDB file dump.rdb for reading: Too many levels"),
-            "{said}"
+            output_text.contains("can't open the RDB file dump.rdb for reading: Too many levels"),
+            "{output_text}"
         );
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("dump.rdb")).unwrap();
-        let (_, said) = Server::start_in(dir, options).err().unwrap();
-        assert!(said.contains("can't read the RDB file dump.rdb: Is a directory"), "{said}");
+        let (_, output_text) = Server::start_in(dir, options).err().unwrap();
+        assert!(
+            output_text.contains("can't read the RDB file dump.rdb: Is a directory"),
+            "{output_text}"
+        );
     }
 }
 
 #[test]
-fn what_was_restored_outlives_a_kill() {
+fn restored_data_survives_a_kill() {
     for appends in ["yes", "no"] {
         let writer = Server::start(&["--appendonly", "yes", "--appendfsync", "always"]);
         let mut client = writer.connect();
@@ -101,14 +104,14 @@ fn what_was_restored_outlives_a_kill() {
     }
 }
 
-/// The second of the server's clock.
+/// Returns the server's time in seconds.
 fn second(client: &mut Client<TcpStream>) -> String {
     let Value::Array(time) = client.call(&["time"]) else { panic!("no time") };
     String::from_utf8(time[0].as_bytes().unwrap().to_vec()).unwrap()
 }
 
 #[test]
-fn replicas_take_what_was_restored_at_once() {
+fn replicas_receive_restored_data_immediately() {
     let appends = ["--appendonly", "yes", "--aof-timestamp-enabled", "yes"];
     for from_file in [false, true] {
         let kept = if from_file { &appends[..] } else { &[] };
@@ -122,7 +125,7 @@ fn replicas_take_what_was_restored_at_once() {
         let [snapshot, copy] = ["dump.rdb", "copy.rdb"].map(|name| primary.dir.path().join(name));
         std::fs::copy(&snapshot, &copy).unwrap();
         let until = second(&mut client);
-        wait_until(|| second(&mut client) != until, || "time stands still".to_owned());
+        wait_until(|| second(&mut client) != until, || "the clock does not advance".to_owned());
         client.call(&["set", "new", "v"]);
         assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
         let dir = primary.kill();
@@ -135,13 +138,13 @@ fn replicas_take_what_was_restored_at_once() {
         let primary = Server::start_in(dir, &options).unwrap();
         let mut reader = replica.connect();
         let follows = || keys(&mut reader) == Value::Integer(1);
-        wait_until(follows, || format!("the replica keeps what it has: {options:?}"));
-        assert_eq!(primary.info("sync_full"), 1, "it has refused some: {options:?}");
+        wait_until(follows, || format!("the replica still has its old data: {options:?}"));
+        assert_eq!(primary.info("sync_full"), 1, "the replica rejected a full sync: {options:?}");
     }
 }
 
-/// Ends a primary by SHUTDOWN SAVE, and starts it again; its replica follows it there.
-fn save_and_start_again(primary: Server, replica: &Server) -> Server {
+/// Stops a primary with `SHUTDOWN SAVE`, restarts it, and points its replica at the new port.
+fn save_and_restart(primary: Server, replica: &Server) -> Server {
     let mut client = primary.connect();
     client.send(b"SHUTDOWN SAVE\r\n");
     assert!(client.rest().is_empty());
@@ -153,7 +156,7 @@ fn save_and_start_again(primary: Server, replica: &Server) -> Server {
 }
 
 #[test]
-fn a_key_that_expired_while_its_primary_was_down_ends_at_the_replica_too() {
+fn a_key_that_expired_while_its_primary_was_down_is_deleted_on_the_replica() {
     let debug = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"];
     let primary = Server::start(&debug);
     let port = primary.port.to_string();
@@ -166,7 +169,7 @@ fn a_key_that_expired_while_its_primary_was_down_ends_at_the_replica_too() {
     let mut reader = replica.connect();
     let are_gone = || reader.call(&["exists", "k", "untouched"]) == Value::Integer(0);
     wait_until(are_gone, || "they do not expire".to_owned());
-    let primary = save_and_start_again(primary, &replica);
+    let primary = save_and_restart(primary, &replica);
     assert_eq!(primary.infos(["sync_full", "sync_partial_ok"]), [0, 1]);
     assert_eq!(primary.info("rdb_last_load_keys_expired"), 2);
     let mut client = primary.connect();
@@ -174,15 +177,15 @@ fn a_key_that_expired_while_its_primary_was_down_ends_at_the_replica_too() {
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
     assert_eq!(reader.call(&["get", "k"]), Value::Bulk(b"1".to_vec()));
     assert_eq!(reader.call(&["pttl", "k"]), Value::Integer(-1));
-    // Both end what nobody asks for.
+    // Both servers remove the expired key although no client accesses it.
     for server in [&primary, &replica] {
         let has_one = || keys(&mut server.connect()) == Value::Integer(1);
-        wait_until(has_one, || "what nobody asks for stays".to_owned());
+        wait_until(has_one, || "the expired key was not removed".to_owned());
     }
 }
 
 #[test]
-fn a_primary_that_saves_for_long_as_it_stops_goes_on_with_its_replicas() {
+fn replicas_resync_partially_after_a_slow_shutdown_save() {
     let primary =
         Server::start(&["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"]);
     let port = primary.port.to_string();
@@ -190,8 +193,8 @@ fn a_primary_that_saves_for_long_as_it_stops_goes_on_with_its_replicas() {
     let mut client = primary.connect();
     client.fill(25);
     assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
-    // Longer than two pings are apart.
+    // The save takes longer than the interval between two pings.
     client.set("rdb-key-save-delay", "100000");
-    let primary = save_and_start_again(primary, &replica);
+    let primary = save_and_restart(primary, &replica);
     assert_eq!(primary.infos(["sync_full", "sync_partial_ok"]), [0, 1]);
 }

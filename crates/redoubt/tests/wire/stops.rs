@@ -1,20 +1,20 @@
-//! Stops in the middle of something: a load, of which nothing can be lost, ends at once.
+//! Shutdown during other work. A load is aborted immediately, because no data can be lost.
 
 use crate::server::{Client, Process, Server, request, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-/// Says PING; whether it is answered that data is loaded.
+/// Returns whether the server replies to `PING` with `LOADING`.
 fn is_loading(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok_and(|stream| {
-        let told = Client::new(stream).raw(b"PING\r\nQUIT\r\n");
-        told.starts_with(b"-LOADING")
+        let response = Client::new(stream).raw(b"PING\r\nQUIT\r\n");
+        response.starts_with(b"-LOADING")
     })
 }
 
 #[test]
-fn a_load_is_no_reason_to_stay() {
+fn a_load_does_not_delay_shutdown() {
     let writer = Server::start(&[]);
     let mut client = writer.connect();
     client.fill(100);
@@ -25,11 +25,11 @@ fn a_load_is_no_reason_to_stay() {
         let port = ports::free(1).unwrap();
         let mut server = Command::new(Server::program());
         server.args(["server", "--bind", "127.0.0.1", "--port", &port.to_string()]);
-        // Far longer than anybody waits here.
+        // The delay is far longer than the test's timeout.
         server.args(["--key-load-delay", "100000000", "--pidfile", "pid"]);
         let server = server.current_dir(dir.path()).stdout(Stdio::null()).spawn().unwrap();
         let mut server = Process(server);
-        wait_until(|| is_loading(port), || "it does not load".to_owned());
+        wait_until(|| is_loading(port), || "the server is not loading".to_owned());
         if words.is_empty() {
             server.signal("TERM");
         } else {
@@ -41,7 +41,7 @@ fn a_load_is_no_reason_to_stay() {
             code = server.0.try_wait().unwrap();
             code.is_some()
         };
-        wait_until(&mut has_ended, || format!("'{words}' does not end it"));
+        wait_until(&mut has_ended, || format!("'{words}' does not stop the server"));
         assert_eq!(code.unwrap().code(), Some(0), "'{words}'");
         assert!(!dir.path().join("pid").exists(), "'{words}'");
     }
@@ -56,9 +56,10 @@ fn a_signal_waits_for_the_first_append_only_file() {
     client.set("appendonly", "yes");
     server.signal("TERM");
     let has_ended = || TcpStream::connect(("127.0.0.1", server.port)).is_err();
-    wait_until(has_ended, || "the signal does not end it".to_owned());
+    wait_until(has_ended, || "the signal does not stop the server".to_owned());
     assert_eq!(server.code(), Some(0));
     let again = Server::start_in(server.kill(), &["--appendonly", "yes"]);
-    let again = again.unwrap_or_else(|(_, said)| panic!("it does not start again: {said}"));
+    let again = again
+        .unwrap_or_else(|(_, output_text)| panic!("the server does not restart: {output_text}"));
     assert_eq!(again.connect().call(&["dbsize"]), Value::Integer(100));
 }

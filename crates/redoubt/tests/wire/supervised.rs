@@ -1,4 +1,4 @@
-//! Under a service manager: what systemd hears of a server and of a sentinel, and its filter of system calls.
+//! Running under systemd: the notifications of a server and of a sentinel, and system call filters.
 
 use crate::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// A manager that has started `arguments` in `dir`.
+/// A mock service manager and the process that it has started.
 struct Manager {
     socket: UnixDatagram,
     process: Process,
@@ -31,8 +31,8 @@ impl Manager {
         Manager { socket, process: Process(child) }
     }
 
-    /// Waits until it hears a line; gives the lines before.
-    fn hears(&self, line: &str) -> Vec<String> {
+    /// Waits for the notification `line` and returns the lines received before it.
+    fn wait_for_notification(&self, line: &str) -> Vec<String> {
         let mut before = Vec::new();
         loop {
             let mut bytes = [0; 4096];
@@ -47,13 +47,13 @@ impl Manager {
 
     fn stops(&mut self) {
         self.process.signal("TERM");
-        self.hears("STOPPING=1");
+        self.wait_for_notification("STOPPING=1");
         assert_eq!(self.process.0.wait().unwrap().code(), Some(0));
     }
 }
 
 #[test]
-fn systemd_hears_when_a_server_is_ready_and_when_it_stops() {
+fn systemd_is_notified_when_a_server_is_ready_and_when_it_stops() {
     for options in
         [&["--supervised", "systemd"][..], &["--supervised", "auto", "--daemonize", "yes"]]
     {
@@ -61,33 +61,33 @@ fn systemd_hears_when_a_server_is_ready_and_when_it_stops() {
         let socket = dir.path().join("socket");
         let own = ["server", "--port", "0", "--unixsocket", socket.to_str().unwrap()];
         let mut manager = Manager::start(dir.path(), &[&own, options].concat());
-        let before = manager.hears("READY=1");
+        let before = manager.wait_for_notification("READY=1");
         assert!(before.iter().any(|line| line.starts_with("EXTEND_TIMEOUT_USEC=")), "{before:?}");
         assert!(before.iter().any(|line| line.starts_with("STATUS=")), "{before:?}");
-        // In the foreground, whatever `daemonize` says, and served from now on.
+        // The server stays in the foreground despite `daemonize`, and now accepts connections.
         assert!(manager.process.0.try_wait().unwrap().is_none());
-        says_who_supervises(UnixStream::connect(&socket).unwrap());
+        check_supervised_info(UnixStream::connect(&socket).unwrap());
         manager.stops();
     }
 }
 
-fn says_who_supervises(stream: impl Read + Write) {
+fn check_supervised_info(stream: impl Read + Write) {
     let Value::Bulk(info) = Client::new(stream).call(&["info", "server"]) else { panic!("INFO") };
     let info = String::from_utf8(info).unwrap();
     assert!(info.contains("\r\nprocess_supervised:systemd\r\n"), "{info}");
 }
 
 #[test]
-fn systemd_hears_of_a_sentinel() {
+fn a_sentinel_notifies_systemd() {
     let dir = tempfile::tempdir().unwrap();
     let port = ports::free(1).unwrap();
     let conf = dir.path().join("sentinel.conf");
     let lines = format!("port {port}\nbind 127.0.0.1\nunixsocket socket\nsupervised systemd\n");
     std::fs::write(&conf, lines).unwrap();
     let mut manager = Manager::start(dir.path(), &["sentinel", conf.to_str().unwrap()]);
-    manager.hears("READY=1");
-    says_who_supervises(TcpStream::connect(("127.0.0.1", port)).unwrap());
-    says_who_supervises(UnixStream::connect(dir.path().join("socket")).unwrap());
+    manager.wait_for_notification("READY=1");
+    check_supervised_info(TcpStream::connect(("127.0.0.1", port)).unwrap());
+    check_supervised_info(UnixStream::connect(dir.path().join("socket")).unwrap());
     manager.stops();
 }
 
@@ -105,10 +105,10 @@ fn without_a_manager_a_server_goes_into_the_background() {
     wait_until(serves, || "there is no server".to_owned());
     let process = std::fs::read_to_string(&pid_file).unwrap();
     assert!(Command::new("kill").args(["-TERM", process.trim()]).status().unwrap().success());
-    wait_until(|| !pid_file.exists(), || "it does not end".to_owned());
+    wait_until(|| !pid_file.exists(), || "the server does not exit".to_owned());
 }
 
-/// The calls of systemd's groups `@privileged` and `@resources` that a server could want.
+/// The system calls in systemd's `@privileged` and `@resources` groups that a server might use.
 const FORBIDDEN: &[i64] = &[
     libc::SYS_chown,
     libc::SYS_chroot,
@@ -133,7 +133,7 @@ const FORBIDDEN: &[i64] = &[
     libc::SYS_setuid,
 ];
 
-/// Calls that only make things faster, and that containers refuse.
+/// System calls that are only optimizations and that containers reject.
 const REFUSED: &[i64] = &[
     libc::SYS_io_uring_setup,
     libc::SYS_io_uring_enter,
@@ -143,13 +143,13 @@ const REFUSED: &[i64] = &[
     libc::SYS_madvise,
 ];
 
-/// Starts a server for whom `action` follows each of these calls.
+/// Starts a server under a seccomp filter that applies `action` to each of `calls`.
 fn filtered(calls: &[i64], action: SeccompAction, options: &[&str]) -> Server {
     let rules = calls.iter().map(|&call| (call, Vec::new())).collect();
-    let machine = std::env::consts::ARCH.try_into().unwrap();
-    let filter = SeccompFilter::new(rules, SeccompAction::Allow, action, machine).unwrap();
+    let architecture = std::env::consts::ARCH.try_into().unwrap();
+    let filter = SeccompFilter::new(rules, SeccompAction::Allow, action, architecture).unwrap();
     let program: BpfProgram = filter.try_into().unwrap();
-    // A filter stays with its thread, and with what that starts.
+    // A filter applies to its thread and to the processes that the thread starts.
     std::thread::scope(|scope| {
         let start = || {
             seccompiler::apply_filter(&program).unwrap();
@@ -160,13 +160,13 @@ fn filtered(calls: &[i64], action: SeccompAction, options: &[&str]) -> Server {
 }
 
 #[test]
-fn no_filter_of_system_calls_ends_or_hinders_a_server() {
+fn a_server_works_under_system_call_filters() {
     let plain = &["--appendonly", "yes"][..];
     let bound = &["--server-cpulist", "0", "--bgsave-cpulist", "0"][..];
     for (calls, action, options) in [
         (FORBIDDEN, SeccompAction::KillProcess, plain),
         (FORBIDDEN, SeccompAction::KillProcess, bound),
-        // EPERM, as Docker says it, and ENOSYS.
+        // EPERM, which Docker returns, and ENOSYS.
         (REFUSED, SeccompAction::Errno(1), plain),
         (REFUSED, SeccompAction::Errno(38), bound),
     ] {

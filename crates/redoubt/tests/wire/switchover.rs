@@ -24,8 +24,8 @@ fn reconfigure(server: &Server, primary_port: u16) {
     let mut sentinel = server.connect();
     let port = primary_port.to_string();
     let kill = ["client", "kill", "type", "normal"];
-    for words in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
-        sentinel.call(words);
+    for args in [&["multi"][..], &["slaveof", "127.0.0.1", &port], &kill] {
+        sentinel.call(args);
     }
     assert!(matches!(sentinel.call(&["exec"]), Value::Array(_)));
 }
@@ -126,7 +126,7 @@ fn a_transaction_that_watches_keys_is_aborted_before_its_connection_is_closed() 
 /// Sends `batch` until `stop` is set or the connection is closed. Returns the number of batches that were confirmed.
 fn produce(server: &Server, batch: &[&[&str]], started: &AtomicUsize, stop: &AtomicBool) -> i64 {
     let mut client = server.connect();
-    let bytes: Vec<u8> = batch.iter().flat_map(|words| request(words)).collect();
+    let bytes: Vec<u8> = batch.iter().flat_map(|args| request(args)).collect();
     let mut confirmed = 0;
     while !stop.load(Ordering::Relaxed) {
         client.send(&bytes);
@@ -224,7 +224,7 @@ fn replication_clients_that_cannot_be_promoted_do_not_count_as_replicas() {
     assert_eq!((role(&replica), role(&reader)), ("master".to_owned(), "slave".to_owned()));
 }
 
-/// A primary with `appendfsync always` on which each fsync takes `delay_ms`.
+/// Starts a primary with `appendfsync always` on which each fsync takes `delay_ms`.
 fn with_slow_disk(delay_ms: u64) -> Server {
     let options =
         ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"];

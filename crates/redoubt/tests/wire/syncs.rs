@@ -1,9 +1,9 @@
-//! Snapshots that clients ask for themselves, as `redis-cli --rdb` and `--functions-rdb` do.
+//! Snapshots requested by clients, as `redis-cli --rdb` and `--functions-rdb` do.
 
 use crate::server::{Server, request};
 use std::io::Read;
 
-/// What SYNC gives after these values of `rdb-filter-only`, up to the mark behind it.
+/// Returns the `SYNC` payload, up to its EOF mark, for these values of `rdb-filter-only`.
 fn snapshot(server: &Server, filters: &[&str]) -> Vec<u8> {
     const MARK_BYTES: usize = 40;
     let mut client = server.connect();
@@ -19,7 +19,7 @@ fn snapshot(server: &Server, filters: &[&str]) -> Vec<u8> {
     loop {
         client.stream.read_exact(&mut byte).unwrap();
         got.extend(byte);
-        // In front newlines keep the link alive.
+        // Keepalive newlines may precede the payload.
         let text = got.trim_ascii_start();
         let mark = text.strip_prefix(b"$EOF:").and_then(|rest| rest.get(..MARK_BYTES));
         if mark.is_some_and(|mark| text.len() > 2 * MARK_BYTES && text.ends_with(mark)) {
@@ -29,7 +29,7 @@ fn snapshot(server: &Server, filters: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn who_wants_no_keys_gets_none() {
+fn a_filtered_snapshot_contains_no_keys() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
     server.connect().call(&["set", "customer", "secret"]);
     for (filters, has_keys) in [

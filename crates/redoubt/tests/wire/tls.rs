@@ -1,6 +1,6 @@
-//! Encrypted connections: who is let in, who is not, and that nobody is kept waiting by others' handshakes.
+//! TLS connections: client authentication, and handshakes that must not delay other clients.
 
-use crate::server::{Client, PATIENCE, Server, wait_until};
+use crate::server::{Client, Server, TIMEOUT, wait_until};
 use resp::value::Value;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
@@ -11,23 +11,23 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use tempfile::TempDir;
 use transport::Socket;
-use transport::tls::authority::{Authority, Issued, Term};
-use transport::tls::{Authorities, ClientRules, Connector, Pair};
+use transport::tls::authority::{Authority, IssuedCertificate, Lifetime};
+use transport::tls::{Authorities, ClientTlsOptions, Connector, Pair};
 
-/// The certificates of one group: those of its authority, of a server and of a client.
-struct Papers {
+/// The CA, server and client certificates of one group.
+struct Certificates {
     dir: TempDir,
     authority: Authority,
 }
 
-impl Papers {
-    fn new() -> Papers {
+impl Certificates {
+    fn new() -> Certificates {
         let dir = tempfile::tempdir().unwrap();
-        let papers = Papers { dir, authority: Authority::new("test").unwrap() };
-        fs::write(papers.path("ca.crt"), papers.authority.certificate()).unwrap();
-        papers.renew("server");
-        papers.renew("client");
-        papers
+        let certificates = Certificates { dir, authority: Authority::new("test").unwrap() };
+        fs::write(certificates.path("ca.crt"), certificates.authority.certificate()).unwrap();
+        certificates.renew("server");
+        certificates.renew("client");
+        certificates
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -39,12 +39,12 @@ impl Papers {
     }
 
     fn renew(&self, name: &str) {
-        let issued = self.authority.issue(name, &["localhost"], Term::Open).unwrap();
+        let issued = self.authority.issue(name, &["localhost"], Lifetime::Unlimited).unwrap();
         self.put(name, &issued);
     }
 
-    fn put(&self, name: &str, issued: &Issued) {
-        // The file is there whole, or the old one.
+    fn put(&self, name: &str, issued: &IssuedCertificate) {
+        // Each file is replaced atomically.
         for (end, text) in [("key", &issued.key), ("crt", &issued.certificate)] {
             let new = self.path("new");
             fs::write(&new, text).unwrap();
@@ -56,18 +56,19 @@ impl Papers {
         let (certificate, key) = (self.path("client.crt"), self.path("client.key"));
         let pair = Some(Pair { certificate, key, password: Vec::new() });
         let authorities = Some(Authorities { file: Some(self.path("ca.crt")), directory: None });
-        Connector::new(&ClientRules { pair, authorities, ..ClientRules::default() }).unwrap()
+        Connector::new(&ClientTlsOptions { pair, authorities, ..ClientTlsOptions::default() })
+            .unwrap()
     }
 
-    /// A server that speaks TLS at the port given back as well.
+    /// Starts a server with a TLS port, and returns that port as well.
     fn server(&self, options: &[&str]) -> (Server, u16) {
         let port = ports::free(1).unwrap();
         let files = [self.text("server.crt"), self.text("server.key"), self.text("ca.crt")];
         let port_text = port.to_string();
-        let mut words = vec!["--tls-port", &port_text, "--tls-cert-file", &files[0]];
-        words.extend(["--tls-key-file", &files[1], "--tls-ca-cert-file", &files[2]]);
-        words.extend(options);
-        (Server::start(&words), port)
+        let mut args = vec!["--tls-port", &port_text, "--tls-cert-file", &files[0]];
+        args.extend(["--tls-key-file", &files[1], "--tls-ca-cert-file", &files[2]]);
+        args.extend(options);
+        (Server::start(&args), port)
     }
 
     fn connect(&self, port: u16) -> Client<Encrypted> {
@@ -77,7 +78,7 @@ impl Papers {
 
 fn stream(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
@@ -85,7 +86,7 @@ fn socket(port: u16) -> Socket {
     OwnedFd::from(stream(port)).into()
 }
 
-/// An encrypted stream.
+/// A TLS stream.
 struct Encrypted(Socket);
 
 impl Read for Encrypted {
@@ -111,12 +112,12 @@ impl Write for Encrypted {
 }
 
 #[test]
-fn who_shows_a_certificate_is_served() {
-    let papers = Papers::new();
-    let (server, port) = papers.server(&[]);
-    let mut client = papers.connect(port);
+fn a_client_with_a_certificate_is_served() {
+    let certificates = Certificates::new();
+    let (server, port) = certificates.server(&[]);
+    let mut client = certificates.connect(port);
     assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
-    // What is large, and what comes in one go, arrives whole.
+    // Large values and pipelined requests arrive intact.
     let value = "v".repeat(3 << 20);
     client.send(&[crate::server::request(&["set", "k", &value]), b"get k\r\n".repeat(5)].concat());
     assert_eq!(client.reply(), Value::Simple("OK".into()));
@@ -135,61 +136,63 @@ fn who_shows_a_certificate_is_served() {
 
 #[test]
 fn a_client_is_the_user_that_its_certificate_names() {
-    let papers = Papers::new();
-    let (server, port) = papers.server(&["--tls-auth-clients-user", "CN"]);
+    let certificates = Certificates::new();
+    let (server, port) = certificates.server(&["--tls-auth-clients-user", "CN"]);
     let mut control = server.connect();
     let ok = Value::Simple("OK".into());
     assert_eq!(control.call(&["acl", "setuser", "default", "off"]), ok);
     let stranger = Value::Error("NOAUTH Authentication required.".into());
-    assert_eq!(papers.connect(port).call(&["get", "k"]), stranger);
+    assert_eq!(certificates.connect(port).call(&["get", "k"]), stranger);
     assert_eq!(
         control.call(&["acl", "setuser", "client", "on", ">pw", "~k", "+get", "+acl|whoami"]),
         ok
     );
-    let mut client = papers.connect(port);
+    let mut client = certificates.connect(port);
     assert_eq!(client.call(&["acl", "whoami"]), Value::Bulk("client".into()));
     assert_eq!(client.call(&["get", "k"]), Value::Null);
-    let Value::Error(refused) = client.call(&["get", "other"]) else { panic!("it may") };
+    let Value::Error(refused) = client.call(&["get", "other"]) else {
+        panic!("the command was allowed")
+    };
     assert!(refused.starts_with(b"NOPERM "));
 }
 
-/// All that a stranger may say.
-const TO_LOG_IN: [&str; 4] = ["auth", "hello", "quit", "reset"];
+/// The only commands that an unauthenticated client may run.
+const ALLOWED_BEFORE_AUTH: [&str; 4] = ["auth", "hello", "quit", "reset"];
 
-/// Asks for every command of `rows`, which COMMAND has given, and for the `others`.
-fn refuses_strangers<S: Read + Write>(mut client: Client<S>, rows: &[Value], others: &[&str]) {
-    let refused = |words: &[&str], reply: &Value| {
-        // EXEC says that it is over before it says why.
-        let Value::Error(text) = reply else { panic!("{words:?}: {reply:?}") };
+/// Checks that every command in `rows`, the reply of `COMMAND`, and in `others` is rejected.
+fn check_requires_auth<S: Read + Write>(mut client: Client<S>, rows: &[Value], others: &[&str]) {
+    let refused = |args: &[&str], reply: &Value| {
+        // EXEC prefixes the reason with its EXECABORT error.
+        let Value::Error(text) = reply else { panic!("{args:?}: {reply:?}") };
         let text = String::from_utf8_lossy(text);
-        assert!(text.ends_with("NOAUTH Authentication required."), "{words:?}: {text}");
+        assert!(text.ends_with("NOAUTH Authentication required."), "{args:?}: {text}");
     };
     for row in rows {
         let Value::Array(row) = row else { panic!("{row:?}") };
         let (Value::Bulk(name), Value::Integer(arity)) = (&row[0], &row[1]) else { panic!() };
         let name = std::str::from_utf8(name).unwrap();
-        let mut words: Vec<&str> = name.split('|').collect();
-        words.resize(words.len().max(usize::try_from(arity.abs()).unwrap()), "1");
-        // A container without the name of a subcommand is told so first.
+        let mut args: Vec<&str> = name.split('|').collect();
+        args.resize(args.len().max(usize::try_from(arity.abs()).unwrap()), "1");
+        // A container command without a subcommand fails with an arity error first.
         let is_container = matches!(&row[9], Value::Array(subcommands) if !subcommands.is_empty());
-        if !TO_LOG_IN.contains(&name) && !is_container {
-            refused(&words, &client.call(&words));
+        if !ALLOWED_BEFORE_AUTH.contains(&name) && !is_container {
+            refused(&args, &client.call(&args));
         }
     }
     for line in others {
-        let words: Vec<&str> = line.split(' ').collect();
-        refused(&words, &client.call(&words));
+        let args: Vec<&str> = line.split(' ').collect();
+        refused(&args, &client.call(&args));
     }
 }
 
 #[test]
-fn who_has_not_logged_in_is_refused_everything_at_every_port() {
-    let papers = Papers::new();
+fn unauthenticated_commands_are_rejected_on_every_port() {
+    let certificates = Certificates::new();
     let sentinel = ports::free(1).unwrap();
     let sentinel_text = sentinel.to_string();
     let passwords = ["--requirepass", "word", "--sentinel-requirepass", "word"];
     let ports = ["--unixsocket", "door", "--sentinel-port", &sentinel_text];
-    let (server, port) = papers.server(&[passwords, ports].concat());
+    let (server, port) = certificates.server(&[passwords, ports].concat());
     let mut known = server.connect();
     assert_eq!(known.call(&["auth", "word"]), Value::Simple("OK".into()));
     let Value::Array(mut rows) = known.call(&["command"]) else { panic!("rows") };
@@ -200,10 +203,10 @@ fn who_has_not_logged_in_is_refused_everything_at_every_port() {
         rows.extend(subcommands);
     }
     assert!(rows.len() > 300, "{}", rows.len());
-    refuses_strangers(server.connect(), &rows, &[]);
-    refuses_strangers(papers.connect(port), &rows, &[]);
+    check_requires_auth(server.connect(), &rows, &[]);
+    check_requires_auth(certificates.connect(port), &rows, &[]);
     let door = UnixStream::connect(server.dir.path().join("door")).unwrap();
-    refuses_strangers(Client::new(door), &rows, &[]);
+    check_requires_auth(Client::new(door), &rows, &[]);
     let of_sentinel = [
         "ping",
         "info",
@@ -217,49 +220,51 @@ fn who_has_not_logged_in_is_refused_everything_at_every_port() {
         "acl list",
         "client list",
     ];
-    refuses_strangers(Client::new(stream(sentinel)), &[], &of_sentinel);
+    check_requires_auth(Client::new(stream(sentinel)), &[], &of_sentinel);
 }
 
 #[test]
-fn who_speaks_otherwise_is_turned_away() {
-    let papers = Papers::new();
-    let (server, port) = papers.server(&[]);
-    // A hello of TLS 1.1: version, chance, no session, one cipher, no compression.
+fn invalid_handshakes_are_rejected() {
+    let certificates = Certificates::new();
+    let (server, port) = certificates.server(&[]);
+    // A TLS 1.1 ClientHello: version, random, no session, one cipher, no compression.
     let body = [&[3, 2][..], &[7; 32], &[0, 0, 2, 0xc0, 0x14, 1, 0]].concat();
     let length = u8::try_from(body.len()).unwrap();
     let old = [&[22, 3, 1, 0, length + 4, 1, 0, 0, length][..], &body].concat();
     let plain = [&b"*1\r\n$4\r\nPING\r\n"[..], b"PING\r\n", b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"];
-    for (said, expected) in
-        plain.map(|said| (said, None)).into_iter().chain([(&old[..], Some(&21))])
+    for (sent, expected) in
+        plain.map(|sent| (sent, None)).into_iter().chain([(&old[..], Some(&21))])
     {
         let mut stream = stream(port);
-        stream.write_all(said).unwrap();
-        let mut told = Vec::new();
-        // It may be reset, as not all that was sent has been read.
-        let _ = stream.read_to_end(&mut told);
-        assert_eq!(told.first(), expected, "an alert for who understands it: {told:?}");
-        assert_eq!(told.len(), if expected.is_some() { 7 } else { 0 }, "{told:?}");
+        stream.write_all(sent).unwrap();
+        let mut received = Vec::new();
+        // The connection may be reset, because the server has not read all of the input.
+        let _ = stream.read_to_end(&mut received);
+        assert_eq!(received.first(), expected, "only TLS clients receive an alert: {received:?}");
+        assert_eq!(received.len(), if expected.is_some() { 7 } else { 0 }, "{received:?}");
     }
-    // A client that shows none learns it from the first thing that it reads.
-    let authorities = Some(Authorities { file: Some(papers.path("ca.crt")), directory: None });
-    let nobody = Connector::new(&ClientRules { authorities, ..ClientRules::default() }).unwrap();
-    let nobody = nobody.connect(socket(port), None).and_then(|socket| {
+    // A client without a certificate gets the error on its first read.
+    let authorities =
+        Some(Authorities { file: Some(certificates.path("ca.crt")), directory: None });
+    let anonymous =
+        Connector::new(&ClientTlsOptions { authorities, ..ClientTlsOptions::default() }).unwrap();
+    let anonymous = anonymous.connect(socket(port), None).and_then(|socket| {
         socket.write(b"PING\r\n")?;
         socket.read(&mut Vec::new())
     });
-    assert!(nobody.unwrap_err().to_string().contains("CertificateRequired"));
-    // TLS at the plain port gets an answer that is none.
-    assert!(papers.connector().connect(socket(server.port), None).is_err());
+    assert!(anonymous.unwrap_err().to_string().contains("CertificateRequired"));
+    // A TLS handshake on the plaintext port fails.
+    assert!(certificates.connector().connect(socket(server.port), None).is_err());
     assert_eq!(server.connect().call(&["ping"]), Value::Simple("PONG".into()));
 }
 
 #[test]
-fn a_thousand_handshakes_that_stand_still_keep_nobody_waiting() {
+fn a_thousand_stalled_handshakes_do_not_delay_other_clients() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let papers = Papers::new();
-    let (_server, port) = papers.server(&[]);
-    let mut client = papers.connect(port);
+    let certificates = Certificates::new();
+    let (_server, port) = certificates.server(&[]);
+    let mut client = certificates.connect(port);
     let mut half_open = Vec::new();
     for number in 0..1000 {
         let mut stream = stream(port);
@@ -269,48 +274,49 @@ fn a_thousand_handshakes_that_stand_still_keep_nobody_waiting() {
         half_open.push(stream);
         assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
     }
-    assert_eq!(papers.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
+    assert_eq!(certificates.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
 }
 
 #[test]
-fn certificates_are_renewed_while_clients_stay() {
-    let papers = Papers::new();
-    let (server, port) = papers.server(&["--tls-auto-reload-interval", "1"]);
+fn certificates_are_rotated_without_disconnecting_clients() {
+    let certificates = Certificates::new();
+    let (server, port) = certificates.server(&["--tls-auto-reload-interval", "1"]);
     let serial = || {
         let Value::Bulk(text) = server.connect().call(&["info", "tls"]) else { panic!("INFO") };
         let text = String::from_utf8(text).unwrap();
         let line = text.lines().find(|line| line.starts_with("tls_server_cert_serial:"));
         line.unwrap().to_owned()
     };
-    let mut before = papers.connect(port);
+    let mut before = certificates.connect(port);
     let mut old = serial();
-    papers.renew("server");
+    certificates.renew("server");
     wait_until(|| serial() != old, || "the old certificate stays".to_owned());
-    assert_eq!(papers.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
-    // A key of another certificate is refused, and nothing changes.
+    assert_eq!(certificates.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
+    // The key of another certificate is rejected, and the configuration is unchanged.
     old = serial();
     let mut control = server.connect();
-    let refused = control.call(&["config", "set", "tls-key-file", &papers.text("client.key")]);
+    let refused =
+        control.call(&["config", "set", "tls-key-file", &certificates.text("client.key")]);
     let text = "ERR CONFIG SET failed (possibly related to argument 'tls-key-file') - Unable to update TLS \
                 configuration. Check server logs.";
     assert_eq!(refused, Value::Error(text.into()));
     assert_eq!(serial(), old);
-    // Both at once are another certificate.
-    let (certificate, key) = (papers.text("client.crt"), papers.text("client.key"));
-    let words = ["config", "set", "tls-cert-file", &certificate, "tls-key-file", &key];
-    assert_eq!(control.call(&words), Value::Simple("OK".into()));
+    // Setting both together switches to the other certificate.
+    let (certificate, key) = (certificates.text("client.crt"), certificates.text("client.key"));
+    let args = ["config", "set", "tls-cert-file", &certificate, "tls-key-file", &key];
+    assert_eq!(control.call(&args), Value::Simple("OK".into()));
     assert_ne!(serial(), old);
     assert_eq!(before.call(&["ping"]), Value::Simple("PONG".into()));
 }
 
 #[test]
 fn nodes_replicate_and_change_roles_over_tls() {
-    let papers = Papers::new();
+    let certificates = Certificates::new();
     let options = ["--tls-replication", "yes", "--repl-diskless-sync-delay", "0"];
-    let (primary, port) = papers.server(&options);
-    let mut client = papers.connect(port);
+    let (primary, port) = certificates.server(&options);
+    let mut client = certificates.connect(port);
     client.call(&["set", "before", &"v".repeat(1 << 20)]);
-    let (replica, replica_port) = papers.server(&options);
+    let (replica, replica_port) = certificates.server(&options);
     replica.connect().call(&["replicaof", "127.0.0.1", &port.to_string()]);
     let holds = |server: &Server, key: &str| server.connect().call(&["exists", key]);
     wait_until(|| holds(&replica, "before") == Value::Integer(1), || "no full sync".to_owned());
@@ -318,11 +324,14 @@ fn nodes_replicate_and_change_roles_over_tls() {
     assert_eq!(client.call(&["wait", "1", "10000"]), Value::Integer(1));
     let ok = Value::Simple("OK".into());
     assert_eq!(client.call(&["failover"]), ok);
-    let says = |server: &Server| server.connect().call(&["set", "k", "v"]);
-    wait_until(|| says(&replica) == ok, || "the replica stays one".to_owned());
-    let mut client = papers.connect(replica_port);
+    let try_write = |server: &Server| server.connect().call(&["set", "k", "v"]);
+    wait_until(|| try_write(&replica) == ok, || "the replica is not promoted".to_owned());
+    let mut client = certificates.connect(replica_port);
     client.call(&["set", "last", "v"]);
-    wait_until(|| holds(&primary, "last") == Value::Integer(1), || "it does not follow".to_owned());
+    wait_until(
+        || holds(&primary, "last") == Value::Integer(1),
+        || "the old primary does not replicate".to_owned(),
+    );
 }
 
 /// Returns one field of INFO, or an empty string.
@@ -334,12 +343,13 @@ fn info_field(server: &Server, name: &str) -> String {
 
 #[test]
 fn bytes_after_close_notify_do_not_stop_the_server() {
-    let papers = Papers::new();
-    let (_server, port) = papers.server(&[]);
+    let certificates = Certificates::new();
+    let (_server, port) = certificates.server(&[]);
     for junk_bytes in [0, 8000, 100_000] {
         let mut raw = stream(port);
         let socket = OwnedFd::from(raw.try_clone().unwrap()).into();
-        let mut client = Client::new(Encrypted(papers.connector().connect(socket, None).unwrap()));
+        let mut client =
+            Client::new(Encrypted(certificates.connector().connect(socket, None).unwrap()));
         assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
         // Corking puts the request, close_notify and the junk into one read of the server.
         rustix::net::sockopt::set_tcp_cork(&raw, true).unwrap();
@@ -350,20 +360,22 @@ fn bytes_after_close_notify_do_not_stop_the_server() {
         // The server closes the connection although the client leaves it open.
         let closed = raw.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
         assert!(matches!(closed, Ok(_) | Err(io::ErrorKind::ConnectionReset)), "{closed:?}");
-        assert_eq!(papers.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
+        assert_eq!(certificates.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
     }
 }
 
 #[test]
 fn the_cluster_bus_always_requires_a_certificate() {
-    let papers = Papers::new();
-    let authorities = Some(Authorities { file: Some(papers.path("ca.crt")), directory: None });
-    let anonymous = Connector::new(&ClientRules { authorities, ..ClientRules::default() }).unwrap();
+    let certificates = Certificates::new();
+    let authorities =
+        Some(Authorities { file: Some(certificates.path("ca.crt")), directory: None });
+    let anonymous =
+        Connector::new(&ClientTlsOptions { authorities, ..ClientTlsOptions::default() }).unwrap();
     for policy in ["no", "optional"] {
         let bus = ports::free(1).unwrap();
         let cluster = ["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()];
         let tls = ["--tls-cluster", "yes", "--tls-auth-clients", policy];
-        let (server, port) = papers.server(&[cluster, tls].concat());
+        let (server, port) = certificates.server(&[cluster, tls].concat());
         let mut client = Client::new(Encrypted(anonymous.connect(socket(port), None).unwrap()));
         assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
         let read = anonymous.connect(socket(bus), None).unwrap().read(&mut Vec::new());
@@ -374,21 +386,22 @@ fn the_cluster_bus_always_requires_a_certificate() {
 
 #[test]
 fn a_replica_reports_why_its_handshake_fails() {
-    let papers = Papers::new();
-    let (_primary, port) = papers.server(&[]);
-    let foreign = Papers::new();
-    papers.put("expired", &papers.authority.issue("expired", &[], Term::Over).unwrap());
-    let (expired, key) = (papers.text("expired.crt"), papers.text("expired.key"));
+    let certificates = Certificates::new();
+    let (_primary, port) = certificates.server(&[]);
+    let foreign = Certificates::new();
+    certificates
+        .put("expired", &certificates.authority.issue("expired", &[], Lifetime::Expired).unwrap());
+    let (expired, key) = (certificates.text("expired.crt"), certificates.text("expired.key"));
     let (_expired_primary, expired_port) =
-        papers.server(&["--tls-cert-file", &expired, "--tls-key-file", &key]);
+        certificates.server(&["--tls-cert-file", &expired, "--tls-key-file", &key]);
     let as_client = ["--tls-client-cert-file", &expired, "--tls-client-key-file", &key];
-    for (papers, options, port, cause) in [
+    for (certificates, options, port, cause) in [
         (&foreign, &[][..], port, "certificate verify failed: unable to get local issuer"),
-        (&papers, &[], expired_port, "certificate verify failed: certificate has expired"),
-        (&papers, &as_client, port, "the peer rejected the certificate"),
+        (&certificates, &[], expired_port, "certificate verify failed: certificate has expired"),
+        (&certificates, &as_client, port, "the peer rejected the certificate"),
     ] {
         let common = ["--tls-replication", "yes", "--logfile", "log"];
-        let (replica, _) = papers.server(&[&common, options].concat());
+        let (replica, _) = certificates.server(&[&common, options].concat());
         replica.connect().call(&["replicaof", "127.0.0.1", &port.to_string()]);
         let log = || fs::read_to_string(replica.dir.path().join("log")).unwrap();
         let is_reported = || {
@@ -401,8 +414,8 @@ fn a_replica_reports_why_its_handshake_fails() {
 
 #[test]
 fn the_cli_verifies_the_sni_name_only_on_request() {
-    let papers = Papers::new();
-    let (_server, port) = papers.server(&["--tls-auth-clients", "no"]);
+    let certificates = Certificates::new();
+    let (_server, port) = certificates.server(&["--tls-auth-clients", "no"]);
     for (options, expected) in [
         ("--sni router.example", "PONG"),
         ("--sni localhost --verify-sni", "PONG"),
@@ -410,7 +423,14 @@ fn the_cli_verifies_the_sni_name_only_on_request() {
         ("--verify-sni", "requires --sni"),
     ] {
         let output = std::process::Command::new(Server::program())
-            .args(["cli", "--tls", "-p", &port.to_string(), "--cacert", &papers.text("ca.crt")])
+            .args([
+                "cli",
+                "--tls",
+                "-p",
+                &port.to_string(),
+                "--cacert",
+                &certificates.text("ca.crt"),
+            ])
             .args(options.split(' '))
             .arg("ping")
             .output()

@@ -1,4 +1,4 @@
-//! Several loops on one keyspace.
+//! Concurrent access to one keyspace from multiple event loops.
 
 use crate::server::{Server, request};
 use resp::value::Value;
@@ -43,9 +43,9 @@ fn fifty_connections_count_together() {
     }
 }
 
-/// Money moves between accounts; whoever looks sees all of it.
+/// Money is transferred between accounts, and every reader sees the same total.
 #[test]
-fn transactions_are_whole() {
+fn transactions_are_atomic() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["mset", "a", "1000", "b", "1000", "c", "1000"]);
@@ -77,7 +77,7 @@ fn transactions_are_whole() {
     });
 }
 
-/// Optimistic increments of many clients: none is lost and none counted twice.
+/// Optimistic increments by many clients: none is lost or applied twice.
 #[test]
 fn watched_keys() {
     let server = Server::start(&[]);
@@ -105,7 +105,7 @@ fn watched_keys() {
 }
 
 #[test]
-fn everything_at_once_inside_a_transaction() {
+fn exclusive_commands_inside_a_transaction() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.send(
@@ -117,9 +117,9 @@ fn everything_at_once_inside_a_transaction() {
     client.expect(b"*7\r\n+OK\r\n+OK\r\n:1\r\n+OK\r\n$-1\r\n+OK\r\n$1\r\n2\r\n:1\r\n");
 }
 
-/// Commands that want everything alone meet those of two loops.
+/// Commands that need exclusive access run concurrently with commands on two event loops.
 #[test]
-fn whole_keyspace_commands_beside_others() {
+fn exclusive_commands_run_alongside_other_commands() {
     let server = Server::start(&[]);
     thread::scope(|scope| {
         for number in 0..4 {
@@ -139,12 +139,15 @@ fn whole_keyspace_commands_beside_others() {
 }
 
 #[test]
-fn whoever_reads_as_a_group_is_told_that_the_stream_has_expired() {
+fn a_blocked_group_reader_is_notified_when_the_stream_expires() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.call(&["xgroup", "create", "stream", "group", "$", "mkstream"]);
     client.call(&["pexpire", "stream", "50"]);
-    let words = "xreadgroup group group me block 0 streams stream >";
-    let told = client.call(&words.split(' ').collect::<Vec<_>>());
-    assert!(matches!(&told, Value::Error(text) if text.starts_with(b"NOGROUP")), "{told:?}");
+    let args = "xreadgroup group group me block 0 streams stream >";
+    let response = client.call(&args.split(' ').collect::<Vec<_>>());
+    assert!(
+        matches!(&response, Value::Error(text) if text.starts_with(b"NOGROUP")),
+        "{response:?}"
+    );
 }

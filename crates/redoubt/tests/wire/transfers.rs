@@ -1,4 +1,4 @@
-//! Slots that change hands as a whole, while clients go on.
+//! Atomic slot migration under client traffic.
 
 use crate::cluster::{Node, cluster, cluster_with, start_in, start_with};
 use crate::server::{Client, ask, request, wait_until};
@@ -12,22 +12,22 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// Keys that a writer counts up.
+/// The number of keys that a writer increments.
 const KEYS: usize = 300;
 
-/// Slots of the first node that move.
+/// The slots of the first node that are migrated.
 const MOVING: &str = "0 4095";
 
-/// Tags of keys in those slots.
+/// Returns hash tags that map to the migrated slots.
 fn tags() -> Vec<String> {
     let tags = (0..).map(|number: u32| number.to_string());
     tags.filter(|tag| Slot::of(tag.as_bytes()).0 < 4_096).take(KEYS).collect()
 }
 
-/// Finds its keys as clients of a cluster do: where it is sent.
+/// A writer that follows redirections like a cluster client.
 struct Writer {
     connections: HashMap<u16, Client<TcpStream>>,
-    places: Vec<u16>,
+    ports_by_key: Vec<u16>,
     counts: Vec<u64>,
     moves: u64,
     tags: Vec<String>,
@@ -36,24 +36,24 @@ struct Writer {
 impl Writer {
     fn new(nodes: &[Node]) -> Writer {
         let connections = nodes.iter().map(|node| (node.server.port, node.server.connect()));
-        let places = vec![nodes[0].server.port; KEYS];
+        let ports_by_key = vec![nodes[0].server.port; KEYS];
         let (counts, tags) = (vec![0; KEYS], tags());
-        Writer { connections: connections.collect(), places, counts, moves: 0, tags }
+        Writer { connections: connections.collect(), ports_by_key, counts, moves: 0, tags }
     }
 
-    /// What a command answers that names that key. Everything but MOVED is an answer.
+    /// Runs a command on `key`, follows `MOVED` redirections, and returns the first other reply.
     fn call(&mut self, key: usize, line: &str) -> String {
         for _ in 0..100 {
-            let at = self.places[key];
-            let answer = ask(self.connections.get_mut(&at).expect("a node"), line);
-            let Some(moved) = answer.strip_prefix("MOVED ") else { return answer };
-            self.places[key] = moved.rsplit(':').next().unwrap().parse().expect("a port");
+            let at = self.ports_by_key[key];
+            let response = ask(self.connections.get_mut(&at).expect("a node"), line);
+            let Some(moved) = response.strip_prefix("MOVED ") else { return response };
+            self.ports_by_key[key] = moved.rsplit(':').next().unwrap().parse().expect("a port");
             self.moves += 1;
         }
         panic!("{line} is sent from node to node");
     }
 
-    /// Counts all keys up, each time by one.
+    /// Increments every key by 1.
     fn round(&mut self, name: &str) {
         for key in 0..KEYS {
             self.counts[key] += 1;
@@ -64,8 +64,8 @@ impl Writer {
     }
 }
 
-/// Has writers count up while `act` goes on; all of them find what they have written.
-fn while_written(nodes: &[Node], act: impl FnOnce()) -> u64 {
+/// Runs writers while `act` runs, and checks that none of their increments is lost.
+fn with_writers(nodes: &[Node], act: impl FnOnce()) -> u64 {
     let ends = AtomicBool::new(false);
     thread::scope(|scope| {
         let writers: Vec<_> = ["a", "b", "c"]
@@ -90,18 +90,18 @@ fn while_written(nodes: &[Node], act: impl FnOnce()) -> u64 {
 }
 
 impl Node {
-    /// What the node says of the newest transfer that it knows: its state and why.
+    /// Returns the state and the message of the node's most recent migration.
     fn transfer(&self) -> (String, String) {
         let reply = self.server.connect().call(&["cluster", "getslotmigrations"]);
         let newest = reply.as_array().and_then(<[Value]>::first).and_then(Value::as_array);
-        let words: Vec<String> = newest
+        let args: Vec<String> = newest
             .unwrap_or_default()
             .iter()
             .map(|word| word.as_text().map(Cow::into_owned).unwrap_or_default())
             .collect();
         let field = |name: &str| {
-            let at = words.iter().position(|word| word == name);
-            at.and_then(|at| words.get(at + 1)).cloned().unwrap_or_default()
+            let at = args.iter().position(|word| word == name);
+            at.and_then(|at| args.get(at + 1)).cloned().unwrap_or_default()
         };
         (field("state"), field("message"))
     }
@@ -110,7 +110,7 @@ impl Node {
         wait_until(|| self.transfer().0 == state, || format!("not {state}: {:?}", self.transfer()));
     }
 
-    fn begin_to_move(&self, range: &str, id: &str) {
+    fn start_migration(&self, range: &str, id: &str) {
         self.ok(&format!("cluster migrateslots slotsrange {range} node {id}"));
     }
 
@@ -120,17 +120,17 @@ impl Node {
 }
 
 #[test]
-fn slots_change_hands_while_clients_write_and_nobody_notices() {
+fn slots_migrate_under_writes_without_client_errors() {
     let nodes = cluster();
-    let moves = while_written(&nodes, || {
-        // Back to the node that has a replica, too.
+    let moves = with_writers(&nodes, || {
+        // This includes a migration back to the node that has a replica.
         for (from, to) in [(0, 1), (1, 0), (0, 2)] {
-            nodes[from].begin_to_move(MOVING, &nodes[to].ask("cluster myid"));
+            nodes[from].start_migration(MOVING, &nodes[to].ask("cluster myid"));
             nodes[from].wait_for_transfer("success");
             nodes[to].wait_for_transfer("success");
         }
     });
-    // Three writers, whose keys have each changed their node a few times and were not sent about for longer.
+    // The keys of the three writers each moved a few times, without redirection loops.
     assert!(moves < 3 * KEYS as u64 * 8, "{moves}");
     let count = |text: String| text.trim_matches(|c: char| !c.is_ascii_digit()).parse::<usize>();
     let total =
@@ -140,16 +140,16 @@ fn slots_change_hands_while_clients_write_and_nobody_notices() {
 }
 
 #[test]
-fn a_target_that_dies_leaves_everything_where_it_was() {
+fn a_target_that_dies_leaves_the_slots_on_the_source() {
     let mut nodes = cluster();
     for node in &nodes {
         node.ok("config set cluster-require-full-coverage no");
     }
     let target = nodes.remove(1);
     let id = target.ask("cluster myid");
-    let moves = while_written(&nodes, || {
+    let moves = with_writers(&nodes, || {
         target.server.freeze();
-        nodes[0].begin_to_move(MOVING, &id);
+        nodes[0].start_migration(MOVING, &id);
         nodes[0].wait_for_transfer("connecting");
         drop(target);
         nodes[0].wait_for_transfer("failed");
@@ -164,13 +164,13 @@ fn a_node_that_starts_from_an_older_snapshot_has_no_keys_of_slots_that_have_move
     nodes[1].ok("set c 1");
     nodes[1].ok("save");
     let target = nodes[2].ask("cluster myid");
-    nodes[1].begin_to_move("5461 8000", &target);
+    nodes[1].start_migration("5461 8000", &target);
     nodes[1].wait_for_transfer("success");
     let back = start_in(nodes.remove(1).server.kill());
     back.wait("cluster info", |text| text.contains("cluster_state:ok\r\n"));
     back.wait("dbsize", |text| text == "Integer(0)");
     assert!(!back.ask("cluster nodes").contains('['), "{}", back.ask("cluster nodes"));
-    back.begin_to_move("8001 8002", &target);
+    back.start_migration("8001 8002", &target);
     back.wait_for_transfer("success");
     assert_eq!(nodes[1].ask("get c"), "1");
 }
@@ -211,7 +211,7 @@ fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
         let mut client = nodes[1].server.connect();
         client.send(&requests);
         nodes[1].wait("keys *", |text| text.starts_with("BUSY"));
-        nodes[1].begin_to_move(&format!("{slot} {slot}"), &id);
+        nodes[1].start_migration(&format!("{slot} {slot}"), &id);
         nodes[1].wait_for_transfer("replicating");
         let mut release = nodes[1].server.connect();
         release.call(&["subscribe", key]);
@@ -246,14 +246,14 @@ fn a_script_does_not_hang_on_a_slot_whose_migration_stalls() {
 }
 
 #[test]
-fn a_move_that_is_cancelled_leaves_no_key_behind() {
+fn a_cancelled_migration_leaves_no_key_behind() {
     let nodes = cluster();
     let mut client = nodes[0].server.connect();
     // Slot 866.
     assert_eq!(ask(&mut client, "set hello world"), "OK");
     let id = nodes[1].ask("cluster myid");
     nodes[1].server.freeze();
-    nodes[0].begin_to_move(MOVING, &id);
+    nodes[0].start_migration(MOVING, &id);
     nodes[0].ok("cluster cancelslotmigrations");
     nodes[1].server.signal("CONT");
     nodes[0].wait_for_transfer("cancelled");
@@ -262,11 +262,11 @@ fn a_move_that_is_cancelled_leaves_no_key_behind() {
 }
 
 #[test]
-fn a_target_does_not_wait_for_replicas_that_never_take_its_place() {
+fn a_target_does_not_wait_for_replicas_that_cannot_be_promoted() {
     let nodes = cluster();
     // Slot 866.
     nodes[0].ok("set hello world");
-    // As a backup does, it listens nowhere; and it never says how far it has come.
+    // Like a backup, this replica has no listening port. It never acknowledges an offset.
     let mut silent = TcpStream::connect(("127.0.0.1", nodes[1].server.port)).unwrap();
     silent.write_all(b"REPLCONF listening-port 0\r\nPSYNC ? -1\r\n").unwrap();
     let is_there = |text: &str| text.contains(",port=0,");
@@ -276,7 +276,7 @@ fn a_target_does_not_wait_for_replicas_that_never_take_its_place() {
         nodes[1].ask("info replication").contains(",state=online,")
     };
     wait_until(follows, || nodes[1].ask("info replication"));
-    nodes[0].begin_to_move(MOVING, &nodes[1].ask("cluster myid"));
+    nodes[0].start_migration(MOVING, &nodes[1].ask("cluster myid"));
     nodes[0].wait_for_transfer("success");
 }
 
@@ -297,7 +297,7 @@ fn slots_stay_at_the_source_if_a_replica_of_the_target_stops_acknowledging() {
     wait_until(is_online, || nodes[1].ask("info replication"));
     // With keys and without, the replica acknowledges everything except the grant.
     for range in [MOVING, "866 866", "5000 5001"] {
-        nodes[0].begin_to_move(range, &nodes[1].ask("cluster myid"));
+        nodes[0].start_migration(range, &nodes[1].ask("cluster myid"));
         let is_granted = || {
             let offset = nodes[1].server.info("master_repl_offset");
             let is_granted =

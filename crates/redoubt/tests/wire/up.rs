@@ -1,5 +1,5 @@
-//! `redoubt up` when nodes die and cannot be started again at once, when it is killed itself, when others
-//! are where it wants to be, and when it is started again elsewhere or with other options.
+//! `redoubt up`: nodes that die or fail to restart, a killed supervisor, ports and directories that are in use, and
+//! restarts in another location or with other options.
 
 use crate::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
@@ -11,19 +11,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-/// Attempts to start, since somebody else may take a port first.
+/// The maximum number of start attempts, because another process may bind a port first.
 const STARTS_MAX: usize = 20;
-/// Nodes of a group here, if nothing is said.
+/// The default number of nodes in these tests.
 const NODES: u16 = 2;
-/// The first sentinel's port is so much above the first server's.
-const SENTINELS_ABOVE: u16 = 4;
+/// The offset of the first sentinel port from the first server port.
+const SENTINEL_OFFSET: u16 = 4;
 
-/// The first port of the next group.
+/// Returns the first port for the next group.
 fn next_port() -> u16 {
-    ports::free(2 * SENTINELS_ABOVE).unwrap()
+    ports::free(2 * SENTINEL_OFFSET).unwrap()
 }
 
-/// A group that ends with the test.
+/// A group that is stopped when it is dropped.
 struct Up {
     supervisor: Process,
     port: u16,
@@ -33,17 +33,17 @@ struct Up {
 }
 
 impl Up {
-    /// Starts a group with a program of its own; waits until it is whole.
+    /// Starts a group with its own copy of the binary, and waits until it is ready.
     fn start() -> Up {
         Up::start_with(&["--nodes", "2"], |_| ())
     }
 
-    /// The same with these options, in a folder that `prepare` has seen.
+    /// Starts a group with `options`, after calling `prepare` on its directory.
     fn start_with(options: &[&str], prepare: impl Fn(&Path)) -> Up {
         for _ in 0..STARTS_MAX {
             let dir = tempfile::tempdir().unwrap();
             let program = dir.path().join("redoubt");
-            // Not by this process: a child of another test could inherit the file, open for writing.
+            // Copy in a subprocess: otherwise another test's child could inherit the file while it is open for writing.
             let copied = Command::new("cp").arg(Server::program()).arg(&program).status();
             assert!(copied.unwrap().success());
             prepare(dir.path());
@@ -53,19 +53,19 @@ impl Up {
             if up.becomes_ready() {
                 return up;
             }
-            assert!(up.said().contains("cannot listen on port"), "{}", up.said());
+            assert!(up.output_text().contains("cannot listen on port"), "{}", up.output_text());
         }
         panic!("no ports are free");
     }
 
     fn run(dir: &Path, port: u16, options: &[&str]) -> Process {
-        let output = fs::File::create(dir.join("said")).unwrap();
+        let output = fs::File::create(dir.join("output")).unwrap();
         let supervisor = Command::new(dir.join("redoubt"))
             .args(["up", "--dir", "group", "--port", &port.to_string()])
-            .args(["--sentinel-port", &(port + SENTINELS_ABOVE).to_string()])
+            .args(["--sentinel-port", &(port + SENTINEL_OFFSET).to_string()])
             .args(options)
             .current_dir(dir)
-            // Most groups here have no manager: nobody listens there.
+            // In most tests, no service manager listens on this socket.
             .env("NOTIFY_SOCKET", dir.join("notify"))
             .stdout(output.try_clone().unwrap())
             .stderr(output)
@@ -73,93 +73,100 @@ impl Up {
         Process(supervisor.unwrap())
     }
 
-    /// Waits until the group is whole; false if the program has ended instead.
+    /// Waits until the group is ready. Returns false if the supervisor exits instead.
     fn becomes_ready(&mut self) -> bool {
-        while !self.said().contains(" ready: primary ") {
+        while !self.output_text().contains(" ready: primary ") {
             if self.supervisor.0.try_wait().unwrap().is_some() {
                 return false;
             }
-            assert!(!self.said().contains("the group is not whole yet"), "{}", self.said());
+            assert!(
+                !self.output_text().contains("the group is not healthy yet"),
+                "{}",
+                self.output_text()
+            );
             std::thread::yield_now();
         }
         true
     }
 
-    /// Kills the program, which leaves its nodes running.
+    /// Kills the supervisor, which leaves its nodes running.
     fn kill_supervisor(&mut self) {
         self.supervisor.0.kill().unwrap();
         self.supervisor.0.wait().unwrap();
     }
 
-    /// Starts the program once more in the same folder.
-    fn start_again(&mut self, options: &[&str]) {
+    /// Restarts the supervisor in the same directory.
+    fn restart(&mut self, options: &[&str]) {
         self.supervisor = Up::run(self.dir.path(), self.port, options);
-        assert!(self.becomes_ready(), "{}", self.said());
+        assert!(self.becomes_ready(), "{}", self.output_text());
     }
 
-    /// Starts the program once more, which must end with one line that says `expected`.
+    /// Restarts the supervisor, which must exit with one line that contains `expected`.
     fn refuses(&mut self, options: &[&str], expected: &str) {
         self.supervisor = Up::run(self.dir.path(), self.port, options);
         assert!(!self.becomes_ready());
-        let said = self.said();
-        assert!(said.contains(expected) && said.lines().count() == 1, "{said}");
+        let output_text = self.output_text();
+        assert!(
+            output_text.contains(expected) && output_text.lines().count() == 1,
+            "{output_text}"
+        );
     }
 
-    /// Ends the program as Ctrl-C does; every node must be gone with it.
+    /// Stops the supervisor as Ctrl-C does, and checks that all nodes have stopped.
     fn stop(&mut self) {
         self.supervisor.signal("INT");
         self.ends();
     }
 
     fn ends(&mut self) {
-        assert!(self.supervisor.0.wait().unwrap().success(), "{}", self.said());
+        assert!(self.supervisor.0.wait().unwrap().success(), "{}", self.output_text());
         for index in 0..NODES {
             TcpStream::connect((self.host, self.port + index)).unwrap_err();
         }
     }
 
-    /// What it has said so far.
-    fn said(&self) -> String {
-        fs::read_to_string(self.dir.path().join("said")).unwrap()
+    /// Returns the supervisor's output so far.
+    fn output_text(&self) -> String {
+        fs::read_to_string(self.dir.path().join("output")).unwrap()
     }
 
     fn node(&self, index: u16) -> PathBuf {
         self.dir.path().join(format!("group/node-{index}"))
     }
 
-    /// What the server of a node answers.
-    fn ask(&self, index: u16, words: &[&str]) -> Value {
-        self.ask_at(self.port + index, words)
+    /// Sends a command to a node's server and returns the reply.
+    fn ask(&self, index: u16, args: &[&str]) -> Value {
+        self.ask_at(self.port + index, args)
     }
 
-    fn ask_at(&self, port: u16, words: &[&str]) -> Value {
+    fn ask_at(&self, port: u16, args: &[&str]) -> Value {
         let mut client = Client::new(TcpStream::connect((self.host, port)).unwrap());
         if !self.password.is_empty() {
             assert!(client.call(&["auth", self.password]).is_status("OK"));
         }
-        client.call(words)
+        client.call(args)
     }
 
-    /// Checks settings of every node.
-    fn has_everywhere(&self, settings: &[(&str, &str)]) {
+    /// Checks that every node has these settings.
+    fn check_settings(&self, settings: &[(&str, &str)]) {
         for index in 0..NODES {
             for (name, value) in settings {
-                let answer = self.ask(index, &["config", "get", name]);
-                assert_eq!(answer.as_array().unwrap()[1].as_text().unwrap(), *value, "{name}");
+                let response = self.ask(index, &["config", "get", name]);
+                assert_eq!(response.as_array().unwrap()[1].as_text().unwrap(), *value, "{name}");
             }
         }
     }
 
-    /// The port of the primary, as the first sentinel tells it.
+    /// Returns the port of the primary according to the first sentinel.
     fn primary(&self) -> u16 {
         let request = ["sentinel", "get-master-addr-by-name", "mymaster"];
-        let told = self.ask_at(self.port + SENTINELS_ABOVE, &request);
-        let told = told.as_array().unwrap_or_else(|| panic!("{told:?}"));
-        assert_eq!(told[0].as_text().unwrap(), self.host);
-        told[1].as_text().unwrap().parse().unwrap()
+        let reply = self.ask_at(self.port + SENTINEL_OFFSET, &request);
+        let reply = reply.as_array().unwrap_or_else(|| panic!("{reply:?}"));
+        assert_eq!(reply[0].as_text().unwrap(), self.host);
+        reply[1].as_text().unwrap().parse().unwrap()
     }
 
-    /// The process of a node that serves.
+    /// Returns the PID of a running node.
     fn process(&self, index: u16) -> String {
         let Value::Bulk(text) = self.ask(index, &["info", "server"]) else { panic!("INFO") };
         let text = String::from_utf8(text).unwrap();
@@ -167,7 +174,7 @@ impl Up {
         process.unwrap().to_owned()
     }
 
-    /// Kills a node; its port is free when this comes back.
+    /// Kills a node. Its port is free when this returns.
     fn kill(&self, index: u16) {
         let process = self.process(index);
         let sent = Command::new("kill").args(["-KILL", &process]).status().unwrap();
@@ -176,23 +183,23 @@ impl Up {
             let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
             stat.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with('Z'))
         };
-        wait_until(has_ended, || format!("node-{index} does not end"));
+        wait_until(has_ended, || format!("node-{index} does not exit"));
     }
 
-    /// Waits until it says that a node, which was killed, serves again.
-    fn wait_for_another(&self, index: u16) {
-        let again = || self.said().matches(&format!("node-{index} serves")).count() > 1;
-        wait_until(again, || format!("node-{index} is not started again: {}", self.said()));
+    /// Waits until the supervisor reports that a killed node is serving again.
+    fn wait_for_restart(&self, index: u16) {
+        let again = || self.output_text().matches(&format!("node-{index} serves")).count() > 1;
+        wait_until(again, || format!("node-{index} is not restarted: {}", self.output_text()));
     }
 
-    /// Every file of the group and what is in it.
+    /// Returns the path and contents of every file of the group.
     fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let entries =
-            |folder: &Path| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+            |directory: &Path| fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
         let group = self.dir.path().join("group");
-        let (folders, mut files): (Vec<_>, Vec<_>) =
+        let (directories, mut files): (Vec<_>, Vec<_>) =
             entries(&group).partition(|path| path.is_dir());
-        files.extend(folders.iter().flat_map(|folder| entries(folder)));
+        files.extend(directories.iter().flat_map(|directory| entries(directory)));
         files.into_iter().map(|path| (path.clone(), fs::read(path).unwrap())).collect()
     }
 }
@@ -203,11 +210,11 @@ impl Drop for Up {
             self.supervisor.signal("TERM");
             let _ = self.supervisor.0.wait();
         }
-        // What a test that has failed leaves behind.
-        for folder in (0..3).map(|index| self.node(index)) {
-            let process = fs::read_to_string(folder.join("redoubt.pid")).unwrap_or_default();
+        // Kill the nodes that a failed test has left running.
+        for directory in (0..3).map(|index| self.node(index)) {
+            let process = fs::read_to_string(directory.join("redoubt.pid")).unwrap_or_default();
             let works_in = fs::read_link(format!("/proc/{}/cwd", process.trim()));
-            if works_in.is_ok_and(|works_in| Some(works_in) == folder.canonicalize().ok()) {
+            if works_in.is_ok_and(|works_in| Some(works_in) == directory.canonicalize().ok()) {
                 let _ = Command::new("kill").args(["-KILL", process.trim()]).status();
             }
         }
@@ -219,28 +226,28 @@ fn has(bytes: &[u8], text: &str) -> bool {
 }
 
 #[test]
-fn a_node_is_started_again_although_the_program_was_replaced() {
+fn a_node_is_restarted_although_the_binary_was_replaced() {
     let up = Up::start();
     fs::remove_file(up.dir.path().join("redoubt")).unwrap();
     up.kill(1);
-    up.wait_for_another(1);
+    up.wait_for_restart(1);
 }
 
 #[test]
-fn the_nodes_of_a_running_group_are_started_again_one_after_the_other() {
+fn a_roll_restarts_the_nodes_one_at_a_time() {
     let mut up = Up::start();
-    let folder = up.dir.path().to_owned();
+    let directory = up.dir.path().to_owned();
     let roll = || {
         let mut command = Command::new(Server::program());
-        command.args(["up", "--roll", "--dir", "group"]).current_dir(&folder);
+        command.args(["up", "--roll", "--dir", "group"]).current_dir(&directory);
         let output = command.output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        (output.status.success(), said + &String::from_utf8(output.stdout).unwrap())
+        let output_text = String::from_utf8(output.stderr).unwrap();
+        (output.status.success(), output_text + &String::from_utf8(output.stdout).unwrap())
     };
     let (before, primary) = ([0, 1].map(|index| up.process(index)), up.primary());
     assert!(up.ask_at(primary, &["set", "k", "v"]).is_status("OK"));
-    let (is_done, said) = roll();
-    assert!(is_done, "{said} {}", up.said());
+    let (is_done, output_text) = roll();
+    assert!(is_done, "{output_text} {}", up.output_text());
     assert!([0, 1].iter().all(|&index| up.process(index) != before[usize::from(index)]));
     for index in 0..NODES {
         // The supervisor is a copy; the nodes now run the binary of the roll.
@@ -250,50 +257,50 @@ fn the_nodes_of_a_running_group_are_started_again_one_after_the_other() {
     let new = up.primary();
     assert_ne!(new, primary);
     let cli = format!("redoubt cli -h 127.0.0.1 -p {new}\n");
-    wait_until(|| up.said().contains(&cli), || up.said());
+    wait_until(|| up.output_text().contains(&cli), || up.output_text());
     assert_eq!(up.ask_at(new, &["get", "k"]), Value::Bulk(b"v".to_vec()));
     up.stop();
-    let (is_done, said) = roll();
-    assert!(!is_done && said.contains("no `up` runs the group in"), "{said}");
+    let (is_done, output_text) = roll();
+    assert!(!is_done && output_text.contains("`up` is not running"), "{output_text}");
 }
 
 #[test]
-fn a_node_that_cannot_be_started_again_leaves_the_others_alone() {
+fn a_failed_restart_does_not_affect_other_nodes() {
     let mut up = Up::start();
     let first = up.process(0);
-    // Nobody can write a log there.
+    // A directory in place of the log file makes the restart fail.
     let log = up.node(1).join("redoubt.log");
     fs::rename(&log, up.node(1).join("kept.log")).unwrap();
     fs::create_dir(&log).unwrap();
     up.kill(1);
-    while !up.said().contains("cannot start node-1: Is a directory") {
-        assert!(up.supervisor.0.try_wait().unwrap().is_none(), "{}", up.said());
+    while !up.output_text().contains("cannot start node-1: Is a directory") {
+        assert!(up.supervisor.0.try_wait().unwrap().is_none(), "{}", up.output_text());
         std::thread::yield_now();
     }
     fs::remove_dir(&log).unwrap();
-    up.wait_for_another(1);
+    up.wait_for_restart(1);
     assert_eq!(up.process(0), first);
 }
 
 #[test]
-fn nodes_that_a_killed_up_left_behind_are_taken_over() {
+fn orphans_of_a_killed_up_are_adopted() {
     let mut up = Up::start();
     let mut second = Command::new(Server::program());
     let second = second.args(["up", "--dir", "group"]).current_dir(up.dir.path()).output();
-    let said = String::from_utf8(second.unwrap().stderr).unwrap();
+    let output_text = String::from_utf8(second.unwrap().stderr).unwrap();
     let expected = format!("is already running (process {})\n", up.supervisor.0.id());
-    assert!(said.ends_with(&expected), "{said}");
+    assert!(output_text.ends_with(&expected), "{output_text}");
     let before = [up.process(0), up.process(1)];
     up.kill_supervisor();
-    up.start_again(&[]);
+    up.restart(&[]);
     assert_eq!([up.process(0), up.process(1)], before);
-    // It is told of their ends although they are not its children.
+    // The supervisor detects their exits although they are not its children.
     up.kill(1);
-    up.wait_for_another(1);
+    up.wait_for_restart(1);
     up.kill_supervisor();
     up.kill(0);
     let second = up.process(1);
-    up.start_again(&[]);
+    up.restart(&[]);
     assert_eq!(up.process(1), second);
     up.stop();
 }
@@ -305,85 +312,86 @@ fn nodes_that_still_run_cannot_be_given_other_settings() {
     let mut up = Up::start_with(&options, |dir| file(dir, "hz 20\n"));
     up.password = "word";
     up.kill_supervisor();
-    let still_run = "the nodes of this group still run";
+    let still_run = "its nodes are still running";
     for other in [["--down-after", "5000"], ["--bind", "127.0.0.1 127.0.0.2"], ["--nodes", "4"]] {
         up.refuses(&other, still_run);
     }
     file(up.dir.path(), "hz 30\n");
     up.refuses(&options, still_run);
-    // The same options change nothing.
+    // Repeating the same options is not a change.
     file(up.dir.path(), "hz 20\n");
     let before = up.process(0);
-    up.start_again(&options);
+    up.restart(&options);
     assert_eq!(up.process(0), before);
 }
 
 #[test]
-fn a_node_whose_last_save_fails_is_not_given_up() {
+fn a_node_whose_final_save_fails_is_not_killed() {
     let mut up = Up::start();
     up.ask(0, &["set", "k", "v"]);
-    // The snapshot cannot take this name.
+    // The snapshot cannot replace a directory.
     let snapshot = up.node(0).join("dump.rdb");
     fs::create_dir(&snapshot).unwrap();
     up.supervisor.signal("INT");
-    let is_told = || up.said().contains("node-0 still saves its data, or cannot");
-    wait_until(is_told, || format!("nothing is told: {}", up.said()));
+    let is_reported =
+        || up.output_text().contains("node-0 is still saving its data, or the save failed");
+    wait_until(is_reported, || format!("the failed save is not reported: {}", up.output_text()));
     fs::remove_dir(&snapshot).unwrap();
     up.ends();
-    assert!(fs::read(&snapshot).unwrap().starts_with(b"REDIS"), "{}", up.said());
+    assert!(fs::read(&snapshot).unwrap().starts_with(b"REDIS"), "{}", up.output_text());
 }
 
 #[test]
-fn a_stale_pid_file_proves_nothing() {
+fn a_stale_pid_file_is_ignored() {
     let mut up = Up::start_with(&["--nodes", "3"], |_| ());
     up.stop();
-    // A process that lives, but somewhere else; one that does not tell where, unless root asks.
+    // A live process in another directory, and one whose directory only root can read.
     let other = std::process::id().to_string();
     for (index, process) in [(0, other.as_str()), (1, "1"), (2, "not a number")] {
         fs::write(up.node(index).join("redoubt.pid"), process).unwrap();
     }
-    up.start_again(&[]);
+    up.restart(&[]);
     assert_ne!(up.process(0), other);
 }
 
 #[test]
-fn a_port_in_use_is_told_with_the_option_that_chooses_others() {
+fn the_error_for_a_port_in_use_names_the_option() {
     let mut up = Up::start();
     up.stop();
-    for (taken, option) in [(0, "--port"), (1, "--port"), (SENTINELS_ABOVE, "--sentinel-port")] {
+    for (taken, option) in [(0, "--port"), (1, "--port"), (SENTINEL_OFFSET, "--sentinel-port")] {
         let Ok(_other) = TcpListener::bind(("127.0.0.1", up.port + taken)) else { continue };
-        up.refuses(&[], &format!("choose others with {option}, such as {option} "));
+        up.refuses(&[], &format!("choose other ports with {option}, such as {option} "));
     }
 }
 
 #[test]
-fn a_folder_that_cannot_be_used_is_told_with_the_option_that_chooses_another() {
+fn the_error_for_an_unusable_directory_names_the_option() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("file"), "").unwrap();
     fs::create_dir_all(dir.path().join("group/up.lock")).unwrap();
-    for folder in ["file", "file/below", "group"] {
+    for directory in ["file", "file/below", "group"] {
         let up = Command::new(Server::program())
-            .args(["up", "--dir", folder])
+            .args(["up", "--dir", directory])
             .current_dir(dir.path())
             .output()
             .unwrap();
-        let said = String::from_utf8(up.stderr).unwrap();
-        assert!(said.ends_with("; choose another folder with --dir\n"), "{said}");
-        assert_eq!((up.status.code(), said.lines().count()), (Some(1), 1));
+        let output_text = String::from_utf8(up.stderr).unwrap();
+        assert!(output_text.ends_with("; choose another directory with --dir\n"), "{output_text}");
+        assert_eq!((up.status.code(), output_text.lines().count()), (Some(1), 1));
     }
 }
 
 #[test]
-fn a_group_goes_with_its_folder_and_to_other_ports() {
+fn a_group_can_move_to_another_directory_and_other_ports() {
     let mut up = Up::start();
     up.ask(0, &["set", "k", "v"]);
-    // It writes where the node lies, as sentinels have it do at each failover.
+    // This writes the node's absolute directory, as the rewrite after each failover does.
     assert!(up.ask(1, &["config", "rewrite"]).is_status("OK"));
     up.stop();
     let here = up.dir.path().to_str().unwrap().to_owned();
     for (path, bytes) in up.files() {
-        let tells = path.extension().is_none_or(|name| name != "log") && has(&bytes, &here);
-        assert!(!tells, "{} names the folder", path.display());
+        let has_match = path.extension().is_none_or(|name| name != "log") && has(&bytes, &here);
+        assert!(!has_match, "{} contains the absolute directory", path.display());
     }
     let elsewhere = tempfile::tempdir().unwrap();
     for name in ["group", "redoubt"] {
@@ -391,26 +399,28 @@ fn a_group_goes_with_its_folder_and_to_other_ports() {
     }
     up.dir = elsewhere;
     up.port = next_port();
-    up.start_again(&[]);
+    up.restart(&[]);
     assert_eq!(up.ask(0, &["get", "k"]).as_bytes(), Some(&b"v"[..]));
     assert_eq!(up.primary(), up.port);
-    up.wait_for_copies();
+    up.wait_for_replication();
 }
 
 impl Up {
-    /// Waits until every node follows the primary of today.
-    fn wait_for_copies(&self) {
+    /// Waits until every node replicates from the current primary.
+    fn wait_for_replication(&self) {
         let set = || self.ask_at(self.primary(), &["set", "new", "1"]).is_status("OK");
-        wait_until(set, || "the primary takes no writes".to_owned());
+        wait_until(set, || "the primary rejects writes".to_owned());
         let copied =
             || (0..NODES).all(|index| self.ask(index, &["get", "new"]).as_bytes() == Some(b"1"));
-        wait_until(copied, || format!("the replicas do not follow: {}", self.said()));
+        wait_until(copied, || {
+            format!("the replicas do not receive the write: {}", self.output_text())
+        });
     }
 }
 
-/// `group-with-paths` is what an earlier version has left behind in `/srv/group`, after a failover.
+/// `group-with-paths` was written by an earlier version in `/srv/group`, after a failover.
 #[test]
-fn a_group_whose_files_say_that_they_lie_elsewhere_comes_back_whole() {
+fn a_moved_group_with_absolute_paths_restarts_intact() {
     let up = Up::start_with(&[], |dir| {
         let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire/group-with-paths");
         let copied = Command::new("cp").args(["-r", sample]).arg(dir.join("group")).status();
@@ -420,11 +430,11 @@ fn a_group_whose_files_say_that_they_lie_elsewhere_comes_back_whole() {
     for index in 0..3 {
         assert_eq!(up.ask(index, &["get", "kept"]).as_bytes(), Some(&b"since 0.1"[..]));
     }
-    up.wait_for_copies();
+    up.wait_for_replication();
 }
 
 #[test]
-fn a_replica_that_somebody_has_attached_is_no_node() {
+fn an_external_replica_is_not_treated_as_a_node() {
     let mut up = Up::start();
     let (primary, port) = (up.port.to_string(), (up.port + NODES).to_string());
     let mut replica = Command::new(Server::program());
@@ -432,15 +442,15 @@ fn a_replica_that_somebody_has_attached_is_no_node() {
     replica.args(["--replicaof", "127.0.0.1", &primary]).stdout(Stdio::null());
     let replica = Process(replica.current_dir(up.dir.path()).spawn().unwrap());
     let is_known = || {
-        let sentinels = [up.port, up.port + 1].map(|port| port + SENTINELS_ABOVE);
+        let sentinels = [up.port, up.port + 1].map(|port| port + SENTINEL_OFFSET);
         let knows = |port| up.ask_at(port, &["sentinel", "replicas", "mymaster"]);
         sentinels.iter().all(|&port| knows(port).as_array().is_some_and(|all| all.len() == 2))
     };
-    wait_until(is_known, || "the sentinels do not know it".to_owned());
+    wait_until(is_known, || "the sentinels have not discovered the replica".to_owned());
     up.stop();
     drop(replica);
-    up.start_again(&[]);
-    assert!(!up.node(NODES).exists(), "{}", up.said());
+    up.restart(&[]);
+    assert!(!up.node(NODES).exists(), "{}", up.output_text());
 }
 
 #[test]
@@ -454,73 +464,76 @@ fn ports_end_at_65535() {
         .current_dir(dir.path())
         .output()
         .unwrap();
-    let said = String::from_utf8(up.stderr).unwrap();
-    assert!(said.contains("the ports of all nodes must lie between 1 and 65535"), "{said}");
+    let output_text = String::from_utf8(up.stderr).unwrap();
+    assert!(
+        output_text.contains("the ports of all nodes must be between 1 and 65535"),
+        "{output_text}"
+    );
 }
 
 #[test]
-fn a_password_holds_and_is_told_to_nobody() {
+fn a_password_is_enforced_and_never_exposed() {
     let password = "pa ss#\"w\\ord";
     let mut up = Up::start_with(&["--nodes", "2", "--password", password], |_| ());
-    for port in [up.port, up.port + 1, up.port + SENTINELS_ABOVE] {
-        let answer = up.ask_at(port, &["role"]);
-        assert!(answer.as_error().is_some_and(|text| text.starts_with("NOAUTH")), "{answer:?}");
+    for port in [up.port, up.port + 1, up.port + SENTINEL_OFFSET] {
+        let response = up.ask_at(port, &["role"]);
+        assert!(response.as_error().is_some_and(|text| text.starts_with("NOAUTH")), "{response:?}");
     }
     up.password = password;
-    up.wait_for_copies();
+    up.wait_for_replication();
     for process in [up.process(0), up.process(1), up.supervisor.0.id().to_string()] {
         let line = fs::read(format!("/proc/{process}/cmdline")).unwrap();
         assert!(!has(&line, password), "the command line of {process}");
     }
     for (path, bytes) in up.files() {
         let mode = fs::metadata(&path).unwrap().permissions().mode();
-        // As it is, and as it is quoted.
-        let tells = has(&bytes, password) || has(&bytes, "pa ss#");
-        assert!(!tells || mode.trailing_zeros() >= 6, "{} {mode:o}", path.display());
+        // Search for the plain and the quoted form.
+        let has_match = has(&bytes, password) || has(&bytes, "pa ss#");
+        assert!(!has_match || mode.trailing_zeros() >= 6, "{} {mode:o}", path.display());
     }
-    assert!(!up.said().contains("pa ss"), "{}", up.said());
+    assert!(!up.output_text().contains("pa ss"), "{}", up.output_text());
     up.stop();
-    up.start_again(&[]);
-    up.wait_for_copies();
+    up.restart(&[]);
+    up.wait_for_replication();
     up.stop();
-    up.start_again(&["--password", "other"]);
+    up.restart(&["--password", "other"]);
     up.password = "other";
-    up.wait_for_copies();
+    up.wait_for_replication();
 }
 
 #[test]
-fn every_node_has_the_settings_of_the_file_but_for_those_of_its_own() {
+fn every_node_has_the_shared_settings_except_managed_ones() {
     let mut up = Up::start_with(&["--nodes", "2", "--conf", "extra.conf"], |dir| {
         fs::write(dir.join("more.conf"), "hz 33 # often\nreplicaof 127.0.0.1 1\n").unwrap();
         let text = "port 1\nmaxmemory 50mb\ninclude more.conf\ndaemonize yes\n";
         fs::write(dir.join("extra.conf"), text).unwrap();
     });
-    up.has_everywhere(&[("maxmemory", "52428800"), ("hz", "33"), ("daemonize", "no")]);
-    let note = "extra.conf: `up` itself sets port, replicaof, daemonize; not taken over";
-    assert!(up.said().contains(note), "{}", up.said());
-    up.wait_for_copies();
+    up.check_settings(&[("maxmemory", "52428800"), ("hz", "33"), ("daemonize", "no")]);
+    let note = "extra.conf: `up` manages port, replicaof, daemonize; not taken over";
+    assert!(up.output_text().contains(note), "{}", up.output_text());
+    up.wait_for_replication();
     assert!(up.ask(1, &["config", "set", "maxmemory", "60mb"]).is_status("OK"));
     assert!(up.ask(1, &["config", "rewrite"]).is_status("OK"));
     up.stop();
     fs::write(up.dir.path().join("extra.conf"), "maxmemory 70mb\n").unwrap();
     for options in [&["--conf", "extra.conf"][..], &[]] {
-        up.start_again(options);
-        up.has_everywhere(&[("maxmemory", "73400320"), ("hz", "10")]);
+        up.restart(options);
+        up.check_settings(&[("maxmemory", "73400320"), ("hz", "10")]);
         up.stop();
     }
 }
 
 #[test]
-fn the_group_listens_where_it_is_told_to() {
+fn the_group_listens_on_the_bind_address() {
     let mut up = Up::start();
     up.stop();
-    up.start_again(&["--bind", "127.0.0.2"]);
+    up.restart(&["--bind", "127.0.0.2"]);
     up.host = "127.0.0.2";
-    up.wait_for_copies();
+    up.wait_for_replication();
     up.stop();
     for (options, expected) in [
         (["--bind", "198.51.100.1"], "--password"),
-        (["--name", "other"], "is called mymaster"),
+        (["--name", "other"], "is named mymaster"),
         (["--nodes", "1"], "the group has 2 nodes"),
     ] {
         up.refuses(&options, expected);
@@ -528,7 +541,7 @@ fn the_group_listens_where_it_is_told_to() {
 }
 
 #[test]
-fn systemd_hears_when_a_group_is_ready_and_when_it_stops() {
+fn systemd_is_notified_when_a_group_is_ready_and_when_it_stops() {
     let manager = std::cell::RefCell::new(None);
     let mut up = Up::start_with(&["--nodes", "2"], |dir| {
         let socket = UnixDatagram::bind(dir.join("notify")).unwrap();
@@ -536,77 +549,78 @@ fn systemd_hears_when_a_group_is_ready_and_when_it_stops() {
         *manager.borrow_mut() = Some(socket);
     });
     let manager = manager.into_inner().unwrap();
-    let hears = |expected: &str| {
-        let mut heard = String::new();
-        while !heard.lines().any(|line| line == expected) {
+    let wait_for_notification = |expected: &str| {
+        let mut received = String::new();
+        while !received.lines().any(|line| line == expected) {
             let mut bytes = [0; 4096];
-            let len = manager.recv(&mut bytes).unwrap_or_else(|_| panic!("{expected}: {heard}"));
-            heard.push_str(std::str::from_utf8(&bytes[..len]).unwrap());
+            let len = manager.recv(&mut bytes).unwrap_or_else(|_| panic!("{expected}: {received}"));
+            received.push_str(std::str::from_utf8(&bytes[..len]).unwrap());
         }
     };
-    hears("READY=1");
+    wait_for_notification("READY=1");
     up.stop();
-    hears("STOPPING=1");
+    wait_for_notification("STOPPING=1");
 }
 
 #[test]
-fn a_group_that_encrypts_everything_fails_over() {
+fn a_tls_group_fails_over() {
     let mut up = Up::start_with(&["--nodes", "3", "--tls"], |_| ());
-    let folder = up.dir.path().join("group/tls");
+    let directory = up.dir.path().join("group/tls");
     for name in ["ca.key", "node.key", "client.key", "client.crt"] {
-        let mode = fs::metadata(folder.join(name)).unwrap().permissions().mode();
+        let mode = fs::metadata(directory.join(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
-    // The line for a shell works as it is, but for the program's place.
-    let line = |said: &str| {
-        let line = said.lines().rfind(|line| line.contains("redoubt cli ")).unwrap().to_owned();
+    // The printed shell command works unchanged, except for the path of the binary.
+    let line = |output_text: &str| {
+        let line =
+            output_text.lines().rfind(|line| line.contains("redoubt cli ")).unwrap().to_owned();
         line.split_whitespace().skip(2).map(str::to_owned).collect::<Vec<_>>()
     };
-    let words = line(&up.said());
-    let call = |words: &[String], more: &[&str]| {
-        let output = Command::new(Server::program()).args(words).args(more).output().unwrap();
+    let args = line(&up.output_text());
+    let call = |args: &[String], more: &[&str]| {
+        let output = Command::new(Server::program()).args(args).args(more).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    assert_eq!(call(&words, &["set", "k", "v"]), "OK\n");
-    assert_eq!(call(&words, &["wait", "2", "0"]), "2\n");
-    let info = call(&words, &["info", "server"]);
+    assert_eq!(call(&args, &["set", "k", "v"]), "OK\n");
+    assert_eq!(call(&args, &["wait", "2", "0"]), "2\n");
+    let info = call(&args, &["info", "server"]);
     let process = info.lines().find_map(|line| line.strip_prefix("process_id:")).unwrap().trim();
     assert!(Command::new("kill").args(["-KILL", process]).status().unwrap().success());
-    wait_until(|| up.said().contains(" failover: node-"), || up.said());
+    wait_until(|| up.output_text().contains(" failover: node-"), || up.output_text());
     let others = (1..3).map(|index| {
         let port = (up.port + index).to_string();
-        let place = words.iter().position(|word| word == "-p").unwrap();
-        let mut words = words.clone();
-        words[place + 1] = port;
-        call(&words, &["get", "k"])
+        let place = args.iter().position(|word| word == "-p").unwrap();
+        let mut args = args.clone();
+        args[place + 1] = port;
+        call(&args, &["get", "k"])
     });
     assert_eq!(others.collect::<Vec<_>>(), ["v\n"; 2]);
     up.stop();
 }
 
 #[test]
-fn a_cluster_is_made_and_goes_on_with_its_slots() {
+fn a_cluster_is_created_and_keeps_its_slots_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let port = next_port();
     let run = |options: &[&str]| {
-        let output = fs::File::create(dir.path().join("said")).unwrap();
+        let output = fs::File::create(dir.path().join("output")).unwrap();
         let mut command = Command::new(Server::program());
         command.args(["up", "--cluster"]).args(options).current_dir(dir.path());
         Process(command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap())
     };
-    let said = || fs::read_to_string(dir.path().join("said")).unwrap();
-    let ask = |node: u16, words: &[&str]| {
+    let output_text = || fs::read_to_string(dir.path().join("output")).unwrap();
+    let ask = |node: u16, args: &[&str]| {
         let mut client = Client::new(TcpStream::connect(("127.0.0.1", port + node)).unwrap());
-        client.call(words)
+        client.call(args)
     };
     for options in [&["--replicas", "0", "--port", &port.to_string()][..], &[]] {
         let mut supervisor = run(options);
-        wait_until(|| said().contains("cluster ready: 3 shards, 3 nodes"), said);
-        // Slot 12182 is the last node's.
+        wait_until(|| output_text().contains("cluster ready: 3 shards, 3 nodes"), output_text);
+        // Slot 12182 belongs to the last node.
         let moved = ask(0, &["get", "foo"]);
         let expected = format!("MOVED 12182 127.0.0.1:{}", port + 2);
         assert_eq!(moved.as_error().as_deref(), Some(expected.as_str()));
-        // A key of each node, which takes it a second to load: meanwhile none of them tells its slots.
+        // Each node gets a key that takes 1 s to load; during that time, no node reports its slots.
         for (node, key) in (0..).zip(["b", "c", "foo"]) {
             let before = ask(node, &["getset", key, "v"]);
             assert_eq!(before.as_text().as_deref(), options.is_empty().then_some("v"));
@@ -615,7 +629,7 @@ fn a_cluster_is_made_and_goes_on_with_its_slots() {
                 .unwrap();
         }
         supervisor.signal("INT");
-        assert!(supervisor.0.wait().unwrap().success(), "{}", said());
+        assert!(supervisor.0.wait().unwrap().success(), "{}", output_text());
         TcpStream::connect(("127.0.0.1", port)).unwrap_err();
     }
 }
@@ -633,14 +647,14 @@ fn nodes_that_deny_access_stop_up_until_a_user_is_given() {
         up.supervisor = Up::run(up.dir.path(), up.port, &["--conf", "users.conf"]);
         assert!(!up.becomes_ready());
         assert_eq!(up.supervisor.0.wait().unwrap().code(), Some(1));
-        let output = up.said();
+        let output = up.output_text();
         let last = output.lines().last().unwrap();
         assert!(last.contains(error) && last.contains("pass --user and --password"), "{output}");
     }
     fs::write(up.dir.path().join("users.conf"), format!("user default off\n{admin}")).unwrap();
     // The second start uses the stored options, and files that now define the users twice.
     for options in [&["--conf", "users.conf", "--user", "admin", "--password", "s3cret"][..], &[]] {
-        up.start_again(options);
+        up.restart(options);
         let mut client = Client::new(TcpStream::connect((up.host, up.port)).unwrap());
         assert!(client.call(&["auth", "s3cret"]).is_error());
         assert!(client.call(&["auth", "admin", "s3cret"]).is_status("OK"));
@@ -651,7 +665,7 @@ fn nodes_that_deny_access_stop_up_until_a_user_is_given() {
     }
     // A user that is removed from the file does not survive in a rewritten one.
     fs::write(up.dir.path().join("users.conf"), "user root on >new ~* &* +@all\n").unwrap();
-    up.start_again(&["--conf", "users.conf", "--user", "root", "--password", "new"]);
+    up.restart(&["--conf", "users.conf", "--user", "root", "--password", "new"]);
     assert!(up.ask(0, &["auth", "admin", "s3cret"]).is_error());
 }
 
@@ -660,9 +674,15 @@ fn a_primary_that_rejects_writes_is_reported() {
     let up = Up::start_with(&["--nodes", "2", "--conf", "extra.conf"], |dir| {
         fs::write(dir.join("extra.conf"), "min-replicas-to-write 2\n").unwrap();
     });
-    wait_until(|| up.said().contains("node-0 rejects writes: NOREPLICAS"), || up.said());
+    wait_until(
+        || up.output_text().contains("node-0 rejects writes: NOREPLICAS"),
+        || up.output_text(),
+    );
     assert!(up.ask(0, &["config", "set", "min-replicas-to-write", "1"]).is_status("OK"));
-    wait_until(|| up.said().contains("node-0 no longer rejects writes"), || up.said());
+    wait_until(
+        || up.output_text().contains("node-0 no longer rejects writes"),
+        || up.output_text(),
+    );
 }
 
 /// A cluster in the directory `cluster`, which is stopped at the end of the test.
@@ -736,7 +756,7 @@ fn a_tls_cluster_is_rolled_without_losing_a_write() {
     let cluster = UpCluster::start(conf, &["--tls"]);
     let timeout = cluster.cli(&["config", "get", "cluster-node-timeout"]);
     assert_eq!(timeout, "cluster-node-timeout\n15000\n");
-    assert!(cluster.output().contains("itself sets cluster-port"), "{}", cluster.output());
+    assert!(cluster.output().contains("`up` manages cluster-port"), "{}", cluster.output());
     let before = cluster.processes(6);
     let mut roll = UpCluster::command(cluster.dir.path(), &["--roll"]);
     let mut roll = Process(roll.stdout(Stdio::null()).spawn().unwrap());

@@ -1,4 +1,4 @@
-//! Waits and their ends: who is told what, and who is passed over.
+//! Blocking commands: how waits end, and which clients are served or skipped.
 
 use crate::server::{Server, request};
 use resp::value::Value;
@@ -29,7 +29,7 @@ fn a_killed_client_is_not_served() {
 }
 
 #[test]
-fn waits_for_replicas_keep_to_client_reply() {
+fn wait_respects_client_reply() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.send(b"CLIENT REPLY OFF\r\nSET k v\r\nWAIT 1 20\r\nCLIENT REPLY ON\r\n");
@@ -41,7 +41,7 @@ fn waits_for_replicas_keep_to_client_reply() {
 }
 
 #[test]
-fn a_wait_of_a_client_that_is_closed_at_once_is_counted_out() {
+fn the_wait_of_a_client_that_is_closed_immediately_is_unregistered() {
     let options = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"];
     let primary = Server::start(&options);
     let replica = Server::start(&[]);
@@ -50,7 +50,7 @@ fn a_wait_of_a_client_that_is_closed_at_once_is_counted_out() {
     let mut control = primary.connect();
     control.call(&["set", "k", "v"]);
     assert_eq!(control.call(&["wait", "1", "0"]), Value::Integer(1));
-    // More than its socket takes, and less than keeps it from being read.
+    // The reply exceeds the socket buffer, but is too small to stop the server from reading the client's requests.
     control.call(&["setrange", "large", "12000000", "x"]);
     assert_eq!(control.call(&["debug", "pause-cron", "1"]), Value::Simple(b"OK".to_vec()));
     let mut closed = primary.connect();
@@ -60,13 +60,13 @@ fn a_wait_of_a_client_that_is_closed_at_once_is_counted_out() {
     closed.send(&request(&["wait", "2", "0"]));
     primary.wait_for_info("connected_clients", 2);
     control.call(&["debug", "pause-cron", "0"]);
-    // Whoever waits next is told as soon as the replica has it.
+    // The next WAIT returns as soon as the replica has the write.
     control.call(&["set", "k", "v"]);
     assert_eq!(control.call(&["wait", "1", "0"]), Value::Integer(1));
 }
 
 #[test]
-fn a_timeout_spares_those_who_are_held_back_and_monitors() {
+fn the_idle_timeout_skips_blocked_clients_and_monitors() {
     let server = Server::start(&["--timeout", "1"]);
     let mut control = server.connect();
     let mut monitor = server.connect();
@@ -75,7 +75,7 @@ fn a_timeout_spares_those_who_are_held_back_and_monitors() {
     let mut paused = server.connect();
     paused.send(&request(&["set", "k", "v"]));
     server.wait_for_info("blocked_clients", 1);
-    // Its time ends behind theirs.
+    // This client's timeout expires after those of the others.
     let mut idle = server.connect();
     assert!(idle.rest().is_empty());
     let mut control = server.connect();
@@ -99,22 +99,22 @@ fn a_paused_client_is_not_unblocked() {
 }
 
 #[test]
-fn one_may_wait_for_very_many_keys() {
+fn a_client_can_block_on_very_many_keys() {
     let server = Server::start(&[]);
     let names: Vec<String> = (0..300_000).map(|key| format!("k{}", key / 2)).collect();
-    let mut words = vec!["blpop"];
-    words.extend(names.iter().map(String::as_str));
-    words.push("0");
+    let mut args = vec!["blpop"];
+    args.extend(names.iter().map(String::as_str));
+    args.push("0");
     let mut waiting = server.connect();
-    waiting.send(&request(&words));
+    waiting.send(&request(&args));
     server.wait_for_info("blocked_clients", 1);
     assert_eq!(server.connect().call(&["rpush", "k149999", "v"]), Value::Integer(1));
     assert_eq!(waiting.reply(), Value::Array(vec![bulk("k149999"), bulk("v")]));
 }
 
-/// Another loop learns that its time has changed: it would look a minute later.
+/// Another event loop must be notified of the earlier deadline; otherwise it would check 60 s later.
 #[test]
-fn who_waits_to_claim_is_served_at_a_time_that_was_brought_forward() {
+fn a_blocked_claim_is_served_when_its_deadline_moves_earlier() {
     let server = Server::start(&[]);
     let mut others = server.connect();
     others.send(
@@ -123,7 +123,7 @@ fn who_waits_to_claim_is_served_at_a_time_that_was_brought_forward() {
     for _ in 0..3 {
         others.reply();
     }
-    // One on each of the two loops.
+    // One client on each of the two event loops.
     let mut waiting = [server.connect(), server.connect()];
     for (number, client) in waiting.iter_mut().enumerate() {
         let consumer = format!("d{number}");
@@ -143,7 +143,7 @@ fn who_waits_to_claim_is_served_at_a_time_that_was_brought_forward() {
     }
     server.wait_for_info("blocked_clients", 2);
     for client in &mut waiting {
-        // Held for so long that it may be claimed in a moment, but not now.
+        // With this idle time, the entry can be claimed soon, but not yet.
         others.call(&["xclaim", "s", "g", "c", "0", "1-1", "idle", "59900"]);
         client.stream.set_read_timeout(Some(std::time::Duration::from_millis(20))).unwrap();
     }
@@ -152,5 +152,5 @@ fn who_waits_to_claim_is_served_at_a_time_that_was_brought_forward() {
         served += waiting.iter_mut().filter(|client| client.stream.peek(&mut [0]).is_ok()).count();
         served > 0
     };
-    crate::server::wait_until(&mut looks, || "nobody is served".to_owned());
+    crate::server::wait_until(&mut looks, || "no client is served".to_owned());
 }

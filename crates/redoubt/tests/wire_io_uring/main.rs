@@ -1,7 +1,7 @@
-//! The tests of `wire` with `io_uring`; where that is forbidden, the servers fall back to epoll.
+//! Runs the `wire` tests with `io_uring`. The servers fall back to epoll where `io_uring` is not permitted.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-/// What moves bytes in the servers under test.
+/// The I/O backend of the servers under test.
 const IO_BACKEND: &str = "io_uring";
 
 #[path = "../wire/closing.rs"]

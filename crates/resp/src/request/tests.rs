@@ -1,4 +1,4 @@
-//! Requests: stock's texts, every split of the input, counts that lie, and random bytes.
+//! Tests of request parsing: Redis error messages, every split of the input, false counts and random bytes.
 
 use super::*;
 use crate::command;
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 type Request = Vec<Vec<u8>>;
 
-/// Feeds `input` cut at `cuts`, moving the buffer's front after every request as a server does.
+/// Feeds `input` to the parser in pieces split at `cuts`, and consumes each request as the server does.
 fn run(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Request>, Option<ProtocolError>) {
     let (mut parser, mut out) = (Parser::new(), Arguments::new());
     let (mut buffer, mut requests) = (Vec::new(), Vec::new());
@@ -43,7 +43,7 @@ fn run(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Request>, Option<Pr
     (requests, None)
 }
 
-fn whole(input: &[u8]) -> (Vec<Request>, Option<ProtocolError>) {
+fn run_unsplit(input: &[u8]) -> (Vec<Request>, Option<ProtocolError>) {
     run(input, &[], Limits::default())
 }
 
@@ -57,7 +57,7 @@ fn finds_requests() {
         (b"*1\r\n$2\r\n\r\n\r\n*1\r\n$1\r\na\r\n", &[&[b"\r\n"], &[b"a"]]),
         (b"*0\r\n*-1\r\n\r\n  \r\n\nPING\r\n", &[&[b"PING"]]),
         (b"set  a \"b\\x00\"\nget 'a'\r\n", &[&[b"set", b"a", b"b\0"], &[b"get", b"a"]]),
-        // As stock, the byte after a CR and the two after a bulk are not looked at.
+        // As in Redis, the byte after a CR and the two bytes after a bulk string are not validated.
         (b"*1\rX$1\rYaZZ*1\r\n$1\r\nb\r\n", &[&[b"a"], &[b"b"]]),
         (b"*1\r\n$4\r\nPIN", &[]),
         (b"*1\r", &[]),
@@ -66,13 +66,13 @@ fn finds_requests() {
     for (input, expected) in rows {
         let expected: Vec<Request> =
             expected.iter().map(|all| all.iter().map(|one| one.to_vec()).collect()).collect();
-        assert_eq!(whole(input), (expected, None), "{}", input.escape_ascii());
+        assert_eq!(run_unsplit(input), (expected, None), "{}", input.escape_ascii());
     }
 }
 
 #[test]
-fn any_odd_line_end_is_noticed_and_forgotten_with_its_request() {
-    // Lengths of one digit, two and three, behind a count of one digit and of two.
+fn irregular_terminator_affects_only_its_own_request() {
+    // Lengths of 1, 2 and 3 digits, after counts of 1 and 2 digits.
     for count in [3, 12] {
         let request: Request =
             [1, 10, 100].iter().cycle().take(count).map(|&len| vec![b'x'; len]).collect();
@@ -95,7 +95,7 @@ fn any_odd_line_end_is_noticed_and_forgotten_with_its_request() {
 }
 
 #[test]
-fn refuses_as_stock() {
+fn rejects_like_redis() {
     use ProtocolError as E;
     let rows: &[(&[u8], E)] = &[
         (b"*x\r\n", E::InvalidMultibulkLength),
@@ -116,7 +116,7 @@ fn refuses_as_stock() {
         (b"set 'a'b\r\n", E::UnbalancedQuotes),
     ];
     for (input, expected) in rows {
-        assert_eq!(whole(input), (vec![], Some(*expected)), "{}", input.escape_ascii());
+        assert_eq!(run_unsplit(input), (vec![], Some(*expected)), "{}", input.escape_ascii());
     }
 }
 
@@ -129,16 +129,16 @@ fn long_lines_are_refused() {
     ] {
         let mut input = start.to_vec();
         input.resize(start.len() + LINE_BYTES_MAX + 1, b'1');
-        assert_eq!(whole(&input).1, Some(expected));
+        assert_eq!(run_unsplit(&input).1, Some(expected));
         let cuts: Vec<usize> = (0..input.len()).step_by(777).collect();
         assert_eq!(run(&input, &cuts, Limits::default()).1, Some(expected));
         input.truncate(LINE_BYTES_MAX);
-        assert_eq!(whole(&input).1, None);
+        assert_eq!(run_unsplit(&input).1, None);
     }
     let inline = [&vec![b'a'; LINE_BYTES_MAX][..], b"\nPING\n"].concat();
-    assert_eq!((whole(&inline).0.len(), whole(&inline).1), (2, None));
+    assert_eq!((run_unsplit(&inline).0.len(), run_unsplit(&inline).1), (2, None));
     let inline = [&vec![b'a'; LINE_BYTES_MAX + 1][..], b"\n"].concat();
-    assert_eq!(whole(&inline).1, Some(ProtocolError::TooBigInline));
+    assert_eq!(run_unsplit(&inline).1, Some(ProtocolError::TooBigInline));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn unauthenticated_limits_hold() {
 }
 
 #[test]
-fn messages_are_stocks() {
+fn messages_match_redis() {
     let rows: &[(ProtocolError, &[u8])] = &[
         (ProtocolError::ExpectedBulk(b'x'), b"Protocol error: expected '$', got 'x'"),
         (ProtocolError::ExpectedBulk(b'\r'), b"Protocol error: expected '$', got ' '"),
@@ -179,7 +179,7 @@ fn announced_counts_allocate_nothing() {
 }
 
 #[test]
-fn a_large_bulk_waits_by_arithmetic() {
+fn a_large_bulk_is_awaited_by_its_length() {
     let (mut parser, mut out) = (Parser::new(), Arguments::new());
     let mut buffer = b"*2\r\n$3\r\nSET\r\n$100000\r\n".to_vec();
     let head = buffer.len();
@@ -193,7 +193,7 @@ fn a_large_bulk_waits_by_arithmetic() {
 }
 
 #[test]
-fn large_requests_give_their_memory_back() {
+fn large_requests_release_their_memory() {
     let (mut parser, mut out) = (Parser::new(), Arguments::new());
     let request = command(&vec!["x"; 5000]);
     let half = request.len() / 2;
@@ -205,7 +205,7 @@ fn large_requests_give_their_memory_back() {
     assert!(matches!(parser.parse(&request, &limits, &mut out), Ok(Progress::Complete { .. })));
     assert_eq!((out.len(), parser.partial.capacity()), (5000, 0));
     out.clear();
-    assert!(out.ranges.capacity() <= KEPT_RANGES_MAX);
+    assert!(out.ranges.capacity() <= RETAINED_RANGES_MAX);
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn any_request() -> impl Strategy<Value = Request> {
 
 proptest! {
     #[test]
-    fn encoded_requests_come_back_however_they_are_cut(
+    fn encoded_requests_round_trip_for_any_split(
         requests in proptest::collection::vec(any_request(), 0..6),
         cuts in proptest::collection::vec(any::<usize>(), 0..12),
     ) {
@@ -257,6 +257,6 @@ proptest! {
         input in proptest::collection::vec(any::<u8>(), 0..200),
         cuts in proptest::collection::vec(any::<usize>(), 0..6),
     ) {
-        prop_assert_eq!(run(&input, &cuts, Limits::default()), whole(&input));
+        prop_assert_eq!(run(&input, &cuts, Limits::default()), run_unsplit(&input));
     }
 }

@@ -1,4 +1,4 @@
-//! Replies: every type, every split, depth, counts that lie, and random bytes.
+//! Tests of reply decoding: every type, every split, nesting depth, false counts and random bytes.
 
 use super::*;
 use crate::reply::{Protocol, Writer};
@@ -61,7 +61,7 @@ fn decodes_every_type() {
 }
 
 #[test]
-fn refuses_what_is_no_reply() {
+fn rejects_invalid_replies() {
     use DecodeError as E;
     let rows: &[(&[u8], E)] = &[
         (b"x", E::UnknownType(b'x')),
@@ -182,7 +182,7 @@ fn any_value() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(
+    fn written_values_round_trip(
         values in proptest::collection::vec(any_value(), 1..4),
         cuts in proptest::collection::vec(any::<proptest::sample::Index>(), 0..6),
     ) {

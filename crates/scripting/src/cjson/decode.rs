@@ -1,21 +1,21 @@
-//! JSON as Lua values.
+//! Decodes JSON into Lua values.
 
 use super::number;
 use super::{DEPTH_MAX, Settings};
 use crate::native::{Outcome, Raise, new_table};
 use mlua::{Lua, Table, Value};
 
-/// The value that `text` is.
+/// Decodes `text`.
 pub fn value(lua: &Lua, settings: &Settings, text: &[u8]) -> Outcome<Value> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(Raise::text("JSON parser does not support UTF-16 or UTF-32"));
     }
     let mut decoder = Decoder { lua, settings, text, at: 0, depth: 0 };
-    let (first, place) = decoder.token();
-    let value = decoder.value(first, place)?;
+    let (first, position) = decoder.token();
+    let value = decoder.value(first, position)?;
     match decoder.token() {
         (Token::End, _) => Ok(value),
-        (other, place) => Err(unexpected("the end", &other, place)),
+        (other, position) => Err(unexpected("the end", &other, position)),
     }
 }
 
@@ -35,7 +35,7 @@ enum Token {
 }
 
 impl Token {
-    /// What errors call it.
+    /// Returns the name of the token in error messages.
     fn name(&self) -> &'static str {
         match self {
             Token::ObjectBegin => "T_OBJ_BEGIN",
@@ -54,9 +54,9 @@ impl Token {
     }
 }
 
-fn unexpected(expected: &str, found: &Token, place: usize) -> Raise {
+fn unexpected(expected: &str, found: &Token, position: usize) -> Raise {
     let found = found.name();
-    Raise::Text(format!("Expected {expected} but found {found} at character {}", place + 1))
+    Raise::Text(format!("Expected {expected} but found {found} at character {}", position + 1))
 }
 
 struct Decoder<'a> {
@@ -68,12 +68,12 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    /// The byte `ahead` of the next. A NUL ends the text, and stands for its end.
+    /// Returns the byte `ahead` positions after the cursor. A NUL ends the text, and is also returned past its end.
     fn peek(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
     }
 
-    /// The next token and where it begins; an error says where it was found.
+    /// Returns the next token and its start, or an error token and the position of the error.
     fn token(&mut self) -> (Token, usize) {
         while matches!(self.peek(0), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
@@ -89,8 +89,8 @@ impl Decoder<'_> {
             0 => return (Token::End, start),
             _ => {
                 let token = self.long_token();
-                let place = if matches!(token, Token::Error(_)) { self.at } else { start };
-                return (token, place);
+                let position = if matches!(token, Token::Error(_)) { self.at } else { start };
+                return (token, position);
             }
         };
         self.at += 1;
@@ -99,7 +99,7 @@ impl Decoder<'_> {
 
     fn long_token(&mut self) -> Token {
         let rest = self.text.get(self.at..).unwrap_or_default();
-        let words: [(&[u8], Token); 3] = [
+        let arguments: [(&[u8], Token); 3] = [
             (b"true", Token::Boolean(true)),
             (b"false", Token::Boolean(false)),
             (b"null", Token::Null),
@@ -114,9 +114,9 @@ impl Decoder<'_> {
             }
             _ => {}
         }
-        for (word, token) in words {
-            if rest.starts_with(word) {
-                self.at += word.len();
+        for (argument, token) in arguments {
+            if rest.starts_with(argument) {
+                self.at += argument.len();
                 return token;
             }
         }
@@ -172,7 +172,7 @@ impl Decoder<'_> {
         Token::Text(text)
     }
 
-    /// The character of an escape, perhaps of two that are a pair, and its length.
+    /// Decodes a Unicode escape or surrogate pair. Returns the character and the length of the escape.
     fn unicode(&self) -> Option<(u32, usize)> {
         let first = self.hex(2)?;
         match first {
@@ -192,7 +192,7 @@ impl Decoder<'_> {
             .try_fold(0, |sum, at| Some(sum << 4 | char::from(self.peek(at)).to_digit(16)?))
     }
 
-    fn value(&mut self, token: Token, place: usize) -> Outcome<Value> {
+    fn value(&mut self, token: Token, position: usize) -> Outcome<Value> {
         Ok(match token {
             Token::Text(text) => Value::String(self.lua.create_string(text)?),
             Token::Number(number) => Value::Number(number),
@@ -200,7 +200,7 @@ impl Decoder<'_> {
             Token::Null => Value::NULL,
             Token::ObjectBegin => Value::Table(self.nested(Decoder::object)?),
             Token::ArrayBegin => Value::Table(self.nested(Decoder::array)?),
-            other => return Err(unexpected("value", &other, place)),
+            other => return Err(unexpected("value", &other, position)),
         })
     }
 
@@ -229,15 +229,17 @@ impl Decoder<'_> {
             };
             match self.token() {
                 (Token::Colon, _) => {}
-                (other, place) => return Err(unexpected("colon", &other, place)),
+                (other, position) => return Err(unexpected("colon", &other, position)),
             }
-            let (first, place) = self.token();
-            let value = self.value(first, place)?;
+            let (first, position) = self.token();
+            let value = self.value(first, position)?;
             table.raw_set(self.lua.create_string(name)?, value)?;
             match self.token() {
                 (Token::ObjectEnd, _) => return Ok(()),
                 (Token::Comma, _) => token = self.token(),
-                (other, place) => return Err(unexpected("comma or object end", &other, place)),
+                (other, position) => {
+                    return Err(unexpected("comma or object end", &other, position));
+                }
             }
         }
     }
@@ -253,7 +255,9 @@ impl Decoder<'_> {
             match self.token() {
                 (Token::ArrayEnd, _) => break,
                 (Token::Comma, _) => token = self.token(),
-                (other, place) => return Err(unexpected("comma or array end", &other, place)),
+                (other, position) => {
+                    return Err(unexpected("comma or array end", &other, position));
+                }
             }
         }
         Ok(())

@@ -1,13 +1,13 @@
-//! Lua values as JSON.
+//! Encodes Lua values as JSON.
 
-use super::{DEPTH_MAX, Invalid, Settings};
+use super::{DEPTH_MAX, NonFinitePolicy, Settings};
 use crate::native::{FULL, Outcome, Raise, type_name};
-use crate::watch::Watch;
+use crate::watchdog::Watchdog;
 use mlua::{Lua, Table, Value};
 
-/// The text of `value`.
+/// Encodes `value`.
 pub fn text(lua: &Lua, settings: &Settings, value: &Value) -> Outcome<Vec<u8>> {
-    let mut encoder = Encoder { lua, settings, limit: Watch::bytes_max(lua), out: Vec::new() };
+    let mut encoder = Encoder { lua, settings, limit: Watchdog::bytes_max(lua), out: Vec::new() };
     encoder.value(value, 0)?;
     Ok(encoder.out)
 }
@@ -78,19 +78,19 @@ impl Encoder<'_> {
         };
         match self.settings.encodes_invalid {
             _ if number.is_finite() => {}
-            Invalid::Refused => return Err(refused(value, "must not be NaN or Inf")),
-            Invalid::Null => {
+            NonFinitePolicy::Refused => return Err(refused(value, "must not be NaN or Inf")),
+            NonFinitePolicy::Null => {
                 self.out.extend_from_slice(b"null");
                 return Ok(());
             }
-            Invalid::Written => {}
+            NonFinitePolicy::Written => {}
         }
         base::double::write_digits(&mut self.out, number, precision as usize);
         Ok(())
     }
 
     fn table(&mut self, table: &Table, depth: i64) -> Outcome<()> {
-        Watch::step(self.lua)?;
+        Watchdog::step(self.lua)?;
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
             return Err(Raise::Text(format!("Cannot serialise, excessive nesting ({depth})")));
         }
@@ -100,7 +100,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// The length of `table` if it is an array.
+    /// Returns the length of `table` if it is an array.
     fn array_len(&self, table: &Table) -> Outcome<Option<i64>> {
         let (mut len, mut items) = (0, 0);
         for pair in table.pairs::<Value, Value>() {

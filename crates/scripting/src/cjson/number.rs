@@ -1,6 +1,6 @@
-//! Numbers as C's `strtod` reads them: more than JSON has, such as `nan`, `-Infinity` and `0x1F`.
+//! Parses numbers like C's `strtod`, which accepts more than JSON does, such as `nan`, `-Infinity` and `0x1F`.
 
-/// Whether the number at the front of `text` is one that JSON does not have.
+/// Returns whether the number at the start of `text` is invalid in JSON.
 pub fn is_invalid(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     match digits {
@@ -10,7 +10,7 @@ pub fn is_invalid(text: &[u8]) -> bool {
     }
 }
 
-/// The number at the front of `text`, and its length.
+/// Parses the number at the start of `text`, and returns it with its length.
 pub fn read(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(matches!(text.first(), Some(b'-' | b'+')));
     let digits = text.get(sign..).unwrap_or_default();
@@ -26,16 +26,16 @@ pub fn read(text: &[u8]) -> Option<(f64, usize)> {
     Some((if text.first() == Some(&b'-') { -number } else { number }, sign + len))
 }
 
-fn starts_with(text: &[u8], word: &[u8]) -> bool {
-    text.get(..word.len()).is_some_and(|front| front.eq_ignore_ascii_case(word))
+fn starts_with(text: &[u8], argument: &[u8]) -> bool {
+    text.get(..argument.len()).is_some_and(|front| front.eq_ignore_ascii_case(argument))
 }
 
-/// How many bytes at the front satisfy `is_digit`.
+/// Returns the number of leading bytes that satisfy `is_digit`.
 fn count(text: &[u8], is_digit: fn(&u8) -> bool) -> usize {
     text.iter().take_while(|byte| is_digit(byte)).count()
 }
 
-/// The length of digits, perhaps with a point among them; none if there is no digit.
+/// Returns the length of the leading digits, including an optional point. Returns `None` if there is no digit.
 fn mantissa(text: &[u8], is_digit: fn(&u8) -> bool) -> Option<usize> {
     let whole = count(text, is_digit);
     let rest = text.get(whole..).unwrap_or_default();
@@ -44,7 +44,7 @@ fn mantissa(text: &[u8], is_digit: fn(&u8) -> bool) -> Option<usize> {
     (whole + fraction > 0).then_some(whole + point + fraction)
 }
 
-/// The exponent after one of `marks` and its length; nothing if it has no digits.
+/// Returns the exponent after one of `marks` and its length, or zeros if it has no digits.
 fn exponent(text: &[u8], marks: [u8; 2]) -> (i32, usize) {
     let Some(rest) = text.split_first().filter(|(mark, _)| marks.contains(mark)) else {
         return (0, 0);

@@ -7,29 +7,29 @@
 use super::{LibraryError, is_name, shown};
 use crate::shebang;
 
-/// The name that a library has, whether or not it can be run here: data may hold libraries of servers that know more
-/// words, or other languages.
+/// Returns the name of a library, even if this server cannot run it: a dataset may contain libraries from servers that
+/// support other options or languages.
 ///
 /// # Errors
-/// [`LibraryError`] if there is none.
+/// Returns a [`LibraryError`] if the first line has no valid name.
 pub fn library_name(code: &[u8]) -> Result<Vec<u8>, LibraryError> {
-    name_among(&words(code)?)
+    name_among(&arguments(code)?)
 }
 
-/// The name of a library that is to be run.
+/// Returns the name of a library, after checking that this server can run it.
 pub fn name_to_run(code: &[u8]) -> Result<Vec<u8>, LibraryError> {
-    let words = words(code)?;
+    let arguments = arguments(code)?;
     let mut is_named = false;
-    for word in words.iter().skip(1) {
-        if value(word).is_none() {
-            return Err(LibraryError::BadValue(shown(word)));
+    for argument in arguments.iter().skip(1) {
+        if value(argument).is_none() {
+            return Err(LibraryError::BadValue(shown(argument)));
         }
         if std::mem::replace(&mut is_named, true) {
             return Err(LibraryError::TwoNames);
         }
     }
-    let name = name_among(&words)?;
-    let engine = words.first().and_then(|word| word.get(2..)).unwrap_or_default();
+    let name = name_among(&arguments)?;
+    let engine = arguments.first().and_then(|argument| argument.get(2..)).unwrap_or_default();
     if engine.eq_ignore_ascii_case(b"lua") {
         Ok(name)
     } else {
@@ -37,22 +37,26 @@ pub fn name_to_run(code: &[u8]) -> Result<Vec<u8>, LibraryError> {
     }
 }
 
-fn words(code: &[u8]) -> Result<Vec<Vec<u8>>, LibraryError> {
+fn arguments(code: &[u8]) -> Result<Vec<Vec<u8>>, LibraryError> {
     if !code.starts_with(b"#!") {
         return Err(LibraryError::NoMetadata);
     }
-    shebang::part(code).and_then(|parted| parted.words).ok_or(LibraryError::BadMetadata)
+    shebang::part(code).and_then(|split| split.arguments).ok_or(LibraryError::BadMetadata)
 }
 
-fn name_among(words: &[Vec<u8>]) -> Result<Vec<u8>, LibraryError> {
-    let name = words.iter().skip(1).find_map(|word| value(word)).ok_or(LibraryError::NoName)?;
+fn name_among(arguments: &[Vec<u8>]) -> Result<Vec<u8>, LibraryError> {
+    let name = arguments
+        .iter()
+        .skip(1)
+        .find_map(|argument| value(argument))
+        .ok_or(LibraryError::NoName)?;
     if is_name(name) { Ok(name.to_vec()) } else { Err(LibraryError::BadName) }
 }
 
-/// What a word gives as the name, if it does.
-fn value(word: &[u8]) -> Option<&[u8]> {
+/// Returns the value of a `name=` option, or `None` for any other option.
+fn value(argument: &[u8]) -> Option<&[u8]> {
     const KEY: &[u8] = b"name=";
-    let (key, value) = word.split_at_checked(KEY.len())?;
+    let (key, value) = argument.split_at_checked(KEY.len())?;
     key.eq_ignore_ascii_case(KEY).then_some(value)
 }
 
@@ -61,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_library_is_known_by_its_first_line() {
+    fn name_is_read_from_the_first_line() {
         for (code, expected) in [
             ("#!lua name=lib\n", Ok("lib")),
             ("#!lua name=lib\nreturn 1", Ok("lib")),
@@ -81,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_run_says_nothing_else() {
+    fn runnable_library_allows_only_lua_and_one_name() {
         for (code, expected) in [
             ("#!LUA name=lib\n", Ok("lib")),
             ("#!js name=lib\n", Err(LibraryError::Engine("js".to_owned()))),

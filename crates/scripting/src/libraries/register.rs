@@ -1,7 +1,7 @@
-//! `redis.register_function`, which a library calls while it is loaded.
+//! `redis.register_function`, which a library calls while it is loading.
 
 use super::{Function, LibraryError, is_name};
-use crate::api::{self, Answer, Passed, Perform};
+use crate::api::{self, PackedArgs, RequestHandler, RequestResult};
 use crate::dialect::Dialect;
 use crate::host::Host;
 use crate::native::{Args, Outcome, Raise};
@@ -9,22 +9,22 @@ use crate::request::Request;
 use crate::shebang::Flags;
 use mlua::{Lua, Table, Value};
 
-/// A function and what it calls.
+/// A registered function and its Lua callback.
 #[derive(Clone, Debug)]
-pub struct Registered {
+pub struct RegisteredFunction {
     pub function: Function,
     pub callback: mlua::Function,
-    /// How its library speaks.
+    /// The API table through which the function was registered.
     pub dialect: Dialect,
 }
 
-/// A library that is being loaded.
-pub struct Loading<'a> {
+/// Handles the requests of a library that is loading.
+pub struct LibraryLoader<'a> {
     pub host: &'a mut dyn Host,
-    pub functions: Vec<Registered>,
+    pub functions: Vec<RegisteredFunction>,
 }
 
-impl Perform for Loading<'_> {
+impl RequestHandler for LibraryLoader<'_> {
     fn perform(
         &mut self,
         lua: &Lua,
@@ -52,13 +52,13 @@ impl Perform for Loading<'_> {
         }
     }
 
-    fn command(&mut self, lua: &Lua, _: Request, _: Passed<'_>) -> Outcome<Answer> {
+    fn command(&mut self, lua: &Lua, _: Request, _: PackedArgs<'_>) -> Outcome<RequestResult> {
         Err(outside(lua))
     }
 }
 
-impl Loading<'_> {
-    fn add(&mut self, registered: Registered) -> Result<(), String> {
+impl LibraryLoader<'_> {
+    fn add(&mut self, registered: RegisteredFunction) -> Result<(), String> {
         if !is_name(&registered.function.name) {
             return Err(LibraryError::BadName.to_string());
         }
@@ -75,13 +75,13 @@ fn outside(lua: &Lua) -> Raise {
     api::refusal(lua, "redis.call/pcall can only be called inside a script invocation")
 }
 
-/// A text that becomes an error table.
+/// Creates a text error, which the caller converts to an error table.
 fn wrong(text: &str) -> Raise {
     Raise::text(text)
 }
 
 /// `register_function(name, callback)`.
-fn positional(lua: &Lua, args: &Args) -> Outcome<Registered> {
+fn positional(lua: &Lua, args: &Args) -> Outcome<RegisteredFunction> {
     let name = args.string(lua, 1);
     let name =
         name.map_err(|_| wrong("first argument to redis.register_function must be a string"))?;
@@ -90,11 +90,11 @@ fn positional(lua: &Lua, args: &Args) -> Outcome<Registered> {
     };
     let name = name.as_bytes().to_vec();
     let function = Function { name, description: None, flags: Flags::default() };
-    Ok(Registered { function, callback: callback.clone(), dialect: Dialect::Redis })
+    Ok(RegisteredFunction { function, callback: callback.clone(), dialect: Dialect::Redis })
 }
 
 /// `register_function{function_name=…, callback=…, description=…, flags={…}}`.
-fn named(lua: &Lua, only: &Value) -> Outcome<Registered> {
+fn named(lua: &Lua, only: &Value) -> Outcome<RegisteredFunction> {
     let Value::Table(fields) = only else {
         return Err(wrong(
             "calling redis.register_function with a single argument is only applicable to Lua table \
@@ -148,7 +148,7 @@ fn named(lua: &Lua, only: &Value) -> Outcome<Registered> {
     let callback =
         callback.ok_or_else(|| wrong("redis.register_function must get a callback argument"))?;
     let function = Function { name, description, flags };
-    Ok(Registered { function, callback, dialect: Dialect::Redis })
+    Ok(RegisteredFunction { function, callback, dialect: Dialect::Redis })
 }
 
 fn read_flags(lua: &Lua, names: &Table) -> Outcome<Flags> {
@@ -166,7 +166,7 @@ fn read_flags(lua: &Lua, names: &Table) -> Outcome<Flags> {
     Ok(flags)
 }
 
-/// A string, or a number as text.
+/// Converts a string or a number to text.
 fn text(lua: &Lua, value: &Value) -> Outcome<Option<Vec<u8>>> {
     match value {
         Value::String(_) | Value::Integer(_) | Value::Number(_) => {

@@ -1,50 +1,50 @@
-//! The tables in this folder: programs and what stock Redis 7.0.15 answers.
+//! The format of the tables in this directory, which hold scripts and the replies of Redis 7.0.15.
 //!
 //! ```text
-//! return {KEYS[1], 5}          the program, up to
-//! @ 1 key                      the words after it in EVAL, or after FCALL; without this line, `0`
-//! = *2\r\n$3\r\nkey\r\n:5\r\n  the reply; for a library first that of FUNCTION LOAD
-//! =3 …                         the reply in RESP3, if it is another
-//! ! why                        ours is different on purpose
+//! return {KEYS[1], 5}          the script, up to the first line with a marker
+//! @ 1 key                      the arguments after the script in EVAL, or after FCALL; the default is `0`
+//! = *2\r\n$3\r\nkey\r\n:5\r\n  the reply; for a library, the first reply is that of FUNCTION LOAD
+//! =3 …                         the reply in RESP3, if it differs
+//! ! why                        Redoubt differs on purpose
 //! ```
 //!
-//! Blank lines stand between programs. `cargo xtask programs --write` asks stock again.
+//! Blank lines separate the scripts. `cargo xtask programs --write` records the replies of Redis again.
 
 use std::fmt::Write;
 
 /// A reply in RESP2 and RESP3, escaped.
 pub type Reply = [String; 2];
 
-/// A program and its replies.
+/// A script and its replies.
 #[derive(Default)]
 pub struct Case {
-    /// Its text.
+    /// The source of the script.
     pub program: String,
-    /// How it is called.
+    /// The arguments of each call.
     pub calls: Vec<Vec<String>>,
-    /// What stock answers.
+    /// The replies of Redis.
     pub replies: Vec<Reply>,
-    /// Why ours answers something else.
+    /// The reason why Redoubt replies differently.
     pub difference: Option<String>,
 }
 
-/// A table.
+/// A table of test cases.
 pub struct Table {
     /// The comment at the top.
     pub head: String,
-    /// The programs.
+    /// The test cases.
     pub cases: Vec<Case>,
 }
 
 impl Table {
-    /// Reads a table.
+    /// Parses a table.
     pub fn read(text: &str) -> Table {
         let mut blocks = text.trim_end().split("\n\n");
         let head = blocks.next().unwrap_or_default().to_owned();
         Table { head, cases: blocks.map(Case::read).collect() }
     }
 
-    /// The text of the table.
+    /// Formats the table.
     pub fn write(&self) -> String {
         let mut text = format!("{}\n", self.head);
         self.cases.iter().for_each(|case| case.write(&mut text));
@@ -57,8 +57,8 @@ impl Case {
         let mut case = Case::default();
         let mut program = Vec::new();
         for line in block.lines() {
-            if let Some(words) = line.strip_prefix("@ ") {
-                case.calls.push(words.split(' ').map(str::to_owned).collect());
+            if let Some(arguments) = line.strip_prefix("@ ") {
+                case.calls.push(arguments.split(' ').map(str::to_owned).collect());
             } else if let Some(reply) = line.strip_prefix("= ") {
                 case.replies.push([reply.to_owned(), reply.to_owned()]);
             } else if let Some(reply) = line.strip_prefix("=3 ") {
@@ -77,8 +77,8 @@ impl Case {
 
     fn write(&self, text: &mut String) {
         let _ = writeln!(text, "\n{}", self.program);
-        for words in &self.calls {
-            let _ = writeln!(text, "@ {}", words.join(" "));
+        for arguments in &self.calls {
+            let _ = writeln!(text, "@ {}", arguments.join(" "));
         }
         for [resp2, resp3] in &self.replies {
             let _ = writeln!(text, "= {resp2}");

@@ -1,26 +1,26 @@
-//! Commands that change what is monitored and how: MONITOR, REMOVE, RESET, SET, CONFIG.
+//! Subcommands that change the monitoring configuration: MONITOR, REMOVE, RESET, SET and CONFIG.
 //!
-//! SET and CONFIG SET check every pair before they apply one, so that a refused command changes
-//! nothing; stock keeps the pairs before the refused one.
+//! SET and CONFIG SET validate all pairs before they apply any, so a rejected command has no effect. Redis applies the
+//! pairs that precede the invalid one.
 
-use super::{Refusal, printable};
+use super::{ErrorReply, printable};
 use crate::action::{Level, Reply};
 use crate::config::{GROUPS_MAX, GroupConfig, parse_name};
 use crate::instance::InstanceId;
 use crate::machine::Sentinel;
-use crate::setting::{self, Place, Setting, Value, text_number};
+use crate::setting::{self, Scope, Setting, Value, text_number};
 use crate::settings::{GroupSettings, RENAME_COMMAND, Settings};
 use base::host_port::{HostPort, parse_host};
 use base::{Millis, glob};
 
-/// A setting whose name is another in Valkey.
+/// A setting that has a different name in Valkey.
 const REBOOT: &str = "master-reboot-down-after-period";
 const VALKEYS_REBOOT: &str = "primary-reboot-down-after-period";
 const SCRIPTS_DENIED: &str = "ERR Reconfiguration of scripts path is denied for security reasons. \
     Check the deny-scripts-reconfig configuration directive in your Sentinel configuration";
 
 impl Sentinel {
-    pub(super) fn monitor(&mut self, args: &[Vec<u8>], now: Millis) -> Result<Reply, Refusal> {
+    pub(super) fn monitor(&mut self, args: &[Vec<u8>], now: Millis) -> Result<Reply, ErrorReply> {
         let quorum: i64 = text_number(&args[3]).ok_or("ERR Invalid quorum")?;
         let port: i64 = text_number(&args[2]).ok_or("ERR Invalid port")?;
         let quorum = u32::try_from(quorum).ok().filter(|&quorum| quorum > 0);
@@ -51,7 +51,7 @@ impl Sentinel {
         Ok(Reply::ok())
     }
 
-    pub(super) fn remove(&mut self, name: &[u8]) -> Result<Reply, Refusal> {
+    pub(super) fn remove(&mut self, name: &[u8]) -> Result<Reply, ErrorReply> {
         let (name, group) = self.group_named(name)?;
         let (name, primary) = (name.clone(), group.primary);
         self.event(Level::Warning, "-monitor", primary);
@@ -69,7 +69,7 @@ impl Sentinel {
         Reply::Integer(i64::try_from(names.len()).unwrap_or(i64::MAX))
     }
 
-    pub(super) fn set(&mut self, args: &[Vec<u8>]) -> Result<Reply, Refusal> {
+    pub(super) fn set(&mut self, args: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
         let (name, group) = self.group_named(&args[0])?;
         let (name, primary) = (name.clone(), group.primary);
         let mut settings = group.settings.clone();
@@ -99,13 +99,13 @@ impl Sentinel {
         Ok(Reply::ok())
     }
 
-    /// Applies one option, and answers how many values it took and how they are told.
+    /// Applies one option. Returns the number of values consumed and their text for the `+set` event.
     fn set_one(
         &self,
         settings: &mut GroupSettings,
         option: &str,
         values: &[Vec<u8>],
-    ) -> Result<(usize, String), Refusal> {
+    ) -> Result<(usize, String), ErrorReply> {
         let unknown =
             || format!("ERR Unknown option or number of arguments for SENTINEL SET '{option}'");
         let value = values.first().ok_or_else(unknown)?;
@@ -117,13 +117,13 @@ impl Sentinel {
             return Ok((2, format!("{} {}", printable(value), printable(to))));
         }
         let name = if option == VALKEYS_REBOOT { REBOOT } else { option };
-        let mut setting = setting::find(settings.table(), name.as_bytes(), Place::Commands)
+        let mut setting = setting::find(settings.table(), name.as_bytes(), Scope::Commands)
             .ok_or_else(unknown)?;
         if let Value::Script(_, purpose) = setting.value {
             if self.settings.deny_scripts_reconfig {
                 return Err(SCRIPTS_DENIED.to_owned());
             }
-            // The next start would refuse the file that names it.
+            // The next startup would reject a configuration file with this path.
             if !value.is_empty() && self.can_run.is_some_and(|can_run| !can_run(value)) {
                 return Err(format!("ERR {purpose} script seems non existing or non executable"));
             }
@@ -133,7 +133,7 @@ impl Sentinel {
         Ok((1, if is_secret { "******".to_owned() } else { printable(value) }))
     }
 
-    pub(super) fn global_config(&mut self, args: &[Vec<u8>]) -> Result<Reply, Refusal> {
+    pub(super) fn global_config(&mut self, args: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
         match args[0].to_ascii_lowercase().as_slice() {
             b"get" => Ok(self.config_get(&args[1..])),
             b"set" if args.len() >= 3 => self.config_set(&args[1..]),
@@ -147,13 +147,13 @@ impl Sentinel {
         let mut settings = self.settings.clone();
         let wanted = |setting: &Setting<'_>| {
             let matches = |pattern: &Vec<u8>| glob::matches(pattern, setting.name.as_bytes(), true);
-            setting.place != Place::Files && patterns.iter().any(matches)
+            setting.scope != Scope::Files && patterns.iter().any(matches)
         };
         let shown = |setting: Setting<'_>| (Reply::bulk(setting.name), Reply::Bulk(setting.text()));
         Reply::Map(settings.table().into_iter().filter(wanted).map(shown).collect())
     }
 
-    fn config_set(&mut self, pairs: &[Vec<u8>]) -> Result<Reply, Refusal> {
+    fn config_set(&mut self, pairs: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
         let mut settings = self.settings.clone();
         for pair in pairs.chunks(2) {
             let Some(value) = pair.get(1) else {
@@ -177,9 +177,9 @@ impl Sentinel {
     }
 }
 
-fn config_set_one(settings: &mut Settings, option: &[u8], value: &[u8]) -> Result<(), Refusal> {
+fn config_set_one(settings: &mut Settings, option: &[u8], value: &[u8]) -> Result<(), ErrorReply> {
     let option = printable(option).to_lowercase();
-    let mut setting = setting::find(settings.table(), option.as_bytes(), Place::Commands)
+    let mut setting = setting::find(settings.table(), option.as_bytes(), Scope::Commands)
         .ok_or_else(|| format!("ERR Invalid argument '{option}' to SENTINEL CONFIG SET"))?;
     setting.set(value).ok_or_else(|| {
         let value = printable(value);

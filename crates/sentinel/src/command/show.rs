@@ -1,9 +1,9 @@
-//! What SENTINEL MASTERS, MASTER, REPLICAS, SENTINELS, INFO-CACHE and INFO show.
+//! The replies to SENTINEL MASTERS, MASTER, REPLICAS, SENTINELS and INFO-CACHE, and to INFO.
 //!
-//! Fields, their order and their names are stock's: monitoring tools and client libraries read
-//! `flags`, `ip`, `port` and `runid` by name.
+//! The fields, their order and their names are those of Redis. Monitoring tools and client libraries read `flags`,
+//! `ip`, `port` and `runid` by name.
 
-use super::{Refusal, ServerFacts};
+use super::{ErrorReply, ServerInfo};
 use crate::action::Reply;
 use crate::group::{Cause, Group};
 use crate::instance::{Instance, InstanceId, Reconf};
@@ -11,7 +11,7 @@ use crate::machine::{Sentinel, kind_word};
 use base::Millis;
 use std::fmt::Write as _;
 
-/// The fields of one instance under construction.
+/// A builder for the fields of one instance.
 #[derive(Default)]
 struct Fields(Vec<(Reply, Reply)>);
 
@@ -22,8 +22,8 @@ impl Fields {
 }
 
 impl Sentinel {
-    /// The group of that name, or stock's refusal.
-    pub(crate) fn group_named(&self, name: &[u8]) -> Result<(&String, &Group), Refusal> {
+    /// Returns the group with this name, or the Redis error for an unknown name.
+    pub(crate) fn group_named(&self, name: &[u8]) -> Result<(&String, &Group), ErrorReply> {
         let found = std::str::from_utf8(name).ok().and_then(|name| self.groups.get_key_value(name));
         found.ok_or_else(|| "ERR No such master with that name".to_owned())
     }
@@ -32,11 +32,11 @@ impl Sentinel {
         Reply::Array(self.groups.values().map(|group| self.show_group(group, now)).collect())
     }
 
-    pub(super) fn show_primary(&self, name: &[u8], now: Millis) -> Result<Reply, Refusal> {
+    pub(super) fn show_primary(&self, name: &[u8], now: Millis) -> Result<Reply, ErrorReply> {
         Ok(self.show_group(self.group_named(name)?.1, now))
     }
 
-    pub(super) fn show_replicas(&self, name: &[u8], now: Millis) -> Result<Reply, Refusal> {
+    pub(super) fn show_replicas(&self, name: &[u8], now: Millis) -> Result<Reply, ErrorReply> {
         let (_, group) = self.group_named(name)?;
         let shown = group
             .replicas
@@ -45,14 +45,14 @@ impl Sentinel {
         Ok(Reply::Array(shown.map(|&id| self.show(id, now)).collect()))
     }
 
-    pub(super) fn show_sentinels(&self, name: &[u8], now: Millis) -> Result<Reply, Refusal> {
+    pub(super) fn show_sentinels(&self, name: &[u8], now: Millis) -> Result<Reply, ErrorReply> {
         let (_, group) = self.group_named(name)?;
         Ok(Reply::Array(group.sentinels.values().map(|&id| self.show(id, now)).collect()))
     }
 
     pub(super) fn primary_address(&self, name: &[u8]) -> Reply {
         let current = std::str::from_utf8(name).ok().and_then(|name| self.current_address(name));
-        let address = current.map(|address| self.told(&address));
+        let address = current.map(|address| self.announced_address(&address));
         address.map_or(Reply::NullArray, |address| {
             Reply::Array(vec![Reply::bulk(&address.host), Reply::bulk(address.port.to_string())])
         })
@@ -74,14 +74,13 @@ impl Sentinel {
         Reply::Array(reply)
     }
 
-    /// The row of an instance in a list of replicas or sentinels.
+    /// Returns the row of an instance in a list of replicas or sentinels.
     fn show(&self, id: InstanceId, now: Millis) -> Reply {
         self.show_as(id, None, now)
     }
 
-    /// The row of a group. From its promotion on the promoted replica stands in it, with the epoch
-    /// that made it primary: stock goes on showing the old address beside the new epoch until all
-    /// replicas are moved.
+    /// Returns the row of a group. After a promotion, the row shows the promoted replica and the epoch of its
+    /// promotion. Redis shows the old address with the new epoch until all replicas are reconfigured.
     fn show_group(&self, group: &Group, now: Millis) -> Reply {
         self.show_as(group.current_primary(), Some(group), now)
     }
@@ -91,7 +90,7 @@ impl Sentinel {
         let mut fields = Fields::default();
         let name = if of.is_some() { instance.group.clone() } else { self.display_name(id) };
         fields.add("name", name);
-        let address = self.told(&instance.address);
+        let address = self.announced_address(&instance.address);
         fields.add("ip", address.host);
         fields.add("port", address.port);
         fields.add("runid", instance.run_id.map(|id| id.to_string()).unwrap_or_default());
@@ -136,13 +135,13 @@ impl Sentinel {
             ("o_down", of.is_some_and(|group| objectively_down(group, id).is_some())),
             (if of.is_some() { "master" } else { kind_word(instance) }, true),
             ("disconnected", instance.disconnected()),
-            ("master_down", instance.peer().is_some_and(|facts| facts.says_down)),
+            ("master_down", instance.peer().is_some_and(|facts| facts.reports_down)),
             ("failover_in_progress", failover.is_some()),
             ("promoted", promoted),
             ("reconf_sent", matches!(reconf, Some(Reconf::Sent(_)))),
             ("reconf_inprog", reconf == Some(Reconf::InProgress)),
             ("reconf_done", reconf == Some(Reconf::Done)),
-            ("force_failover", failover.is_some_and(|failover| failover.cause == Cause::Order)),
+            ("force_failover", failover.is_some_and(|failover| failover.cause == Cause::Manual)),
             ("script_kill_sent", instance.script_kill_sent),
         ];
         let set: Vec<&str> =
@@ -150,8 +149,8 @@ impl Sentinel {
         set.join(",")
     }
 
-    /// INFO: the sections asked for, all by default.
-    pub(super) fn info(&self, wanted: &[Vec<u8>], facts: &ServerFacts, now: Millis) -> Reply {
+    /// Handles INFO. Returns the requested sections, or all sections by default.
+    pub(super) fn info(&self, wanted: &[Vec<u8>], facts: &ServerInfo, now: Millis) -> Reply {
         let every = |section: &Vec<u8>| {
             ["all", "everything", "default"]
                 .iter()
@@ -205,7 +204,7 @@ impl Sentinel {
                 (None, Some(_)) => "sdown",
                 (None, None) => "ok",
             };
-            let address = self.told(&primary.address);
+            let address = self.announced_address(&primary.address);
             let _ = write!(
                 text,
                 "master{index}:name={name},status={status},address={}:{},slaves={},sentinels={}\r\n",
@@ -218,7 +217,7 @@ impl Sentinel {
     }
 }
 
-/// Since when the instance is objectively down: only a primary can be.
+/// Returns the time since which the instance has been objectively down. This applies only to a primary.
 fn objectively_down(group: &Group, id: InstanceId) -> Option<Millis> {
     group.objectively_down.filter(|_| group.primary == id)
 }

@@ -1,29 +1,28 @@
-//! The subcommands of SENTINEL: one table, which answers HELP, checks how many arguments there are, and
-//! says what an answer vouches for.
+//! The table of SENTINEL subcommands. It provides the HELP text, the arity checks and whether a reply depends on
+//! persisted state.
 
-use super::{Refusal, arity, printable};
+use super::{ErrorReply, arity, printable};
 use crate::action::Reply;
 use crate::machine::Sentinel;
 use base::Millis;
 use std::ops::RangeInclusive;
 
-/// One of them.
+/// A subcommand of SENTINEL.
 struct Subcommand {
-    /// Its names in lower case, older ones and those of Valkey behind.
+    /// The lowercase name, followed by legacy and Valkey aliases.
     names: &'static [&'static str],
-    /// How many arguments it takes.
+    /// The allowed number of arguments.
     arguments: RangeInclusive<usize>,
-    /// Its lines of HELP.
+    /// The lines of the HELP text.
     help: &'static [&'static str],
-    /// Whether the answer to these arguments says that something is on disk: a vote, or a change that the
-    /// user has asked for.
-    vouches: fn(&[Vec<u8>]) -> bool,
-    /// What answers it.
+    /// Returns whether the reply to these arguments confirms that something is on disk: a vote or a user's change.
+    needs_persist: fn(&[Vec<u8>]) -> bool,
+    /// The handler.
     run: Handler,
 }
 
-/// Answers the arguments behind the subcommand's name.
-type Handler = fn(&mut Sentinel, &[Vec<u8>], Millis) -> Result<Reply, Refusal>;
+/// A handler, which receives the arguments after the subcommand's name.
+type Handler = fn(&mut Sentinel, &[Vec<u8>], Millis) -> Result<Reply, ErrorReply>;
 
 const ANY: usize = usize::MAX;
 
@@ -35,7 +34,7 @@ fn always(_: &[Vec<u8>]) -> bool {
     true
 }
 
-/// The names of the subcommands, older ones included.
+/// Returns the names of all subcommands, including aliases.
 pub fn names() -> impl Iterator<Item = &'static str> {
     SUBCOMMANDS.iter().flat_map(|row| row.names).copied()
 }
@@ -46,10 +45,10 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arguments: 1..=1,
         help: &[
             "CKQUORUM <master-name>",
-            "    Tell whether enough Sentinels are usable to find the master down and to",
+            "    Check whether enough Sentinels are usable to mark the master as down and to",
             "    authorize its failover.",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, _| sentinel.check_quorum(&args[0]),
     },
     Subcommand {
@@ -61,7 +60,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "CONFIG GET <param> [<param> ...]",
             "    Show settings of this Sentinel; patterns are allowed.",
         ],
-        vouches: |args| args.first().is_some_and(|word| word.eq_ignore_ascii_case(b"set")),
+        needs_persist: |args| args.first().is_some_and(|word| word.eq_ignore_ascii_case(b"set")),
         run: |sentinel, args, _| sentinel.global_config(args),
     },
     Subcommand {
@@ -71,7 +70,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "DEBUG [<param> <value> ...]",
             "    Show or change periods and timeouts (milliseconds).",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, _| sentinel.debug(args),
     },
     Subcommand {
@@ -81,14 +80,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "FAILOVER <master-name>",
             "    Fail over now, without asking other Sentinels for agreement.",
         ],
-        vouches: always,
-        run: |sentinel, args, now| sentinel.order_failover(&args[0], now),
+        needs_persist: always,
+        run: |sentinel, args, now| sentinel.start_manual_failover(&args[0], now),
     },
     Subcommand {
         names: &["flushconfig"],
         arguments: 0..=0,
         help: &["FLUSHCONFIG", "    Write the configuration file with the current state."],
-        vouches: always,
+        needs_persist: always,
         run: |sentinel, _, _| Ok(sentinel.flush_config()),
     },
     Subcommand {
@@ -98,7 +97,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "GET-MASTER-ADDR-BY-NAME <master-name>",
             "    Return the ip and port of the master with that name.",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, _| Ok(sentinel.primary_address(&args[0])),
     },
     Subcommand {
@@ -108,7 +107,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "INFO-CACHE <master-name> [<master-name> ...]",
             "    Return the INFO last received from masters and their replicas.",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, now| Ok(sentinel.info_cache(args, now)),
     },
     Subcommand {
@@ -116,9 +115,9 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arguments: 4..=4,
         help: &[
             "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-            "    Tell whether the master at ip:port is down for this Sentinel; vote for runid.",
+            "    Check whether this Sentinel sees the master at ip:port as down; vote for runid.",
         ],
-        vouches: always,
+        needs_persist: always,
         run: |sentinel, args, now| {
             sentinel.is_primary_down(args, |it, name, epoch, id| it.vote(name, epoch, id, now))
         },
@@ -127,49 +126,49 @@ static SUBCOMMANDS: &[Subcommand] = &[
         names: &["master", "primary"],
         arguments: 1..=1,
         help: &["MASTER <master-name>", "    Show the state of a master."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, now| sentinel.show_primary(&args[0], now),
     },
     Subcommand {
         names: &["masters", "primaries"],
         arguments: 0..=0,
         help: &["MASTERS", "    Show the state of every monitored master."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, _, now| Ok(sentinel.show_primaries(now)),
     },
     Subcommand {
         names: &["monitor"],
         arguments: 4..=4,
-        help: &["MONITOR <name> <ip> <port> <quorum>", "    Begin to monitor a master."],
-        vouches: always,
+        help: &["MONITOR <name> <ip> <port> <quorum>", "    Start monitoring a master."],
+        needs_persist: always,
         run: Sentinel::monitor,
     },
     Subcommand {
         names: &["myid"],
         arguments: 0..=0,
         help: &["MYID", "    Return the ID of this Sentinel."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, _, _| Ok(Reply::bulk(sentinel.my_id.as_str())),
     },
     Subcommand {
         names: &["pending-scripts"],
         arguments: 0..=0,
         help: &["PENDING-SCRIPTS", "    List scripts that are queued or running."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, _, now| Ok(sentinel.pending_scripts(now)),
     },
     Subcommand {
         names: &["remove"],
         arguments: 1..=1,
         help: &["REMOVE <master-name>", "    Stop monitoring a master."],
-        vouches: always,
+        needs_persist: always,
         run: |sentinel, args, _| sentinel.remove(&args[0]),
     },
     Subcommand {
         names: &["replicas", "slaves"],
         arguments: 1..=1,
         help: &["REPLICAS <master-name>", "    Show the replicas of a master."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, now| sentinel.show_replicas(&args[0], now),
     },
     Subcommand {
@@ -177,16 +176,16 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arguments: 1..=1,
         help: &[
             "RESET <pattern>",
-            "    Forget replicas, Sentinels and health of the masters that match.",
+            "    Clear the known replicas, Sentinels and health state of matching masters.",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, now| Ok(sentinel.reset_matching(&args[0], now)),
     },
     Subcommand {
         names: &["sentinels"],
         arguments: 1..=1,
         help: &["SENTINELS <master-name>", "    Show the other Sentinels of a master."],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, now| sentinel.show_sentinels(&args[0], now),
     },
     Subcommand {
@@ -196,7 +195,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "SET <master-name> <option> <value> [<option> <value> ...]",
             "    Change settings of a master.",
         ],
-        vouches: always,
+        needs_persist: always,
         run: |sentinel, args, _| sentinel.set(args),
     },
     Subcommand {
@@ -206,28 +205,28 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
             "    Crash at the named points.",
         ],
-        vouches: never,
+        needs_persist: never,
         run: |sentinel, args, _| sentinel.simulate(args),
     },
     Subcommand {
         names: &["help"],
         arguments: 0..=0,
         help: &["HELP", "    Print this help."],
-        vouches: never,
+        needs_persist: never,
         run: |_, _, _| Ok(help()),
     },
 ];
 
-/// Answers SENTINEL with these words, and says whether the answer vouches for what is on disk.
+/// Runs a SENTINEL subcommand. Returns the reply, and whether it confirms persisted state.
 pub(super) fn run(
     sentinel: &mut Sentinel,
-    words: &[Vec<u8>],
+    argv: &[Vec<u8>],
     now: Millis,
-) -> Result<(Reply, bool), Refusal> {
-    let Some((word, args)) = words.split_first() else { return Err(arity("sentinel")) };
+) -> Result<(Reply, bool), ErrorReply> {
+    let Some((word, args)) = argv.split_first() else { return Err(arity("sentinel")) };
     let name = word.to_ascii_lowercase();
-    let is_meant = |row: &&Subcommand| row.names.iter().any(|known| known.as_bytes() == name);
-    let Some(row) = SUBCOMMANDS.iter().find(is_meant) else {
+    let is_match = |row: &&Subcommand| row.names.iter().any(|known| known.as_bytes() == name);
+    let Some(row) = SUBCOMMANDS.iter().find(is_match) else {
         let word = printable(word);
         return Err(format!("ERR unknown subcommand '{word}'. Try SENTINEL HELP."));
     };
@@ -235,7 +234,7 @@ pub(super) fn run(
         return Err(arity(&format!("sentinel|{}", printable(&name))));
     }
     let reply = (row.run)(sentinel, args, now)?;
-    Ok((reply, (row.vouches)(args)))
+    Ok((reply, (row.needs_persist)(args)))
 }
 
 fn help() -> Reply {

@@ -1,42 +1,42 @@
-//! What can be wrong with a line of a configuration.
+//! Errors in the lines of a sentinel configuration.
 
-/// Why a line was refused. The texts are stock's where it has one.
+/// The reason why a line was rejected. The messages are those of Redis, where Redis has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The directive is not one of a sentinel, or has a wrong number of arguments.
+    /// The directive is unknown, or has the wrong number of arguments.
     #[error("Unrecognized sentinel configuration statement.")]
     Unrecognized,
     /// `monitor` with a quorum below 1.
     #[error("Quorum must be 1 or greater.")]
     Quorum,
-    /// A port that is none.
+    /// An invalid port.
     #[error("Invalid port number.")]
     Port,
-    /// A host that is no address.
+    /// An invalid host.
     #[error("Can't resolve instance hostname.")]
     Host,
-    /// `monitor` of a name that is taken.
+    /// `monitor` with a name that is already in use.
     #[error("Duplicate master name.")]
     DuplicateGroup,
-    /// A line about a group that no `monitor` line names.
+    /// A line that refers to a group without a `monitor` line.
     #[error("No such master with specified name.")]
     UnknownGroup,
-    /// A number that is none.
+    /// An invalid number.
     #[error("argument couldn't be parsed into an integer")]
     Number,
-    /// A time that is none, or not positive.
+    /// A duration that is invalid or not positive.
     #[error("negative or zero time parameter.")]
     Time,
-    /// A `yes` or `no` that is neither.
+    /// A value other than `yes` or `no`.
     #[error("Please specify yes or no for the {0} option.")]
     YesNo(&'static str),
-    /// An identity of the wrong length.
+    /// A malformed sentinel ID.
     #[error("Malformed Sentinel id in {0} option.")]
     Id(&'static str),
-    /// A name with blanks, control characters or of silly length.
+    /// A name that is empty, is too long, or contains whitespace or control characters.
     #[error("Invalid master name.")]
     Name,
-    /// The path of a script that cannot be run.
+    /// A script that does not exist or is not executable.
     #[error("{0} script seems non existing or non executable.")]
     Script(&'static str),
     /// More groups than [`GROUPS_MAX`](super::GROUPS_MAX).

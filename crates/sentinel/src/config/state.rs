@@ -1,46 +1,46 @@
-//! Writing a configuration down, with what a sentinel has learned.
+//! Serializes a configuration, including the discovered state.
 
 use super::{Config, GroupConfig, Line};
-use crate::setting::Place;
+use crate::setting::Scope;
 use crate::settings::{GroupSettings, Periods, RENAME_COMMAND, Settings};
 
-/// The whole state as lines of a configuration file.
+/// The complete state as lines of a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// What must be written down: [`Config::parse`] makes an equal configuration of it.
+    /// The lines that must be written. [`Config::parse`] turns them into an equal configuration.
     pub lines: Vec<Line>,
-    /// Settings that are as they are without a line, for a file that says something else. An empty value
-    /// stands for none.
-    pub usual: Vec<Line>,
+    /// Settings that have their default value. They are needed only to override a different value in a file. An empty
+    /// value means unset.
+    pub defaults: Vec<Line>,
 }
 
 impl State {
-    fn always(&mut self, words: &[&str]) {
-        self.lines.push(line(words.iter().map(|word| word.as_bytes())));
+    fn always(&mut self, tokens: &[&str]) {
+        self.lines.push(line(tokens.iter().map(|word| word.as_bytes())));
     }
 
-    /// A setting: `words` name it, `value` is what it has, `usual` what it has without a line.
-    fn setting(&mut self, words: &[&str], value: &[u8], usual: &[u8]) {
-        let line = line(words.iter().map(|word| word.as_bytes()).chain([value]));
-        if value == usual { self.usual.push(line) } else { self.lines.push(line) }
+    /// Adds a setting, given the tokens that name it, its value and its default value.
+    fn setting(&mut self, tokens: &[&str], value: &[u8], defaults: &[u8]) {
+        let line = line(tokens.iter().map(|word| word.as_bytes()).chain([value]));
+        if value == defaults { self.defaults.push(line) } else { self.lines.push(line) }
     }
 }
 
-fn line<'a>(words: impl Iterator<Item = &'a [u8]>) -> Line {
-    std::iter::once(b"sentinel".as_slice()).chain(words).map(<[u8]>::to_vec).collect()
+fn line<'a>(tokens: impl Iterator<Item = &'a [u8]>) -> Line {
+    std::iter::once(b"sentinel".as_slice()).chain(tokens).map(<[u8]>::to_vec).collect()
 }
 
 impl Config {
-    /// The lines that say this configuration.
+    /// Returns the lines that represent this configuration.
     pub fn to_state(&self) -> State {
         let mut state = State::default();
         if let Some(id) = &self.my_id {
             state.always(&["myid", id.as_str()]);
         }
-        let (mut settings, mut usual) = (self.settings.clone(), Settings::new());
-        for (setting, usual) in settings.table().iter().zip(usual.table()) {
-            if setting.place != Place::Commands {
-                state.setting(&[setting.name], &setting.text(), &usual.text());
+        let (mut settings, mut defaults) = (self.settings.clone(), Settings::new());
+        for (setting, defaults) in settings.table().iter().zip(defaults.table()) {
+            if setting.scope != Scope::Commands {
+                state.setting(&[setting.name], &setting.text(), &defaults.text());
             }
         }
         for group in self.groups.values() {
@@ -56,14 +56,14 @@ fn group_into(state: &mut State, group: &GroupConfig) {
     let mut settings = group.settings.clone();
     let (port, quorum) = (group.primary.port.to_string(), settings.quorum.to_string());
     state.always(&["monitor", name, &group.primary.host, &port, &quorum]);
-    let mut usual = GroupSettings::new(settings.quorum, &Periods::default());
-    for (setting, usual) in settings.table().iter().zip(usual.table()) {
-        if setting.place != Place::Commands {
-            state.setting(&[setting.name, name], &setting.text(), &usual.text());
+    let mut defaults = GroupSettings::new(settings.quorum, &Periods::default());
+    for (setting, defaults) in settings.table().iter().zip(defaults.table()) {
+        if setting.scope != Scope::Commands {
+            state.setting(&[setting.name, name], &setting.text(), &defaults.text());
         }
     }
     for (from, to) in &settings.renamed_commands {
-        // Never usual: an empty name would be refused.
+        // This never equals the default, because an empty name is rejected.
         state.setting(&[RENAME_COMMAND, name, from], to, b"");
     }
     state.always(&["config-epoch", name, &group.config_epoch.to_string()]);

@@ -1,24 +1,24 @@
-//! A start with a real sentinel beside it, and peers that say what a test wants.
+//! Tests the startup check with a real embedded sentinel and scripted peers.
 
 use super::*;
 use crate::tests::net::lines;
-use crate::{Action, ClientId, Config, Options, Sentinel, ServerFacts};
+use crate::{Action, ClientId, Config, Options, Sentinel, ServerInfo};
 use base::random::Random;
 use std::fmt::Write as _;
 
 const OWN: u16 = 7000;
 const BEGIN: Millis = Millis(50_000);
-const PATIENCE: Millis = Millis(700);
+const TIMEOUT: Millis = Millis(700);
 
-/// A sentinel that was started with these lines.
+/// Returns a sentinel that was started with these lines.
 fn sentinel(text: &str) -> Sentinel {
     let config = Config::parse(&lines(text)).unwrap();
     Sentinel::new(Options { config, ..Options::default() }, Random::from_seed(1), BEGIN)
 }
 
-fn ask(sentinel: &mut Sentinel, question: &Question) -> Option<Reply> {
-    let words: Vec<Vec<u8>> = question.words.iter().map(|word| word.clone().into()).collect();
-    sentinel.handle_command(BEGIN, ClientId(1), &words, &ServerFacts::default());
+fn ask(sentinel: &mut Sentinel, query: &Query) -> Option<Reply> {
+    let command: Vec<Vec<u8>> = query.command.iter().map(|word| word.clone().into()).collect();
+    sentinel.handle_command(BEGIN, ClientId(1), &command, &ServerInfo::default());
     std::iter::from_fn(|| sentinel.poll_action()).find_map(|action| match action {
         Action::Reply { reply, .. } => Some(reply),
         _ => None,
@@ -29,17 +29,17 @@ fn peer(port: u16) -> HostPort {
     HostPort::new("127.0.0.1", port)
 }
 
-/// Performs the steps of a start from `now` on, until it is a verdict or nothing is to be done.
-fn go_on(
+/// Performs steps from `now` on, until the check returns a verdict or has to wait.
+fn run_steps(
     start: &mut Start,
     now: Millis,
-    answer: &mut dyn FnMut(&Question) -> Option<Reply>,
+    response: &mut dyn FnMut(&Query) -> Option<Reply>,
 ) -> Step {
     loop {
         match start.next(now) {
-            Step::Ask(question) => {
-                let answer = answer(&question);
-                start.handle_answer(question, answer);
+            Step::SendQuery(query) => {
+                let response = response(&query);
+                start.handle_reply(query, response);
             }
             Step::LookUp(address) => {
                 let is_own = address == peer(OWN);
@@ -51,17 +51,16 @@ fn go_on(
     }
 }
 
-/// The verdict of a server that is configured to follow `configured`, beside a sentinel of these lines.
-/// Nobody else is there.
+/// Returns the verdict for a server whose configured primary is `configured` and whose embedded sentinel has these
+/// lines. No other peer is reachable.
 fn verdict(configured: Option<u16>, text: &str) -> Verdict {
     let mut sentinel = sentinel(text);
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), configured.map(peer));
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), configured.map(peer));
     let mut now = BEGIN;
     loop {
-        let mut answer = |question: &Question| {
-            (question.to == Peer::OwnSentinel).then(|| ask(&mut sentinel, question))?
-        };
-        match go_on(&mut start, now, &mut answer) {
+        let mut response =
+            |query: &Query| (query.to == Peer::OwnSentinel).then(|| ask(&mut sentinel, query))?;
+        match run_steps(&mut start, now, &mut response) {
             Step::Begin(verdict) => return verdict,
             Step::Wait(until) => now = until,
             step => panic!("{step:?}"),
@@ -70,7 +69,7 @@ fn verdict(configured: Option<u16>, text: &str) -> Verdict {
 }
 
 #[test]
-fn of_several_groups_the_one_that_a_server_belongs_to_decides() {
+fn server_uses_its_own_group_among_several() {
     let (first, second, gone) = (7001, 7002, 7003);
     let follow = |port| Verdict::Follow(peer(port));
     let known = |name, port| format!("sentinel known-replica {name} 127.0.0.1 {port}");
@@ -78,9 +77,9 @@ fn of_several_groups_the_one_that_a_server_belongs_to_decides() {
         (None, known("b", OWN), follow(second)),
         (None, known("a", OWN), follow(first)),
         (Some(second), String::new(), follow(second)),
-        // It has followed one that was replaced since.
+        // The configured primary has since been replaced.
         (Some(gone), known("b", gone), follow(second)),
-        // Moved from one group to the other, which the first one's sentinels do not forget.
+        // The server moved to the second group, but the first group still lists it.
         (Some(second), known("a", OWN), follow(second)),
         (None, format!("sentinel monitor c 127.0.0.1 {OWN} 1"), Verdict::Primary),
         (None, known("b", gone), Verdict::AsConfigured),
@@ -95,13 +94,13 @@ fn of_several_groups_the_one_that_a_server_belongs_to_decides() {
 }
 
 #[test]
-fn a_server_belongs_to_the_only_group_that_its_sentinel_watches() {
+fn server_belongs_to_the_only_monitored_group() {
     let monitor = "sentinel monitor b 127.0.0.1 7001 1";
     assert_eq!(verdict(None, monitor), Verdict::Follow(peer(7001)));
     assert_eq!(verdict(None, ""), Verdict::AsConfigured);
 }
 
-/// The row of a group whose primary is at `port`, since that epoch.
+/// Returns the row of a group whose primary is at `port` in `epoch`.
 fn named(port: u16, epoch: u64) -> Reply {
     let fields = [
         ("name", "m".to_owned()),
@@ -111,43 +110,43 @@ fn named(port: u16, epoch: u64) -> Reply {
         ("down-after-milliseconds", "100".to_owned()),
         ("failover-timeout", "300".to_owned()),
     ];
-    // Flat, as a client of the older protocol gets it.
+    // A flat array, as a RESP2 client receives it.
     Reply::Array(
         fields.iter().flat_map(|(name, value)| [Reply::bulk(name), Reply::bulk(value)]).collect(),
     )
 }
 
-/// The same, by a sentinel that does not reach it.
+/// Returns the row from a sentinel that has marked the primary as down.
 fn missed(port: u16, epoch: u64) -> Reply {
-    let Reply::Array(mut words) = named(port, epoch) else { unreachable!() };
-    words.extend(["flags", "s_down,o_down,master"].map(Reply::bulk));
-    Reply::Array(words)
+    let Reply::Array(mut command) = named(port, epoch) else { unreachable!() };
+    command.extend(["flags", "s_down,o_down,master"].map(Reply::bulk));
+    Reply::Array(command)
 }
 
-/// The same, by a stock sentinel that has replaced it in that epoch.
+/// Returns the row from a Redis sentinel that has replaced the primary in `epoch`.
 fn replaced(port: u16, epoch: u64) -> Reply {
-    let Reply::Array(mut words) = named(port, epoch) else { unreachable!() };
-    words.extend(["failover-state", "reconf_slaves"].map(Reply::bulk));
-    Reply::Array(words)
+    let Reply::Array(mut command) = named(port, epoch) else { unreachable!() };
+    command.extend(["failover-state", "reconf_slaves"].map(Reply::bulk));
+    Reply::Array(command)
 }
 
-/// The answers in a group of which our sentinel knows two others and two replicas.
+/// Returns the reply in a group in which the embedded sentinel has discovered two sentinels and two replicas.
 fn of_group(
-    question: &Question,
+    query: &Query,
     views: [Option<Reply>; 3],
     held: &dyn Fn(u16) -> Option<String>,
 ) -> Option<Reply> {
-    let [ours, second, third] = views;
+    let [local, second, third] = views;
     let list = |ports: [u16; 2]| {
         let row = |port: u16| {
-            let words = ["ip", "127.0.0.1", "port", &port.to_string()];
-            Reply::Array(words.iter().map(Reply::bulk).collect())
+            let command = ["ip", "127.0.0.1", "port", &port.to_string()];
+            Reply::Array(command.iter().map(Reply::bulk).collect())
         };
         Some(Reply::Array(ports.map(row).into()))
     };
-    match (&question.to, question.words[1..].first().map(String::as_str)) {
-        (Peer::OwnSentinel, Some("MASTERS")) => Some(Reply::Array(vec![ours?])),
-        (Peer::OwnSentinel, Some("MASTER")) => ours,
+    match (&query.to, query.command[1..].first().map(String::as_str)) {
+        (Peer::OwnSentinel, Some("MASTERS")) => Some(Reply::Array(vec![local?])),
+        (Peer::OwnSentinel, Some("MASTER")) => local,
         (Peer::OwnSentinel, Some("SENTINELS")) => list([27_001, 27_002]),
         (Peer::OwnSentinel, Some("REPLICAS")) => list([7001, 7002]),
         (Peer::Sentinel(address), _) => {
@@ -158,38 +157,38 @@ fn of_group(
             }
         }
         (Peer::Server(address), None) => held(address.port).map(Reply::bulk),
-        _ => panic!("{question:?}"),
+        _ => panic!("{query:?}"),
     }
 }
 
 #[test]
-fn the_newest_configuration_counts_whoever_knows_it() {
+fn newest_configuration_of_any_sentinel_wins() {
     let nothing = |_| Some("role:slave\r\nslave_repl_offset:0\r\n".to_owned());
     for (views, expected) in [
         ([Some(named(OWN, 1)), Some(named(OWN, 1)), Some(named(7002, 2))], 7002),
         ([Some(named(OWN, 1)), None, Some(named(7002, 2))], 7002),
         ([Some(named(7001, 3)), Some(named(OWN, 1)), Some(named(7002, 2))], 7001),
     ] {
-        let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
         let step =
-            go_on(&mut start, BEGIN, &mut |question| of_group(question, views.clone(), &nothing));
+            run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &nothing));
         assert_eq!(step, Step::Begin(Verdict::Follow(peer(expected))), "{views:?}");
     }
 }
 
 #[test]
-fn a_stock_sentinel_goes_on_naming_the_primary_that_it_has_replaced() {
+fn redis_sentinel_still_reports_a_replaced_primary() {
     let nothing = |_| Some("role:slave\r\nslave_repl_offset:0\r\n".to_owned());
     let (before, old, new) = (Some(named(OWN, 1)), Some(replaced(OWN, 2)), Some(named(7002, 2)));
     for (views, expected) in [
         ([before.clone(), new.clone(), old.clone()], Some(Verdict::Follow(peer(7002)))),
         ([new, before.clone(), old.clone()], Some(Verdict::Follow(peer(7002)))),
-        // The others will hear of it.
+        // The other sentinels will receive the new configuration.
         ([before.clone(), before, old], None),
     ] {
-        let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
         let step =
-            go_on(&mut start, BEGIN, &mut |question| of_group(question, views.clone(), &nothing));
+            run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &nothing));
         let found = match step {
             Step::Begin(verdict) => Some(verdict),
             _ => None,
@@ -199,22 +198,22 @@ fn a_stock_sentinel_goes_on_naming_the_primary_that_it_has_replaced() {
 }
 
 #[test]
-fn a_sentinel_that_falls_silent_does_not_say_that_there_is_nobody() {
+fn missing_reply_is_not_an_empty_list() {
     for silent in ["SENTINELS", "REPLICAS"] {
-        let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
-        let mut answer = |question: &Question| {
-            let is_asked = question.words.get(1).is_some_and(|word| word == silent);
+        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut response = |query: &Query| {
+            let is_asked = query.command.get(1).is_some_and(|word| word == silent);
             (!is_asked)
-                .then(|| of_group(question, [(); 3].map(|()| Some(named(OWN, 1))), &|_| None))?
+                .then(|| of_group(query, [(); 3].map(|()| Some(named(OWN, 1))), &|_| None))?
         };
-        let step = go_on(&mut start, BEGIN, &mut answer);
+        let step = run_steps(&mut start, BEGIN, &mut response);
         assert!(matches!(step, Step::Wait(_)), "{silent}: {step:?}");
     }
 }
 
-/// What it took before the others have elected somebody else would be lost.
+/// Writes accepted before the sentinels elect another primary would be lost.
 #[test]
-fn a_primary_that_is_taken_for_dead_waits_for_what_comes_of_it() {
+fn primary_marked_as_down_waits_for_the_failover() {
     let holds = |priority| {
         move |_| Some(format!("role:slave\r\nslave_repl_offset:0\r\nslave_priority:{priority}\r\n"))
     };
@@ -223,51 +222,53 @@ fn a_primary_that_is_taken_for_dead_waits_for_what_comes_of_it() {
         ([known(), known(), known()], 100, false),
         ([known(), known(), missed()], 100, true),
         ([known(), missed(), None], 100, true),
-        // Its own sentinel has not heard of it yet.
+        // The embedded sentinel has not reached the server yet.
         ([missed(), known(), known()], 100, false),
-        // Nobody can take its place.
+        // No replica can be promoted.
         ([known(), missed(), missed()], 0, false),
     ] {
-        let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
         let holds = holds(priority);
         let mut step =
-            |now| go_on(&mut start, now, &mut |question| of_group(question, views.clone(), &holds));
+            |now| run_steps(&mut start, now, &mut |query| of_group(query, views.clone(), &holds));
         let begins = Step::Begin(Verdict::Primary);
         assert_eq!(step(BEGIN) != begins, waits, "{views:?}");
-        // But not for ever: they may have nobody to elect.
-        let last =
-            (500..=SILENCE_MAX.0).step_by(500).map(|waited| step(BEGIN + Millis(waited))).last();
+        // The wait is limited, because the sentinels may have no replica to promote.
+        let last = (500..=UNRESPONSIVE_MAX.0)
+            .step_by(500)
+            .map(|waited| step(BEGIN + Millis(waited)))
+            .last();
         assert_eq!(last, Some(begins), "{views:?}");
     }
 }
 
 #[test]
-fn who_is_elected_during_a_round_is_asked_all_the_same() {
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+fn replica_promoted_during_a_round_is_still_queried() {
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     let holds = |port| {
         let keys = if port == 7002 { "db0:keys=1\r\n" } else { "" };
         Some(format!("role:slave\r\nslave_repl_offset:9\r\n{keys}"))
     };
     let mut is_elected = false;
-    let mut answer = |question: &Question| {
+    let mut response = |query: &Query| {
         let views = [(); 3].map(|()| Some(named(OWN, 1)));
-        if is_elected && question.words.get(1).is_some_and(|word| word == "REPLICAS") {
+        if is_elected && query.command.get(1).is_some_and(|word| word == "REPLICAS") {
             return Some(Reply::Array(Vec::new()));
         }
-        is_elected |= question.to == Peer::OwnSentinel
-            && question.words.get(1).is_some_and(|word| word == "MASTER");
-        of_group(question, views, &holds)
+        is_elected |= query.to == Peer::OwnSentinel
+            && query.command.get(1).is_some_and(|word| word == "MASTER");
+        of_group(query, views, &holds)
     };
-    assert!(matches!(go_on(&mut start, BEGIN, &mut answer), Step::Wait(_)));
+    assert!(matches!(run_steps(&mut start, BEGIN, &mut response), Step::Wait(_)));
 }
 
 #[test]
-fn a_primary_yields_only_to_those_who_hold_more() {
+fn primary_yields_only_to_peers_that_are_ahead() {
     let mut random = Random::from_seed(1);
-    let (ours, theirs) = (RunId::generate(&mut random), RunId::generate(&mut random));
+    let (local, remote) = (RunId::generate(&mut random), RunId::generate(&mut random));
     let group = RunId::generate(&mut random);
-    let head = |offset: Option<u64>, keys| Head {
-        history: offset.map(|offset| (ours, Offset(offset))),
+    let head = |offset: Option<u64>, keys| DatasetHeader {
+        history: offset.map(|offset| (local, Offset(offset))),
         has_keys: keys > 0,
         is_restored: false,
     };
@@ -276,32 +277,36 @@ fn a_primary_yields_only_to_those_who_hold_more() {
             "role:slave\r\nmaster_replid:{replid}\r\nslave_repl_offset:{offset}\r\ndb0:keys={keys}\r\n"
         )
     };
-    // Promoted more than once since our snapshot.
-    let kin = |offset, epoch: u64| {
-        held(theirs, offset, 1) + &format!("redoubt_group_id:{group}\r\nredoubt_epoch:{epoch}\r\n")
+    // The peer has been promoted more than once since the local snapshot.
+    let group_id = |offset, epoch: u64| {
+        held(remote, offset, 1) + &format!("redoubt_group_id:{group}\r\nredoubt_epoch:{epoch}\r\n")
     };
     let serve = Some(Verdict::Primary);
     for (head, holding, expected) in [
-        (head(Some(10), 1), held(ours, 10, 1), serve.clone()),
-        (head(Some(10), 1), held(ours, 11, 1), None),
-        (head(None, 0), held(theirs, 5, 3), None),
-        (head(None, 0), held(theirs, 5, 0), serve.clone()),
-        (head(Some(10), 4), held(theirs, 99, 9), serve.clone()),
-        (head(Some(10), 4), kin(11, 5), None),
-        (head(Some(10), 4), kin(10, 5), serve.clone()),
-        (head(Some(10), 4), kin(11, 4), serve.clone()),
-        (head(Some(10), 0), held(theirs, 99, 9), None),
-        (Head { is_restored: true, ..head(Some(10), 1) }, held(ours, 11, 1), serve.clone()),
-        (head(Some(10), 1), held(ours, 11, 1) + "slave_priority:0\r\n", serve.clone()),
-        // It will say more when it has loaded its data, and an error says nothing.
-        (head(Some(10), 1), held(ours, 0, 0) + "loading:1\r\n", None),
+        (head(Some(10), 1), held(local, 10, 1), serve.clone()),
+        (head(Some(10), 1), held(local, 11, 1), None),
+        (head(None, 0), held(remote, 5, 3), None),
+        (head(None, 0), held(remote, 5, 0), serve.clone()),
+        (head(Some(10), 4), held(remote, 99, 9), serve.clone()),
+        (head(Some(10), 4), group_id(11, 5), None),
+        (head(Some(10), 4), group_id(10, 5), serve.clone()),
+        (head(Some(10), 4), group_id(11, 4), serve.clone()),
+        (head(Some(10), 0), held(remote, 99, 9), None),
+        (
+            DatasetHeader { is_restored: true, ..head(Some(10), 1) },
+            held(local, 11, 1),
+            serve.clone(),
+        ),
+        (head(Some(10), 1), held(local, 11, 1) + "slave_priority:0\r\n", serve.clone()),
+        // A peer that is still loading or returns an error provides no information.
+        (head(Some(10), 1), held(local, 0, 0) + "loading:1\r\n", None),
         (head(Some(10), 1), String::new(), None),
     ] {
         let mut start = Start::new(head.clone(), (group, 5), None);
-        let info = |port| Some(if port == 7002 { holding.clone() } else { held(ours, 0, 0) });
-        let mut answer =
-            |question: &Question| of_group(question, [(); 3].map(|()| Some(named(OWN, 3))), &info);
-        let found = match go_on(&mut start, BEGIN, &mut answer) {
+        let info = |port| Some(if port == 7002 { holding.clone() } else { held(local, 0, 0) });
+        let mut response =
+            |query: &Query| of_group(query, [(); 3].map(|()| Some(named(OWN, 3))), &info);
+        let found = match run_steps(&mut start, BEGIN, &mut response) {
             Step::Begin(verdict) => Some(verdict),
             _ => None,
         };
@@ -310,86 +315,97 @@ fn a_primary_yields_only_to_those_who_hold_more() {
 }
 
 #[test]
-fn a_server_waits_for_an_election_as_long_as_one_may_take() {
-    let fuller =
-        |epoch| Round::Fuller { peer: peer(2), epoch, patience: PATIENCE, is_missed: false };
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+fn server_waits_for_the_maximum_duration_of_an_election() {
+    let ahead =
+        |epoch| Round::PeerAhead { peer: peer(2), epoch, timeout: TIMEOUT, is_marked_down: false };
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, round, expected) in [
-        (0, fuller(1), None),
-        (699, fuller(1), None),
-        // The sentinels have agreed on something: they are there.
-        (1_000, fuller(2), None),
-        (1_699, fuller(2), None),
-        // One answer that is late does not mean that the peer is gone.
-        (1_700, Round::Silence, None),
-        (1_701, fuller(2), Some(Verdict::Primary)),
+        (0, ahead(1), None),
+        (699, ahead(1), None),
+        // A new epoch shows that the sentinels are active.
+        (1_000, ahead(2), None),
+        (1_699, ahead(2), None),
+        // One late reply does not mean that the peer is gone.
+        (1_700, Round::NoReply, None),
+        (1_701, ahead(2), Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), round), expected, "{now}");
     }
 }
 
 #[test]
-fn sentinels_that_want_to_elect_somebody_are_given_longer() {
-    let fuller =
-        |is_missed| Round::Fuller { peer: peer(2), epoch: 1, patience: PATIENCE, is_missed };
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
-    for (now, is_missed, expected) in [
+fn wait_is_extended_while_sentinels_attempt_an_election() {
+    let ahead = |is_marked_down| Round::PeerAhead {
+        peer: peer(2),
+        epoch: 1,
+        timeout: TIMEOUT,
+        is_marked_down,
+    };
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    for (now, is_marked_down, expected) in [
         (0, false, None),
         (500, true, None),
-        // One whose clock has jumped takes nobody for dead for a while.
+        // A sentinel whose clock has jumped temporarily marks no instance as down.
         (15_699, false, None),
         (15_700, true, Some(Verdict::Primary)),
     ] {
-        assert_eq!(start.decide(Millis(now), fuller(is_missed)), expected, "{now}");
+        assert_eq!(start.decide(Millis(now), ahead(is_marked_down)), expected, "{now}");
     }
 }
 
 #[test]
-fn one_that_is_heard_of_late_is_waited_for_as_long() {
-    let fuller =
-        |port| Round::Fuller { peer: peer(port), epoch: 1, patience: PATIENCE, is_missed: false };
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+fn peer_that_appears_late_gets_the_full_timeout() {
+    let ahead = |port| Round::PeerAhead {
+        peer: peer(port),
+        epoch: 1,
+        timeout: TIMEOUT,
+        is_marked_down: false,
+    };
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, port, expected) in [
         (0, 2, None),
         (600, 3, None),
         (1_299, 3, None),
-        // It does not begin anew when the two take turns.
+        // The wait does not restart when the two peers alternate.
         (1_300, 2, Some(Verdict::Primary)),
     ] {
-        assert_eq!(start.decide(Millis(now), fuller(port)), expected, "{now}");
+        assert_eq!(start.decide(Millis(now), ahead(port)), expected, "{now}");
     }
 }
 
 #[test]
-fn who_was_seen_to_hold_more_is_waited_for_although_it_is_silent() {
-    let patience = Millis(10_000);
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+fn server_waits_for_an_unresponsive_peer_that_was_ahead() {
+    let timeout = Millis(10_000);
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     for (now, round, expected) in [
-        (0, Round::Fuller { peer: peer(2), epoch: 1, patience, is_missed: false }, None),
-        (1_000, Round::Silence, None),
-        (10_999, Round::Silence, None),
-        (11_000, Round::Silence, Some(Verdict::Primary)),
+        (0, Round::PeerAhead { peer: peer(2), epoch: 1, timeout, is_marked_down: false }, None),
+        (1_000, Round::NoReply, None),
+        (10_999, Round::NoReply, None),
+        (11_000, Round::NoReply, Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), round), expected, "{now}");
     }
 }
 
 #[test]
-fn jumps_of_the_clock_are_no_time_in_which_others_could_have_answered() {
-    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+fn clock_jumps_do_not_count_towards_timeouts() {
+    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
     let views = || [(); 3].map(|()| Some(named(OWN, 1)));
-    let mut answer = |question: &Question| of_group(question, views(), &|_| None);
+    let mut response = |query: &Query| of_group(query, views(), &|_| None);
     for now in [0, 60_000, 120_000, 180_000] {
-        assert!(matches!(go_on(&mut start, Millis(now), &mut answer), Step::Wait(_)), "{now}");
+        assert!(
+            matches!(run_steps(&mut start, Millis(now), &mut response), Step::Wait(_)),
+            "{now}"
+        );
     }
 }
 
 #[test]
-fn silence_is_waited_out() {
+fn unresponsive_peers_time_out() {
     for (silence, verdict) in
-        [(Round::Silence, Verdict::Primary), (Round::Unasked, Verdict::AsConfigured)]
+        [(Round::NoReply, Verdict::Primary), (Round::SentinelUnavailable, Verdict::AsConfigured)]
     {
-        let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
         assert_eq!(start.decide(Millis(0), silence.clone()), None);
         assert_eq!(start.decide(Millis(2_999), silence.clone()), None);
         assert_eq!(start.decide(Millis(3_000), silence), Some(verdict));

@@ -1,7 +1,7 @@
-//! Commands, votes and epochs of one machine, without a network.
+//! Tests the commands, votes and epochs of one state machine, without a network.
 
 use super::net::lines;
-use crate::{Action, ClientId, Config, LinkId, Options, Reply, Sentinel, ServerFacts};
+use crate::{Action, ClientId, Config, LinkId, Options, Reply, Sentinel, ServerInfo};
 use base::Millis;
 use base::random::Random;
 
@@ -27,7 +27,7 @@ fn drain(machine: &mut Sentinel) -> Vec<Action> {
 
 fn run(machine: &mut Sentinel, command: &str) -> Vec<Action> {
     let args: Vec<Vec<u8>> = command.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-    machine.handle_command(NOW, ClientId(1), &args, &ServerFacts::default());
+    machine.handle_command(NOW, ClientId(1), &args, &ServerInfo::default());
     drain(machine)
 }
 
@@ -48,14 +48,14 @@ fn vote(leader: &str, epoch: i64) -> Reply {
     Reply::Array(vec![Reply::Integer(0), Reply::bulk(leader), Reply::Integer(epoch)])
 }
 
-fn plea(machine: &mut Sentinel, epoch: u64, who: &str) -> Reply {
-    ask(machine, &format!("SENTINEL is-master-down-by-addr 127.0.0.1 6379 {epoch} {who}"))
+fn request_vote(machine: &mut Sentinel, epoch: u64, candidate: &str) -> Reply {
+    ask(machine, &format!("SENTINEL is-master-down-by-addr 127.0.0.1 6379 {epoch} {candidate}"))
 }
 
 #[test]
 fn one_vote_per_epoch() {
     let mut machine = machine(CONFIG);
-    for (epoch, who, expected) in [
+    for (epoch, candidate, expected) in [
         (5, "*", vote("*", 0)),
         (5, A, vote(A, 5)),
         (5, B, vote(A, 5)),
@@ -64,34 +64,39 @@ fn one_vote_per_epoch() {
         (6, A, vote(B, 6)),
         (5, A, vote(B, 6)),
     ] {
-        assert_eq!(plea(&mut machine, epoch, who), expected, "{who} in {epoch}");
+        assert_eq!(
+            request_vote(&mut machine, epoch, candidate),
+            expected,
+            "{candidate} in {epoch}"
+        );
     }
     assert_eq!(machine.current_epoch(), 6);
 }
 
 #[test]
-fn a_vote_is_on_disk_before_it_is_told_and_outlives_a_crash() {
+fn vote_is_persisted_before_it_is_sent_and_survives_a_crash() {
     let mut first = machine(CONFIG);
     let command = format!("SENTINEL is-master-down-by-addr 127.0.0.1 6379 5 {A}");
     let actions = run(&mut first, &command);
-    let told = actions.iter().position(|a| matches!(a, Action::Reply { vouches: true, .. }));
+    let reported =
+        actions.iter().position(|a| matches!(a, Action::Reply { needs_persist: true, .. }));
     let saved = actions.iter().rposition(|a| matches!(a, Action::Persist(_)));
-    assert!(saved.unwrap() < told.unwrap());
+    assert!(saved.unwrap() < reported.unwrap());
     let Action::Persist(disk) = &actions[saved.unwrap()] else { panic!("not a persist") };
     let config = Config::parse(&disk.lines).unwrap();
     let options = Options { config, port: 26379, ..Options::default() };
     let mut again = Sentinel::new(options, Random::from_seed(2), NOW);
     drain(&mut again);
-    assert_eq!(plea(&mut again, 5, B), vote("*", 5), "no second vote in epoch 5");
-    assert_eq!(plea(&mut again, 6, B), vote(B, 6));
+    assert_eq!(request_vote(&mut again, 5, B), vote("*", 5), "no second vote in epoch 5");
+    assert_eq!(request_vote(&mut again, 6, B), vote(B, 6));
 }
 
 #[test]
-fn a_vote_that_cannot_be_saved_is_not_told() {
+fn unsaved_vote_is_not_sent() {
     let mut machine = machine(CONFIG);
     let args = format!("SENTINEL is-master-down-by-addr 127.0.0.1 6379 5 {A}");
     let args: Vec<Vec<u8>> = args.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-    machine.handle_command(NOW, ClientId(1), &args, &ServerFacts::default());
+    machine.handle_command(NOW, ClientId(1), &args, &ServerInfo::default());
     while let Some(action) = machine.poll_action() {
         if matches!(action, Action::Persist(_)) {
             machine.handle_persist_failed(NOW);
@@ -100,40 +105,44 @@ fn a_vote_that_cannot_be_saved_is_not_told() {
             assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
         }
     }
-    assert_eq!(plea(&mut machine, 9, B), vote("*", 0), "no vote while the disk fails");
-    assert_eq!(plea(&mut machine, 5, A), vote("*", 0), "nor the one that is only in memory");
+    assert_eq!(request_vote(&mut machine, 9, B), vote("*", 0), "no vote while the disk fails");
+    assert_eq!(
+        request_vote(&mut machine, 5, A),
+        vote("*", 0),
+        "nor the one that is only in memory"
+    );
     let later = NOW + Millis(crate::persist::PERSIST_RETRY_MS);
     machine.handle_timeout(later);
     assert!(drain(&mut machine).iter().any(|action| matches!(action, Action::Persist(_))));
-    assert_eq!(plea(&mut machine, 5, A), vote(A, 5), "told once it is on disk");
+    assert_eq!(request_vote(&mut machine, 5, A), vote(A, 5), "the vote is sent once it is on disk");
 }
 
 #[test]
-fn who_changes_something_hears_whether_it_is_saved() {
+fn reply_to_a_change_reports_whether_it_was_saved() {
     let refused = Reply::Error("ERR Failed to save config file. Check server logs.".to_owned());
-    for (command, usual) in [
+    for (command, defaults) in [
         ("SENTINEL SET mymaster quorum 3", Reply::ok()),
         ("sentinel config set announce-port 7", Reply::ok()),
         ("SENTINEL MONITOR other 127.0.0.1 1 1", Reply::ok()),
         ("SENTINEL FLUSHCONFIG", Reply::ok()),
         ("SENTINEL REMOVE other", Reply::ok()),
     ] {
-        for (is_full, expected) in [(true, &refused), (false, &usual)] {
+        for (is_full, expected) in [(true, &refused), (false, &defaults)] {
             let mut machine = machine(&format!("{CONFIG}\nsentinel monitor other 127.0.0.1 1 1"));
             if command.contains("MONITOR") {
                 ask(&mut machine, "SENTINEL REMOVE other");
             }
             let args: Vec<Vec<u8>> = command.split(' ').map(Into::into).collect();
-            machine.handle_command(NOW, ClientId(1), &args, &ServerFacts::default());
-            let mut told = None;
+            machine.handle_command(NOW, ClientId(1), &args, &ServerInfo::default());
+            let mut reported = None;
             while let Some(action) = machine.poll_action() {
                 match action {
                     Action::Persist(_) if is_full => machine.handle_persist_failed(NOW),
-                    Action::Reply { reply, .. } => told = Some(reply),
+                    Action::Reply { reply, .. } => reported = Some(reply),
                     _ => {}
                 }
             }
-            assert_eq!(told.as_ref(), Some(expected), "{command}, full: {is_full}");
+            assert_eq!(reported.as_ref(), Some(expected), "{command}, full: {is_full}");
         }
     }
 }
@@ -170,24 +179,23 @@ fn hellos_carry_epochs_and_configurations() {
 }
 
 #[test]
-fn a_new_sentinel_at_a_known_address_takes_the_old_ones_place() {
+fn new_sentinel_at_a_known_address_replaces_the_old_one() {
     let mut machine = machine(CONFIG);
-    let stranger = "cccccccccccccccccccccccccccccccccccccccc";
-    let hello = format!(
-        "PUBLISH __sentinel__:hello 127.0.0.1,26380,{stranger},0,mymaster,127.0.0.1,6379,0"
-    );
+    let new_id = "cccccccccccccccccccccccccccccccccccccccc";
+    let hello =
+        format!("PUBLISH __sentinel__:hello 127.0.0.1,26380,{new_id},0,mymaster,127.0.0.1,6379,0");
     let actions = run(&mut machine, &hello);
-    let said = |name: &str| {
+    let has_event = |name: &str| {
         actions.iter().any(|action| matches!(action, Action::Announce(event) if event.name == name))
     };
-    assert!(said("+sentinel-invalid-addr") && said("+sentinel"));
+    assert!(has_event("+sentinel-invalid-addr") && has_event("+sentinel"));
     let Reply::Array(rows) = ask(&mut machine, "SENTINEL sentinels mymaster") else { panic!() };
     assert_eq!(rows.len(), 2);
     assert!(!format!("{rows:?}").contains(&format!("{:?}", Reply::bulk(A))), "{rows:?}");
 }
 
 #[test]
-fn what_its_former_self_said_makes_no_peer() {
+fn hello_from_the_own_address_adds_no_peer() {
     let mut machine = machine(&format!("{CONFIG}\nsentinel announce-ip 127.0.0.1"));
     let former = "cccccccccccccccccccccccccccccccccccccccc";
     for (port, expected) in [(26379, 2), (26382, 3)] {
@@ -200,15 +208,15 @@ fn what_its_former_self_said_makes_no_peer() {
 }
 
 #[test]
-fn who_was_replaced_counts_in_no_group() {
+fn replaced_sentinel_is_removed_from_all_groups() {
     let both = format!("{CONFIG}\nsentinel monitor other 127.0.0.1 7000 2");
     let known = format!("{both}\nsentinel known-sentinel other 127.0.0.1 26380 {A}");
-    // Written down twice: one of them is long gone.
+    // Two sentinels are stored with the same address, and one of them no longer exists.
     let twin = "dddddddddddddddddddddddddddddddddddddddd";
     let mut machine =
         machine(&format!("{known}\nsentinel known-sentinel mymaster 127.0.0.1 26381 {twin}"));
-    let stranger = "cccccccccccccccccccccccccccccccccccccccc";
-    for (port, id) in [(26380, stranger), (26381, B)] {
+    let new_id = "cccccccccccccccccccccccccccccccccccccccc";
+    for (port, id) in [(26380, new_id), (26381, B)] {
         let hello =
             format!("PUBLISH __sentinel__:hello 127.0.0.1,{port},{id},0,mymaster,127.0.0.1,6379,0");
         run(&mut machine, &hello);
@@ -217,18 +225,18 @@ fn who_was_replaced_counts_in_no_group() {
     let ids = |group: &str| -> Vec<String> {
         config.groups[group].sentinels.iter().map(|(_, id)| id.to_string()).collect()
     };
-    assert_eq!(ids("mymaster"), [B, stranger]);
+    assert_eq!(ids("mymaster"), [B, new_id]);
     assert_eq!(ids("other"), [""; 0]);
 }
 
 #[test]
-fn a_link_that_opens_after_it_was_given_up_is_closed() {
+fn link_that_opens_after_it_was_dropped_is_closed() {
     let mut machine = machine("");
     run(&mut machine, "SENTINEL monitor g 127.0.0.1 1 1");
     machine.handle_timeout(NOW);
     let links: Vec<LinkId> = drain(&mut machine).iter().filter_map(connects).collect();
     assert_eq!(links.len(), 2);
-    // Its name was looked up meanwhile: the driver had nothing to close yet.
+    // The hostname was still being resolved, so the driver had no socket to close.
     run(&mut machine, "SENTINEL remove g");
     for link in links {
         machine.handle_connected(NOW, link, "127.0.0.1");
@@ -237,7 +245,7 @@ fn a_link_that_opens_after_it_was_given_up_is_closed() {
 }
 
 #[test]
-fn refusals_are_stocks() {
+fn errors_match_redis() {
     let mut machine = machine(CONFIG);
     for (command, expected) in [
         ("SENTINEL", "ERR wrong number of arguments for 'sentinel' command"),
@@ -300,7 +308,7 @@ fn refusals_are_stocks() {
 }
 
 #[test]
-fn answers() {
+fn commands_return_the_expected_replies() {
     let mut machine = machine(CONFIG);
     let address = Reply::Array(vec![Reply::bulk("127.0.0.1"), Reply::bulk("6379")]);
     for (command, expected) in [
@@ -335,7 +343,7 @@ fn answers() {
 }
 
 #[test]
-fn a_primary_shows_stocks_fields_in_stocks_order() {
+fn primary_fields_and_their_order_match_redis() {
     let mut machine = machine(CONFIG);
     let names = |reply: &Reply| -> Vec<String> {
         let Reply::Map(rows) = reply else { panic!("no map: {reply:?}") };
@@ -372,7 +380,7 @@ fn a_primary_shows_stocks_fields_in_stocks_order() {
 }
 
 #[test]
-fn settings_change_and_are_written_down() {
+fn setting_changes_are_applied_and_persisted() {
     let mut machine = machine(CONFIG);
     let actions = run(
         &mut machine,

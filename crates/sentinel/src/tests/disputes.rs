@@ -1,9 +1,10 @@
-//! Sentinels that name different primaries in one epoch.
+//! Tests sentinels that report different primaries for the same epoch.
 
 use super::net::{Net, first_text, lines};
 use super::settled;
 
-/// The last of three sentinels keeps to a replica that was never promoted in the newest epoch.
+/// Returns a network in which the last of three sentinels reports, for the latest epoch, a replica that was never
+/// promoted.
 fn disputed(seed: u64) -> (Net, u16) {
     let mut net = settled(seed, 3, 2);
     net.kill(1);
@@ -23,7 +24,7 @@ fn disputed(seed: u64) -> (Net, u16) {
 }
 
 #[test]
-fn an_election_settles_who_is_the_primary_and_promotes_nobody() {
+fn election_resolves_the_conflict_without_a_promotion() {
     for seed in 0..50 {
         let (mut net, primary) = disputed(seed);
         let agreed = |net: &Net| (0..3).all(|index| net.primary_seen_by(index) == primary);
@@ -37,7 +38,7 @@ fn an_election_settles_who_is_the_primary_and_promotes_nobody() {
 }
 
 #[test]
-fn a_primary_that_dies_right_after_is_replaced_as_soon_as_any() {
+fn resolved_conflict_does_not_delay_the_next_failover() {
     for seed in 100..130 {
         let (mut net, primary) = disputed(seed);
         assert!(net.run_until(20_000, |net| net.primary_seen_by(2) == primary), "seed {seed}");

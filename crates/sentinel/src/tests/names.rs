@@ -1,10 +1,10 @@
-//! Host names among addresses: refused unless they may be resolved, and aliases of one server.
+//! Tests hostnames: their rejection unless `resolve-hostnames` is enabled, and aliases of one server.
 
 use super::net::{Net, lines};
 use super::{SETTLE_MS, settled};
 use crate::{
     Action, ClientId, Config, ConfigError, HELLO_CHANNEL, LinkId, Options, Reply, Sentinel,
-    ServerFacts,
+    ServerInfo,
 };
 use base::random::Random;
 use base::{HostPort, Millis};
@@ -18,7 +18,7 @@ fn a_replica_that_announces_a_name_is_not_added_unless_names_may_be_resolved() {
         net.run(SETTLE_MS);
         let added = "+slave slave node2:2 node2 2 @ g 127.0.0.1 1";
         assert_eq!(net.has(0, added), known, "{extra}");
-        // It starts again from what it has written.
+        // The sentinel restarts from its saved state.
         net.kill_sentinel(0);
         net.restart_sentinel(0);
         net.run(SETTLE_MS);
@@ -27,7 +27,7 @@ fn a_replica_that_announces_a_name_is_not_added_unless_names_may_be_resolved() {
 }
 
 #[test]
-fn names_that_an_earlier_start_has_written_down_do_not_keep_a_sentinel_from_starting() {
+fn saved_hostnames_do_not_prevent_startup() {
     let learned = "sentinel monitor g 127.0.0.1 1 1\nsentinel known-replica g node2 2\n\
                    sentinel known-replica g 127.0.0.1 3\n\
                    sentinel known-sentinel g node3 26379 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
@@ -37,7 +37,7 @@ fn names_that_an_earlier_start_has_written_down_do_not_keep_a_sentinel_from_star
     let names = format!("sentinel resolve-hostnames yes\n{learned}");
     let group = Config::parse(&lines(&names)).unwrap().groups.remove("g").unwrap();
     assert_eq!((group.replicas.len(), group.sentinels.len()), (2, 1));
-    // `resolve-hostnames` was switched off at run time. What a user writes is still refused.
+    // `resolve-hostnames` was disabled at run time. A hostname in the user's configuration is still rejected.
     let named = lines("sentinel monitor g node1 1 1");
     assert_eq!(Config::parse(&named), Err((0, ConfigError::Host)));
     let group = Config::parse_state(&named).unwrap().groups.remove("g").unwrap();
@@ -45,7 +45,7 @@ fn names_that_an_earlier_start_has_written_down_do_not_keep_a_sentinel_from_star
 }
 
 #[test]
-fn a_promoted_server_is_not_told_to_follow_itself_by_another_name() {
+fn promoted_server_is_not_made_a_replica_of_its_own_alias() {
     let mut net = Net::new(41, 3, 2, "sentinel resolve-hostnames yes");
     net.servers.get_mut(&2).unwrap().announces = Some("node2");
     net.servers.get_mut(&2).unwrap().offset = 900;
@@ -59,16 +59,18 @@ fn a_promoted_server_is_not_told_to_follow_itself_by_another_name() {
 }
 
 #[test]
-fn a_server_with_a_name_is_one_and_clients_are_told_its_address() {
+fn server_with_a_hostname_is_listed_once_and_announced_by_ip() {
     let by_name = "sentinel resolve-hostnames yes\nsentinel monitor h LocalHost 1 2\n\
                    sentinel down-after-milliseconds h 1000";
-    for (setting, told) in [("", "127.0.0.1"), ("\nsentinel announce-hostnames yes", "LocalHost")] {
+    for (setting, reported) in
+        [("", "127.0.0.1"), ("\nsentinel announce-hostnames yes", "LocalHost")]
+    {
         let mut net = Net::new(43, 3, 2, &format!("{by_name}{setting}"));
         net.servers.get_mut(&2).unwrap().announces = Some("vm");
         net.run(SETTLE_MS);
         let primary = |net: &Net| net.nodes[0].machine.primary_of("h").unwrap().0;
         let replicas = |net: &Net| net.nodes[0].machine.config().groups["h"].replicas.len();
-        assert_eq!((primary(&net), replicas(&net)), (HostPort::new(told, 1), 2));
+        assert_eq!((primary(&net), replicas(&net)), (HostPort::new(reported, 1), 2));
         net.kill(1);
         assert!(net.run_until(20_000, |net| primary(net).port != 1));
         net.restart(1);
@@ -77,13 +79,13 @@ fn a_server_with_a_name_is_one_and_clients_are_told_its_address() {
         assert_eq!(replicas(&net), 2);
         assert_eq!(net.count("+fix-slave-config"), 0);
         let calls = net.nodes.iter().flat_map(|node| &node.events);
-        let switch = format!("+switch-master h {told} 1 ");
+        let switch = format!("+switch-master h {reported} 1 ");
         assert!(calls.clone().any(|(_, event)| event.starts_with(&switch)), "{switch}");
     }
 }
 
 #[test]
-fn a_name_that_comes_to_mean_something_else_is_told_anew() {
+fn new_ip_of_a_hostname_is_announced() {
     let text = "sentinel resolve-hostnames yes\nsentinel monitor g node1 6379 1\n\
                 sentinel known-replica g 10.0.0.5 6379\nsentinel known-replica g node2 6379";
     let config = Config::parse(&lines(text)).unwrap();
@@ -91,7 +93,7 @@ fn a_name_that_comes_to_mean_something_else_is_told_anew() {
     let options = Options { config, ..Options::default() };
     let mut machine = Sentinel::new(options, Random::from_seed(1), Millis(1));
     let host = |machine: &Sentinel| machine.primary_of("g").unwrap().0.host;
-    assert_eq!(host(&machine), "node1", "nobody knows better yet");
+    assert_eq!(host(&machine), "node1", "the hostname is not resolved yet");
     for (name, number, expected, replicas) in [
         ("node1", Some([10, 0, 0, 1]), "10.0.0.1", 2),
         ("node2", Some([10, 0, 0, 5]), "10.0.0.1", 1),
@@ -102,14 +104,14 @@ fn a_name_that_comes_to_mean_something_else_is_told_anew() {
         assert_eq!(host(&machine), expected);
         assert_eq!(machine.config().groups["g"].replicas.len(), replicas);
     }
-    // The user's spelling is what is written down.
+    // The user's spelling is persisted.
     assert_eq!(machine.config().groups["g"].primary.host, "node1");
 }
 
 #[test]
-fn a_primary_is_not_another_one_while_its_name_is_looked_up() {
+fn primary_does_not_change_while_its_hostname_is_being_resolved() {
     let id = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
-    for (known, told, number, moves) in [
+    for (known, reported, number, moves) in [
         ("10.0.0.1", "node1", [10, 0, 0, 1], false),
         ("node1", "10.0.0.1", [10, 0, 0, 1], false),
         ("10.0.0.1", "node1", [10, 0, 0, 2], true),
@@ -124,22 +126,22 @@ fn a_primary_is_not_another_one_while_its_name_is_looked_up() {
             Random::from_seed(1),
             Millis(1),
         );
-        let hello = format!("10.0.0.9,26379,{id},5,g,{told},6379,5");
+        let hello = format!("10.0.0.9,26379,{id},5,g,{reported},6379,5");
         let hello = ["PUBLISH", HELLO_CHANNEL, &hello].map(|word| word.as_bytes().to_vec());
         let switches = |machine: &mut Sentinel| {
-            machine.handle_command(Millis(2), ClientId(1), &hello, &ServerFacts::default());
+            machine.handle_command(Millis(2), ClientId(1), &hello, &ServerInfo::default());
             let is_switch = |action: &Action| matches!(action, Action::Announce(event) if event.name == "+switch-master");
             std::iter::from_fn(|| machine.poll_action()).filter(is_switch).count()
         };
-        assert_eq!(switches(&mut machine), 0, "{known} {told}: nobody knows yet");
+        assert_eq!(switches(&mut machine), 0, "{known} {reported}: the lookup is pending");
         machine.handle_resolved(Millis(2), "node1", Some(number.into()));
-        assert_eq!(switches(&mut machine), usize::from(moves), "{known} {told}");
+        assert_eq!(switches(&mut machine), usize::from(moves), "{known} {reported}");
         assert_eq!(machine.primary_of("g").unwrap().1, 5);
     }
 }
 
 #[test]
-fn a_server_that_is_known_once_is_told_as_ever() {
+fn server_without_aliases_is_reconfigured_normally() {
     let mut net = settled(42, 3, 2);
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
@@ -147,7 +149,7 @@ fn a_server_that_is_known_once_is_told_as_ever() {
     assert!(net.run_until(2_000, |net| net.servers[&(5 - primary)].follows == Some(primary)));
 }
 
-/// Lets a second pass in which the servers of `infos` answer; nobody else is there.
+/// Advances the time by 1 s, during which only the servers in `infos` reply.
 fn serve(
     machine: &mut Sentinel,
     links: &mut BTreeMap<LinkId, String>,
@@ -181,7 +183,7 @@ fn serve(
 }
 
 #[test]
-fn a_replica_that_is_promoted_stays_when_the_primarys_name_comes_to_mean_it() {
+fn promoted_replica_is_retained_when_the_primary_hostname_resolves_to_it() {
     let text = "sentinel resolve-hostnames yes\nsentinel monitor g node1 6379 1\n\
                 sentinel known-replica g 10.0.0.5 6379\nsentinel known-replica g 10.0.0.6 6379";
     let config = Config::parse(&lines(text)).unwrap();
@@ -192,7 +194,7 @@ fn a_replica_that_is_promoted_stays_when_the_primarys_name_comes_to_mean_it() {
     let behind = "role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:8";
     serve(&mut machine, &mut links, &mut now, &[("10.0.0.5", ahead), ("10.0.0.6", behind)]);
     let order = ["SENTINEL", "failover", "g"].map(|word| word.as_bytes().to_vec());
-    machine.handle_command(now, ClientId(1), &order, &ServerFacts::default());
+    machine.handle_command(now, ClientId(1), &order, &ServerInfo::default());
     serve(&mut machine, &mut links, &mut now, &[("10.0.0.5", ahead), ("10.0.0.6", behind)]);
     assert!(machine.failover_in_progress("g"));
     machine.handle_resolved(now, "node1", Some([10, 0, 0, 5].into()));
@@ -209,5 +211,5 @@ fn a_replica_that_is_promoted_stays_when_the_primarys_name_comes_to_mean_it() {
     assert!(!machine.failover_in_progress("g"));
     assert_eq!(machine.primary_of("g").unwrap().0, HostPort::new("10.0.0.5", 6379));
     let replicas = &machine.config().groups["g"].replicas;
-    assert_eq!(replicas, &[HostPort::new("10.0.0.6", 6379)], "it is no replica of itself");
+    assert_eq!(replicas, &[HostPort::new("10.0.0.6", 6379)], "the primary is not its own replica");
 }

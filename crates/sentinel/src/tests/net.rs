@@ -1,57 +1,56 @@
-//! A hand-written network for the scenarios: servers that know just enough, sentinels that are the
-//! real machine, a millisecond per message, and the faults the scenarios need.
+//! A simulated network for the scenario tests: minimal mock servers, real sentinel state machines, 1 ms of latency per
+//! message, and fault injection.
 
 use crate::{
-    Action, ClientId, Config, Handover, Line, LinkId, Options, Reply, ScriptEnd, Sentinel,
-    ServerFacts,
+    Action, ClientId, Config, Line, LinkId, Options, Reply, ScriptEnd, Sentinel, ServerInfo,
+    SwitchoverStatus,
 };
 use base::random::Random;
 use base::{HostPort, Millis, RunId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// How long a message takes, unless a scenario says otherwise.
+/// The default latency of a message.
 const LATENCY_MS: u64 = 1;
 pub const SENTINEL_PORT: u16 = 26_000;
 
-/// One server.
+/// A mock server.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each can be the case with any other")]
 pub struct Server {
     pub alive: bool,
     pub paused: bool,
-    /// It loads its data: answers INFO and nothing else.
+    /// The server is loading its data and serves only INFO.
     pub loads: bool,
     pub run_id: RunId,
     pub uptime_seconds: u64,
-    /// The port of the primary it follows; `None` for a primary.
+    /// The port of the server's primary, or `None` for a primary.
     pub follows: Option<u16>,
     pub offset: u64,
     pub keys: u64,
     pub priority: u64,
-    /// Its link to its primary is shown up from this time on.
+    /// The time from which the link to the primary is reported as up.
     pub synced_at: Millis,
-    /// Its link to its primary was never up since it started.
+    /// The link to the primary has not been up since the server started.
     pub never_linked: bool,
-    /// What it says of that link while it is down, in seconds, if it was up.
+    /// The reported downtime of the link in seconds, if it has been up before.
     pub link_down_for: u64,
-    /// The history it holds.
+    /// The replication ID.
     pub replid: RunId,
-    /// The history before, and the first offset at which that is another's.
+    /// The secondary replication ID, and the first offset that is not shared with it.
     pub second: Option<(RunId, u64)>,
-    /// The group and the epoch that it tells, as a server of Redoubt does.
+    /// The group ID and epoch, which a Redoubt server reports.
     pub identity: Option<(RunId, u64)>,
     /// How long a synchronisation with a new primary takes.
     pub sync_ms: u64,
-    /// It knows FAILOVER.
-    pub hands_over: bool,
-    /// The name that it announces to its primary, which lists it under its number as well: it was
-    /// there without the name before.
+    /// The server supports FAILOVER.
+    pub supports_switchover: bool,
+    /// The hostname that the server announces. Its primary also lists it under its IP address, which it used before.
     pub announces: Option<&'static str>,
     subscribers: Vec<(usize, LinkId)>,
 }
 
-/// One sentinel with its disk and what it said.
+/// A sentinel with its disk and its recorded events.
 pub struct Node {
     pub machine: Sentinel,
     pub alive: bool,
@@ -59,7 +58,7 @@ pub struct Node {
     pub disk: Vec<Line>,
     pub disk_fails: bool,
     pub events: Vec<(Millis, String)>,
-    /// Scripts that it called, each with its arguments.
+    /// The scripts that the sentinel called, with their arguments.
     pub scripts: Vec<String>,
     links: BTreeMap<LinkId, HostPort>,
 }
@@ -79,13 +78,13 @@ pub struct Net {
     pub servers: BTreeMap<u16, Server>,
     pub random: Random,
     pub latency_ms: u64,
-    /// Sentinel pairs, and (sentinel, server port + 1000) pairs, that cannot talk.
+    /// The partitioned pairs: two sentinels, or a sentinel and a server port + 1000.
     pub cut: BTreeSet<(usize, usize)>,
-    /// Names of the one machine that there is.
+    /// The hostnames of the only simulated host.
     pub names: BTreeSet<&'static str>,
-    /// The most replicas seen synchronising at once.
+    /// The peak number of replicas that synced concurrently.
     pub syncing_max: usize,
-    /// The port of each server that was told to close clients, and whether all sentinels named another primary by then.
+    /// The port of each server that received CLIENT KILL, and whether all sentinels reported another primary by then.
     pub kills: Vec<(u16, bool)>,
     /// The password that sentinels require for hello messages and votes.
     pub password: Option<Vec<u8>>,
@@ -99,7 +98,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// `sentinels` sentinels watching a primary on port 1 with replicas on 2, 3, ...
+    /// Creates `sentinels` sentinels that monitor a primary on port 1 with replicas on ports 2, 3, ...
     pub fn new(seed: u64, sentinels: usize, replicas: u16, extra: &str) -> Net {
         let mut random = Random::from_seed(seed);
         let mut servers = BTreeMap::new();
@@ -183,7 +182,7 @@ impl Net {
         self.perform(index);
     }
 
-    /// Starts a sentinel anew, as if its disk had been replaced: it knows `lines` and nothing else.
+    /// Restarts a sentinel with only `lines` as its state, as after a disk replacement.
     pub fn replace_sentinel(&mut self, index: usize, lines: &[Line]) {
         self.kill_sentinel(index);
         self.nodes[index].disk = lines.to_vec();
@@ -202,37 +201,38 @@ impl Net {
         }
     }
 
-    /// Gives a sentinel a command, as a client.
+    /// Sends a client command to a sentinel.
     pub fn order(&mut self, index: usize, line: &str) {
         let words: Vec<_> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let facts = ServerFacts::default();
+        let facts = ServerInfo::default();
         self.nodes[index].machine.handle_command(self.now, ClientId(0), &words, &facts);
         self.perform(index);
     }
 
-    /// Tells a sentinel that the server in its process is about to end.
-    pub fn hand_over(&mut self, index: usize, server: RunId) -> Handover {
-        let handover = self.nodes[index].machine.hand_over(server, self.now);
+    /// Notifies an embedded sentinel that its server is about to shut down.
+    pub fn switch_over(&mut self, index: usize, server: RunId) -> SwitchoverStatus {
+        let status = self.nodes[index].machine.switch_over(server, self.now);
         self.perform(index);
-        handover
+        status
     }
 
-    /// The server on port 1 has handed its role over to another, as a user told it to; a sentinel beside it knows.
-    pub fn handed_over(&mut self, index: usize, heir: u16) {
-        self.servers.get_mut(&heir).unwrap().follows = None;
+    /// Simulates a user's FAILOVER on the server on port 1, and notifies its embedded sentinel.
+    pub fn switched_over(&mut self, index: usize, failover_target: u16) {
+        self.servers.get_mut(&failover_target).unwrap().follows = None;
         let server = self.servers.get_mut(&1).unwrap();
-        server.follows = Some(heir);
-        let (run_id, heir) = (server.run_id, HostPort::new("127.0.0.1", heir));
-        self.nodes[index].machine.handle_handover(run_id, heir, self.now);
+        server.follows = Some(failover_target);
+        let (run_id, failover_target) =
+            (server.run_id, HostPort::new("127.0.0.1", failover_target));
+        self.nodes[index].machine.handle_switchover(run_id, failover_target, self.now);
         self.perform(index);
     }
 
-    /// Lets `span` milliseconds pass.
+    /// Advances the time by `span` milliseconds.
     pub fn run(&mut self, span: u64) {
         self.run_until(span, |_| false);
     }
 
-    /// Lets time pass until `done`, at most `span` milliseconds. True if it was reached.
+    /// Advances the time until `done` holds, by at most `span` milliseconds. Returns whether `done` was reached.
     pub fn run_until(&mut self, span: u64, done: impl Fn(&Net) -> bool) -> bool {
         let end = self.now + Millis(span);
         while !done(self) {
@@ -396,7 +396,7 @@ impl Net {
             Some(args) if !is_trusted && command[1] == b"is-master-down-by-addr" => {
                 machine.handle_unverified_vote(client, args);
             }
-            _ => machine.handle_command(self.now, client, command, &ServerFacts::default()),
+            _ => machine.handle_command(self.now, client, command, &ServerInfo::default()),
         }
         self.perform(index);
     }
@@ -444,12 +444,12 @@ impl Net {
                     self.syncing_max.max(self.servers.values().filter(synced).count());
                 Reply::Status("QUEUED".to_owned())
             }
-            b"FAILOVER" if server.hands_over => {
-                let heir = std::str::from_utf8(&command[3]).unwrap().parse().unwrap();
-                server.follows = Some(heir);
+            b"FAILOVER" if server.supports_switchover => {
+                let failover_target = std::str::from_utf8(&command[3]).unwrap().parse().unwrap();
+                server.follows = Some(failover_target);
                 let offset = server.offset;
-                let heir = self.servers.get_mut(&heir).unwrap();
-                (heir.follows, heir.offset) = (None, offset);
+                let failover_target = self.servers.get_mut(&failover_target).unwrap();
+                (failover_target.follows, failover_target.offset) = (None, offset);
                 Reply::ok()
             }
             b"FAILOVER" => Reply::Error("ERR unknown command 'FAILOVER'".to_owned()),
@@ -506,19 +506,19 @@ impl Net {
         text
     }
 
-    /// The port of the primary as a sentinel tells clients.
+    /// Returns the port of the primary that a sentinel reports to clients.
     pub fn primary_seen_by(&self, index: usize) -> u16 {
         self.nodes[index].machine.primary_of("g").unwrap().0.port
     }
 
-    /// True if every living sentinel names the same primary, other than `old`.
+    /// Returns whether all live sentinels report the same primary, and it is not `old`.
     pub fn moved_from(&self, old: u16) -> bool {
         let living = (0..self.nodes.len()).filter(|&index| self.nodes[index].alive);
         let seen: BTreeSet<u16> = living.map(|index| self.primary_seen_by(index)).collect();
         seen.len() == 1 && !seen.contains(&old)
     }
 
-    /// How often an event beginning with `text` happened, over all sentinels.
+    /// Counts the events that start with `text`, across all sentinels.
     pub fn count(&self, text: &str) -> usize {
         let events = self.nodes.iter().flat_map(|node| &node.events);
         events.filter(|(_, event)| event.starts_with(text)).count()
@@ -547,13 +547,13 @@ fn server(random: &mut Random, replid: RunId, follows: Option<u16>) -> Server {
         second: None,
         identity: None,
         sync_ms: 0,
-        hands_over: true,
+        supports_switchover: true,
         announces: None,
         subscribers: Vec::new(),
     }
 }
 
-/// What the user writes for one of so many sentinels.
+/// Returns the initial configuration for a group with this many sentinels.
 pub fn first_text(sentinels: usize) -> String {
     let quorum = sentinels / 2 + 1;
     format!(
@@ -562,7 +562,7 @@ pub fn first_text(sentinels: usize) -> String {
     )
 }
 
-/// Configuration text as lines.
+/// Splits configuration text into tokenized lines.
 pub fn lines(text: &str) -> Vec<Line> {
     let line = |line: &str| line.split_whitespace().map(|w| w.as_bytes().to_vec()).collect();
     text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()

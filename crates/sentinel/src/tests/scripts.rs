@@ -1,12 +1,12 @@
-//! Scripts: who calls them, with what, and what follows from how they end. Values are those of stock's
-//! sentinel.conf and source.
+//! Tests when scripts are called, their arguments and the handling of their exit status. The expected values are from
+//! the Redis sentinel.conf and source code.
 
 use super::SETTLE_MS;
 use super::net::{Net, Node, SENTINEL_PORT, lines};
 use crate::scripts::{QUEUE_MAX, RUNNING_MAX, RUNS_MAX};
 use crate::{
     Action, ClientId, Config, HELLO_CHANNEL, Options, Reply, ScriptEnd, ScriptId, Sentinel,
-    ServerFacts,
+    ServerInfo,
 };
 use base::Millis;
 use base::random::Random;
@@ -34,7 +34,7 @@ fn a_failover_calls_the_scripts_of_its_group() {
         assert!(said("/notify +monitor master g 127.0.0.1 1 quorum 2"));
         assert!(said("/notify +sdown master g 127.0.0.1 1"));
         assert!(said("/notify +switch-master g 127.0.0.1 1 127.0.0.1 2"));
-        // Notices are published only.
+        // Notice-level events are only published.
         assert!(!node.scripts.iter().any(|call| call.starts_with("/notify +slave")));
     }
     callers.sort_unstable();
@@ -42,7 +42,7 @@ fn a_failover_calls_the_scripts_of_its_group() {
 }
 
 #[test]
-fn clients_are_sent_from_whom_they_were_last_told_of() {
+fn reconfig_script_gets_the_last_announced_primary_as_source() {
     for overtaken in [true, false] {
         let mut net = Net::new(51, 3, 2, SCRIPTS);
         net.run(SETTLE_MS);
@@ -50,11 +50,12 @@ fn clients_are_sent_from_whom_they_were_last_told_of() {
             server.sync_ms = 60_000;
         }
         net.kill(1);
-        let told = |node: &Node| node.scripts.iter().any(|call| call.starts_with("/vip g leader"));
-        assert!(net.run_until(20_000, |net| net.nodes.iter().any(told)));
-        let leader = net.nodes.iter().position(told).unwrap();
+        let reported =
+            |node: &Node| node.scripts.iter().any(|call| call.starts_with("/vip g leader"));
+        assert!(net.run_until(20_000, |net| net.nodes.iter().any(reported)));
+        let leader = net.nodes.iter().position(reported).unwrap();
         let first = net.primary_seen_by(leader);
-        // Another leader has promoted the other replica, or the same one once more.
+        // Another leader has promoted the other replica, or the same one again.
         let second = if overtaken { 5 - first } else { first };
         let (at, epoch) = ((leader + 1) % 3, net.nodes[leader].machine.current_epoch() + 1);
         let (id, port) = (net.nodes[at].machine.my_id(), usize::from(SENTINEL_PORT) + at);
@@ -62,7 +63,7 @@ fn clients_are_sent_from_whom_they_were_last_told_of() {
         let hello = ["PUBLISH", HELLO_CHANNEL, &hello].map(|word| word.as_bytes().to_vec());
         let now = net.now;
         let machine = &mut net.nodes[leader].machine;
-        machine.handle_command(now, ClientId(0), &hello, &ServerFacts::default());
+        machine.handle_command(now, ClientId(0), &hello, &ServerInfo::default());
         net.run(100);
         let calls = &net.nodes[leader].scripts;
         let calls: Vec<_> = calls.iter().filter(|call| call.starts_with("/vip")).collect();
@@ -75,8 +76,8 @@ fn clients_are_sent_from_whom_they_were_last_told_of() {
     }
 }
 
-/// A machine and the scripts that it wants run.
-struct Alone {
+/// A single state machine and the script actions that it has emitted.
+struct ScriptHarness {
     machine: Sentinel,
     now: Millis,
     runs: Vec<ScriptId>,
@@ -84,9 +85,9 @@ struct Alone {
     events: Vec<String>,
 }
 
-impl Alone {
-    fn new() -> Alone {
-        // Nobody is there, which is not to be an event.
+impl ScriptHarness {
+    fn new() -> ScriptHarness {
+        // The primary is unreachable. The long timeout prevents an event for that.
         let text = "sentinel monitor g 127.0.0.1 1 1\nsentinel notification-script g /notify\n\
                     sentinel down-after-milliseconds g 999999999";
         let config = Config::parse(&lines(text)).unwrap();
@@ -94,7 +95,7 @@ impl Alone {
         let now = Millis(1_000);
         let machine = Sentinel::new(options, Random::from_seed(1), now);
         let (runs, kills, events) = (Vec::new(), Vec::new(), Vec::new());
-        Alone { machine, now, runs, kills, events }
+        ScriptHarness { machine, now, runs, kills, events }
     }
 
     fn wait(&mut self, span: u64) {
@@ -127,7 +128,7 @@ impl Alone {
 
     fn pending(&mut self) -> Vec<Reply> {
         let command = ["SENTINEL", "pending-scripts"].map(|word| word.as_bytes().to_vec());
-        self.machine.handle_command(self.now, ClientId(1), &command, &ServerFacts::default());
+        self.machine.handle_command(self.now, ClientId(1), &command, &ServerInfo::default());
         match self.machine.poll_action() {
             Some(Action::Reply { reply: Reply::Array(rows), .. }) => rows,
             other => panic!("{other:?}"),
@@ -136,22 +137,22 @@ impl Alone {
 }
 
 #[test]
-fn a_script_that_fails_is_tried_again_after_growing_pauses() {
+fn failed_script_is_retried_with_backoff() {
     for (code, signal) in [(1, 0), (0, 9)] {
-        let mut alone = Alone::new();
-        alone.wait(100);
+        let mut harness = ScriptHarness::new();
+        harness.wait(100);
         let mut delay = 30_000;
         for _ in 1..RUNS_MAX {
-            alone.end(code, signal);
-            alone.wait(delay - 200);
-            assert!(alone.runs.is_empty());
-            alone.wait(300);
-            assert_eq!(alone.runs.len(), 1);
+            harness.end(code, signal);
+            harness.wait(delay - 200);
+            assert!(harness.runs.is_empty());
+            harness.wait(300);
+            assert_eq!(harness.runs.len(), 1);
             delay *= 2;
         }
-        alone.end(code, signal);
-        assert_eq!(alone.pending(), []);
-        let last = alone.events.last().unwrap();
+        harness.end(code, signal);
+        assert_eq!(harness.pending(), []);
+        let last = harness.events.last().unwrap();
         assert_eq!(last, &format!("-script-error /notify {signal} {code}"));
     }
 }
@@ -159,40 +160,40 @@ fn a_script_that_fails_is_tried_again_after_growing_pauses() {
 #[test]
 fn other_exit_codes_are_final() {
     for (code, error) in [(0, false), (2, true), (3, true)] {
-        let mut alone = Alone::new();
-        alone.wait(100);
-        alone.end(code, 0);
-        assert_eq!(alone.pending(), []);
-        let said = alone.events.iter().any(|event| event.starts_with("-script-error"));
+        let mut harness = ScriptHarness::new();
+        harness.wait(100);
+        harness.end(code, 0);
+        assert_eq!(harness.pending(), []);
+        let said = harness.events.iter().any(|event| event.starts_with("-script-error"));
         assert_eq!(said, error, "{code}");
     }
 }
 
 #[test]
 fn a_script_that_takes_a_minute_is_killed_once() {
-    let mut alone = Alone::new();
-    alone.wait(100);
-    alone.machine.handle_script_started(alone.runs[0], 77);
-    alone.wait(59_900);
-    assert!(alone.kills.is_empty());
-    alone.wait(5_000);
-    assert_eq!(alone.kills, alone.runs);
-    assert!(alone.events.contains(&"-script-timeout /notify 77".to_owned()));
+    let mut harness = ScriptHarness::new();
+    harness.wait(100);
+    harness.machine.handle_script_started(harness.runs[0], 77);
+    harness.wait(59_900);
+    assert!(harness.kills.is_empty());
+    harness.wait(5_000);
+    assert_eq!(harness.kills, harness.runs);
+    assert!(harness.events.contains(&"-script-timeout /notify 77".to_owned()));
 }
 
 #[test]
-fn few_run_at_once_and_the_oldest_make_room() {
-    let mut alone = Alone::new();
+fn concurrency_is_limited_and_a_full_queue_drops_the_oldest() {
+    let mut harness = ScriptHarness::new();
     for epoch in 1..=QUEUE_MAX + 50 {
         let id = "a".repeat(40);
         let words = format!("SENTINEL is-master-down-by-addr 127.0.0.1 1 {epoch} {id}");
         let words: Vec<Vec<u8>> = words.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        alone.machine.handle_command(alone.now, ClientId(1), &words, &ServerFacts::default());
+        harness.machine.handle_command(harness.now, ClientId(1), &words, &ServerInfo::default());
     }
-    alone.perform();
-    alone.wait(1_000);
-    assert_eq!(alone.runs.len(), RUNNING_MAX);
-    let rows = alone.pending();
+    harness.perform();
+    harness.wait(1_000);
+    assert_eq!(harness.runs.len(), RUNNING_MAX);
+    let rows = harness.pending();
     assert_eq!(rows.len(), QUEUE_MAX);
     let field = |row: &Reply, at: usize| match row {
         Reply::Map(fields) => (fields[at].0.clone(), fields[at].1.clone()),

@@ -1,10 +1,12 @@
-//! What must hold all the time, seen on the wire, on disk and in what clients are told.
+//! Invariants that are checked continuously, on the wire, on disk and in replies to clients.
 //!
-//! - A node votes once in an epoch, over all its lives, and an epoch has one winner, who has the votes of most primaries.
-//! - The epochs that a node tells, and that of its slots while it is a primary, never fall.
-//! - Nothing leaves that rests on what is not on disk.
-//! - A slot has one node at most that takes writes, of those that run Redoubt.
-//! - A primary that was replaced takes none for what its successor has served, until it has followed somebody: it lacks them.
+//! - A node votes once per epoch, even across restarts. An epoch has one winner, which has the votes of a majority of
+//!   primaries.
+//! - The current epoch that a node announces never decreases, and neither does its config epoch while it is a primary.
+//! - No message depends on state that is not on disk.
+//! - At most one Redoubt node accepts writes for a slot.
+//! - A replaced primary accepts no writes for slots that its successor has served until it has become a replica,
+//!   because its data is stale.
 
 use super::machine::Machine;
 use super::network::End;
@@ -14,22 +16,23 @@ use cluster::SlotSet;
 use cluster::wire::{Body, Frame, Message, frame};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What was seen.
+/// The observations on which the invariants are checked.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     pub(super) violation: Option<String>,
-    /// Whom a voter has voted for in an epoch.
+    /// The candidate that each voter has voted for in each epoch.
     votes: BTreeMap<(NodeId, u64), NodeId>,
-    /// Who has asked for votes in an epoch.
+    /// The nodes that have requested votes in each epoch.
     asked: BTreeSet<(u64, NodeId)>,
     winners: BTreeMap<u64, NodeId>,
-    /// The highest epochs that a node has told: that of the cluster and that of its slots.
-    told: BTreeMap<NodeId, (u64, u64)>,
-    /// Of each host that was replaced and has yet to follow somebody: its successor, and what that has served.
+    /// The highest current epoch and config epoch that each node has announced.
+    announced: BTreeMap<NodeId, (u64, u64)>,
+    /// For each replaced host that has not become a replica yet: its successor, and the slots that the successor has
+    /// served.
     pub(super) replaced: BTreeMap<usize, (usize, SlotSet)>,
 }
 
-/// What a file says: the epoch of the cluster, that of the last vote, and that of the node's slots.
+/// Parses the current epoch, the last vote epoch and the config epoch from a config file.
 pub(super) fn on_disk(text: &str) -> (u64, u64, u64) {
     let number = |word: Option<&str>| word.and_then(|word| word.parse().ok()).unwrap_or(0);
     let after =
@@ -40,12 +43,12 @@ pub(super) fn on_disk(text: &str) -> (u64, u64, u64) {
 }
 
 impl Checks {
-    /// Elections that were won.
+    /// Returns the number of elections that were won.
     pub(super) fn elections(&self) -> u64 {
         self.winners.len() as u64
     }
 
-    /// Whether a node has won an election.
+    /// Returns whether a node has won an election.
     pub(super) fn has_won(&self, id: NodeId) -> bool {
         self.winners.values().any(|winner| *winner == id)
     }
@@ -57,21 +60,21 @@ impl World {
         self.checks.violation.get_or_insert(what);
     }
 
-    /// A node sends something.
+    /// Checks a message that a node sends.
     pub(super) fn check_sent(&mut self, from: End, bytes: &[u8]) {
-        let Ok(Frame::Whole(_, Message::Full(header, body))) = frame(bytes) else { return };
+        let Ok(Frame::Complete(_, Message::Full(header, body))) = frame(bytes) else { return };
         let id = header.sender;
         let (current, voted, epoch) = self.hosts[from.host].saved;
         let is_primary = header.primary.is_none();
         if header.current_epoch > current || is_primary && header.epoch > epoch {
-            self.violate(format!("{id} tells an epoch that is not on its disk"));
+            self.violate(format!("{id} announced an epoch that is not on disk"));
         }
-        let told = self.checks.told.entry(id).or_default();
-        let own_epoch = if is_primary { header.epoch } else { told.1 };
-        let falls = header.current_epoch < told.0 || own_epoch < told.1;
-        *told = (header.current_epoch.max(told.0), own_epoch.max(told.1));
+        let announced = self.checks.announced.entry(id).or_default();
+        let own_epoch = if is_primary { header.epoch } else { announced.1 };
+        let falls = header.current_epoch < announced.0 || own_epoch < announced.1;
+        *announced = (header.current_epoch.max(announced.0), own_epoch.max(announced.1));
         if falls {
-            self.violate(format!("the epochs of {id} fall"));
+            self.violate(format!("an epoch of {id} decreased"));
         }
         match body {
             Body::VoteRequest => {
@@ -79,7 +82,7 @@ impl World {
             }
             Body::Vote => {
                 if voted < header.current_epoch {
-                    self.violate(format!("{id} tells a vote that is not on its disk"));
+                    self.violate(format!("{id} sent a vote that is not on disk"));
                 }
                 let candidate = self.network.other_end(from).and_then(|to| self.id(to.host));
                 let Some(candidate) = candidate else { return };
@@ -93,7 +96,7 @@ impl World {
         }
     }
 
-    /// A primary tells the epoch of its slots: did it win that?
+    /// Checks that a primary has won the election for the config epoch that it announces.
     fn check_winner(&mut self, id: NodeId, epoch: u64) {
         if !self.checks.asked.contains(&(epoch, id)) || self.checks.winners.get(&epoch) == Some(&id)
         {
@@ -109,24 +112,24 @@ impl World {
         }
     }
 
-    /// Looks who takes writes for which slots.
+    /// Checks that no two nodes accept writes for the same slot.
     pub(super) fn check_writers(&mut self) {
         let mut taken = SlotSet::default();
         for host in 0..self.hosts.len() {
-            if self.hosts[host].machine.as_ref().is_some_and(Machine::is_stock) {
+            if self.hosts[host].machine.as_ref().is_some_and(Machine::is_redis) {
                 continue;
             }
             let own = self.writable(host);
             if own.meets(&taken) {
                 let slots = own.and(&taken);
-                self.violate(format!("two nodes take writes for slots {slots}"));
+                self.violate(format!("two nodes accept writes for slots {slots}"));
             }
             taken = taken.or(&own);
             self.check_replaced(host, &own);
         }
     }
 
-    /// `host` takes writes for the slots `own`.
+    /// Checks that `host`, which accepts writes for `own`, has not taken slots back from its successor.
     fn check_replaced(&mut self, host: usize, own: &SlotSet) {
         let replaced = &mut self.checks.replaced;
         for (_, served) in replaced.values_mut().filter(|(successor, _)| *successor == host) {
@@ -136,8 +139,10 @@ impl World {
         if self.hosts[host].follows.is_some() {
             replaced.remove(&host);
         } else if served.meets(own) {
-            let text =
-                format!("{host} takes back {} from its successor {successor}", served.and(own));
+            let text = format!(
+                "{host} reclaimed slots {} from its successor {successor}",
+                served.and(own)
+            );
             self.violate(text);
         }
     }

@@ -1,40 +1,40 @@
-//! Faults: what they are, how a round draws them, and what they do.
+//! Cluster faults: their types, random selection and effects.
 
 use super::network::Event;
 use super::world::World;
 use crate::setup::{between, pick};
 use base::Millis;
 
-/// Faults of a round, at most.
+/// The maximum number of faults in a round.
 const FAULTS_MAX: u64 = 5;
-/// They begin within this time.
+/// Faults start within this many milliseconds of the start of a round.
 const WITHIN: u64 = 3_000;
 
 /// A fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
-    /// The process is killed, and started again in the end.
+    /// The process is killed, and restarted when the fault ends.
     Kill(usize),
-    /// It stands still.
+    /// The process is paused.
     Freeze(usize),
-    /// Nothing passes between a node and all others.
+    /// A node is partitioned from all other nodes.
     CutOff(usize),
-    /// Nothing passes between two nodes.
+    /// Two nodes are partitioned from each other.
     Cut(usize, usize),
-    /// The disk takes nothing.
+    /// Disk writes fail.
     Disk(usize),
-    /// Voters are killed just after they have voted, and started at once.
+    /// Voters are killed just after they vote, and restarted immediately.
     Trap,
 }
 
 impl World {
-    /// Draws the faults of a round; gives the time until the last has ended.
+    /// Schedules random faults for a round. Returns the time until the last one ends.
     pub(super) fn plan_faults(&mut self) -> Millis {
         let timeout = self.timeout.0;
         let mut last = Millis(0);
         for nth in 0..between(&mut self.random, 1, FAULTS_MAX) {
             let hosts = self.hosts.len() as u64;
-            // The first one strikes a primary, which the first hosts are, mostly.
+            // The first fault targets one of the first hosts, which are usually primaries.
             let among = if nth == 0 { self.primaries as u64 } else { hosts };
             let host = usize::try_from(self.random.below(among)).unwrap_or(0);
             let other = usize::try_from(self.random.below(hosts)).unwrap_or(0);
@@ -55,7 +55,7 @@ impl World {
             };
             let begins = between(&mut self.random, 0, WITHIN);
             let span = between(&mut self.random, timeout / 2, timeout * 6);
-            // Now and then so quickly back that nobody is elected.
+            // Sometimes the node restarts so quickly that no election takes place.
             let is_short = matches!(fault, Fault::Kill(_)) && span.is_multiple_of(4);
             let span = if is_short { span / 12 } else { span };
             let (from, to) = (self.now + Millis(begins), self.now + Millis(begins + span));
@@ -66,7 +66,7 @@ impl World {
         last
     }
 
-    pub(super) fn strike(&mut self, fault: Fault, begins: bool) {
+    pub(super) fn apply_fault(&mut self, fault: Fault, begins: bool) {
         self.trace
             .note(self.now, format_args!("{fault:?} {}", if begins { "begins" } else { "ends" }));
         match fault {
@@ -74,7 +74,7 @@ impl World {
             Fault::Kill(host) => self.start(host),
             Fault::Freeze(host) => {
                 self.hosts[host].is_frozen = begins;
-                // Its loops may run before the thread that hears others.
+                // Its event loops may resume before the bus thread does.
                 self.check_writers();
             }
             Fault::CutOff(host) => {
@@ -94,7 +94,7 @@ impl World {
         *count = if begins { *count + 1 } else { count.saturating_sub(1) };
     }
 
-    /// Ends whatever fault is left.
+    /// Ends all remaining faults.
     pub(super) fn heal(&mut self) {
         self.network.cuts.clear();
         self.kills_voters = false;

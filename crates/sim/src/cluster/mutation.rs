@@ -1,34 +1,34 @@
-//! Rules of the cluster broken on purpose, to see that the checks notice.
+//! Mutations that deliberately break rules of the cluster protocol, to verify that the checks detect them.
 //!
-//! The machine is not changed: the driver between it and the world lies.
+//! The state machine is unchanged. The driver alters its inputs and outputs instead.
 
-/// A broken rule.
+/// A deliberately broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// What is to be saved is not on disk when the next message leaves.
+    /// State is not on disk yet when the next message is sent.
     SaveLate,
-    /// A node that starts again does not know when it has voted.
+    /// A restarted node has lost its last vote epoch.
     ForgetVotes,
-    /// A node that starts again knows what it knew one save earlier.
+    /// A restarted node loads the previous version of its config file.
     OlderFile,
-    /// A candidate takes one vote for those of all.
+    /// A candidate counts one vote as a vote from every node.
     OneVoteForAll,
-    /// Nodes do not hear who has won an election.
+    /// Messages from election winners are dropped.
     DeafToWinners,
-    /// A node that hears no answer from whom it has granted slots goes on with them.
+    /// A source keeps granted slots if it gets no reply from the target.
     Impatient,
-    /// Clients of slots that change hands do not wait.
+    /// Clients are not blocked while their slots change owner.
     ServeHeld,
-    /// Clients of a primary that has slept do not wait until others vouch for it.
+    /// A primary serves clients after a pause without renewing its leases.
     ServeAsleep,
-    /// Who has won an election claims its slots under an epoch that is over.
+    /// An election winner claims its slots with an old epoch.
     OldClaims,
-    /// A node that starts again does not know its slots.
+    /// A restarted node has lost its slots.
     ForgetSlots,
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutations.
     pub const ALL: [Mutation; 10] = [
         Mutation::SaveLate,
         Mutation::ForgetVotes,
@@ -42,7 +42,7 @@ impl Mutation {
         Mutation::ServeHeld,
     ];
 
-    /// Its name on the command line.
+    /// Returns the mutation's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Mutation::SaveLate => "save-late",
@@ -58,13 +58,13 @@ impl Mutation {
         }
     }
 
-    /// The mutation of that name.
+    /// Returns the mutation with the given name.
     pub fn parse(name: &str) -> Option<Mutation> {
         Mutation::ALL.into_iter().find(|mutation| mutation.name() == name)
     }
 }
 
-/// The file of a node that does not know when it has voted.
+/// Resets the last vote epoch in a config file.
 pub(super) fn without_votes(text: &str) -> String {
     let line = |line: &str| match line.split_once(" lastVoteEpoch ") {
         Some((before, _)) => format!("{before} lastVoteEpoch 0\n"),
@@ -73,7 +73,7 @@ pub(super) fn without_votes(text: &str) -> String {
     text.lines().map(line).collect()
 }
 
-/// The file of a node that does not know its slots.
+/// Removes the node's own slots from a config file.
 pub(super) fn without_slots(text: &str) -> String {
     let line = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();

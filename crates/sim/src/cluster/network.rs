@@ -1,5 +1,5 @@
-//! The network between the nodes of a cluster. Bytes arrive in order within a direction of a connection; what is sent
-//! while a path is cut arrives after it has healed.
+//! The simulated network between cluster nodes. Bytes arrive in order in each direction of a connection. Data sent
+//! during a partition arrives after the partition ends.
 
 use super::world::World;
 use crate::setup::between;
@@ -7,9 +7,9 @@ use base::Millis;
 use cluster::LinkId;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What is cut off is tried again after this time.
+/// The retransmission interval during a partition.
 const RETRY: Millis = Millis(200);
-/// The longest time for which a connection is in the making.
+/// The connect timeout.
 const CONNECT_MAX: Millis = Millis(1_000);
 
 /// One end of a connection.
@@ -19,30 +19,30 @@ pub(super) struct End {
     pub(super) link: LinkId,
 }
 
-/// Something that happens to a node.
+/// An event for a node.
 #[derive(Clone, Debug)]
 pub(super) enum Event {
-    /// Somebody wants to connect.
+    /// A connection request has arrived.
     Open { from: End, to: usize, until: Millis },
-    /// A connection of its own has come about.
+    /// An outbound connection has been established.
     Opened(End),
     /// The next bytes have arrived.
     Data(End),
-    /// The other side is gone.
+    /// The remote end has closed the connection.
     Closed(End),
-    /// A fault begins, or ends.
+    /// A fault starts or ends.
     Fault(super::faults::Fault, bool),
-    /// A dead process is started.
+    /// A killed process restarts.
     Start(usize),
 }
 
-/// The connections, and what is under way.
+/// The connections and the data in flight.
 #[derive(Debug, Default)]
 pub(super) struct Network {
     others: BTreeMap<End, End>,
-    /// What is under way to an end.
-    flying: BTreeMap<End, VecDeque<Vec<u8>>>,
-    /// How many faults cut a path, from the lower host to the higher.
+    /// The data in flight to each end.
+    in_flight: BTreeMap<End, VecDeque<Vec<u8>>>,
+    /// The number of faults that block each path, keyed by the lower and the higher host.
     pub(super) cuts: BTreeMap<(usize, usize), u32>,
 }
 
@@ -56,7 +56,7 @@ impl Network {
     }
 
     pub(super) fn take(&mut self, end: End) -> Option<Vec<u8>> {
-        self.flying.get_mut(&end)?.pop_front()
+        self.in_flight.get_mut(&end)?.pop_front()
     }
 
     pub(super) fn ends_of(&self, host: usize) -> Vec<End> {
@@ -75,7 +75,7 @@ impl World {
         self.queue.plan(at, Event::Open { from, to, until });
     }
 
-    /// Somebody's wish to connect arrives. Gives the end at which it is accepted.
+    /// Handles the arrival of a connection request.
     pub(super) fn arrive(&mut self, from: End, to: usize, until: Millis) {
         if self.network.is_cut(from.host, to) {
             let event = if self.now < until {
@@ -102,11 +102,11 @@ impl World {
     pub(super) fn transmit(&mut self, from: End, bytes: Vec<u8>) {
         let Some(to) = self.network.other_end(from) else { return };
         let at = self.now + self.latency();
-        self.network.flying.entry(to).or_default().push_back(bytes);
+        self.network.in_flight.entry(to).or_default().push_back(bytes);
         self.queue.plan(at, Event::Data(to));
     }
 
-    /// True if what is to arrive at `end` cannot yet, and will later.
+    /// Returns whether a partition delays the data for `end`, and if so schedules a retry.
     pub(super) fn is_delayed(&mut self, end: End) -> bool {
         let is_cut = self
             .network
@@ -118,9 +118,9 @@ impl World {
         is_cut
     }
 
-    /// Closes a connection; the other side is told, once it can be.
+    /// Closes a connection and schedules the notification of the remote end.
     pub(super) fn close(&mut self, end: End) {
-        self.network.flying.remove(&end);
+        self.network.in_flight.remove(&end);
         if let Some(other) = self.network.others.remove(&end) {
             self.network.others.remove(&other);
             let at = self.now + self.latency();

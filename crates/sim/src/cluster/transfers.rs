@@ -1,20 +1,20 @@
-//! Slots that change hands as a whole while nodes die: the driver of `cluster::transfers` in the world, and where keys are.
+//! Atomic slot migration under faults: the simulated driver of `cluster::transfers`, and a model of key placement.
 //!
-//! Of a few slots it is known which node has their keys, and which has keys that came with them and may have come in vain. A
-//! replica has what its primary has. In the end the owner of each has them, and no other primary; but a replica that was cut
-//! off from its primary before takes its place without what had come there since.
+//! The model tracks, per slot, which nodes have visible keys and which have staged keys. A replica has the same keys as
+//! its primary. At the end, each slot's keys must be on its owner and on no other primary. The exception is a replica
+//! that was promoted after a partition, which misses the keys that its primary imported in the meantime.
 
 use super::machine::Machine;
 use super::mutation::Mutation;
 use super::world::{World, host_at};
 use crate::setup::between;
 use base::Millis;
-use cluster::{Arrivals, Cluster, Errand, KeyCounts, Phase, SlotSet};
+use cluster::{Cluster, KeyCounts, MigrationTask, Phase, SlotSet, StagedKeyWork};
 
-/// The client by which a source speaks to its target.
+/// The client ID of a source's connection to its target.
 const LINK: u64 = 1;
 
-/// The keys that a node has, by their slots.
+/// The slots in which a node has visible and staged keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     pub(super) found: SlotSet,
@@ -22,20 +22,20 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// The slots of which it has keys.
+    /// Returns all slots in which the node has keys.
     fn all(&self) -> SlotSet {
         self.found.or(&self.staged)
     }
 
-    /// Does what was to be done. A replica's keys are its primary's matter.
-    fn tend(&mut self, chore: &Chore, machine: &mut Cluster, is_primary: bool) {
+    /// Runs a task. A replica's keys change only through replication.
+    fn run_task(&mut self, key_task: &KeyTask, machine: &mut Cluster, is_primary: bool) {
         let Keys { found, staged } = self;
-        match chore {
-            Chore::Delete(lost) if is_primary => {
+        match key_task {
+            KeyTask::Delete(lost) if is_primary => {
                 *found = found.without(&lost.without(&machine.own_slots()));
             }
-            Chore::Delete(_) => {}
-            Chore::Arrived(Arrivals { settle, drop }) => {
+            KeyTask::Delete(_) => {}
+            KeyTask::Arrived(StagedKeyWork { settle, drop }) => {
                 if is_primary {
                     *staged = staged.without(drop);
                     *found = found.or(&staged.and(settle));
@@ -64,62 +64,62 @@ impl KeyCounts for Keys {
     }
 }
 
-/// What a server has to do about keys. It does one after the other, and each takes a while.
+/// A background task on keys. A server runs them one at a time, and each takes some time.
 #[derive(Debug)]
-pub(super) enum Chore {
+pub(super) enum KeyTask {
     Delete(SlotSet),
-    Arrived(Arrivals),
+    Arrived(StagedKeyWork),
 }
 
-/// So long a server may need until it has done one.
-const CHORE_MS_MAX: u64 = 400;
+/// The maximum duration of a task.
+const KEY_TASK_MS_MAX: u64 = 400;
 
-/// What a source does.
+/// The state of a migration on its source.
 #[derive(Debug)]
-pub(super) struct Mover {
-    errand: Errand,
+pub(super) struct Migration {
+    task: MigrationTask,
     source: usize,
-    /// The process that has begun it: another one knows nothing of it.
+    /// The incarnation of the process that started the migration. A restart discards this state.
     life: u64,
     target: usize,
     target_life: u64,
-    /// What it does next, and when.
-    next: Next,
+    /// The next step, followed by its time.
+    next: MigrationStep,
     at: Millis,
     above: u64,
 }
 
-impl Mover {
-    /// The first and the last of the slots.
+impl Migration {
+    /// Returns the first and the last slot.
     fn range(&self) -> (u16, u16) {
-        self.errand.slots.ranges().first().copied().unwrap_or_default()
+        self.task.slots.ranges().first().copied().unwrap_or_default()
     }
 
-    /// What tells the target that they are granted.
+    /// Returns the request that grants the slots to the target.
     fn request(&self) -> String {
         let (first, last) = self.range();
-        format!("takeslots {} {} {first} {last}", self.errand.name, self.above)
+        format!("takeslots {} {} {first} {last}", self.task.name, self.above)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum MigrationStep {
     Begin,
     Copy,
     Hold,
     Grant,
     Take,
-    /// The answer has not come.
+    /// No reply has arrived, so the request is repeated.
     AskAgain,
 }
 
 impl World {
-    /// The machine of a node that runs, if it is one of ours.
-    fn ours(&mut self, host: usize) -> Option<&mut Cluster> {
-        self.hosts[host].machine.as_mut()?.ours()
+    /// Returns the state machine of a running Redoubt node.
+    fn as_redoubt(&mut self, host: usize) -> Option<&mut Cluster> {
+        self.hosts[host].machine.as_mut()?.as_redoubt()
     }
 
-    /// A primary begins to hand some slots to another.
+    /// Starts migrating some slots between two random primaries.
     pub(super) fn begin_transfer(&mut self) {
         let primaries: Vec<usize> = (0..self.hosts.len())
             .filter(|&host| {
@@ -142,19 +142,20 @@ impl World {
         }
     }
 
-    /// Lets all sources go on.
+    /// Advances all migrations.
     pub(super) fn move_slots(&mut self) {
         for source in 0..self.hosts.len() {
             if self.hosts[source].is_frozen {
                 continue;
             }
-            self.learn(source);
-            let Some(errand) = self.ours(source).and_then(Cluster::next_errand) else { continue };
+            self.update_facts(source);
+            let Some(task) = self.as_redoubt(source).and_then(Cluster::next_task) else { continue };
             let (life, at) = (self.hosts[source].lives, self.now);
-            let (next, above) =
-                errand.granted_above.map_or((Next::Begin, 0), |above| (Next::AskAgain, above));
-            self.movers.push(Mover {
-                errand,
+            let (next, above) = task
+                .granted_above
+                .map_or((MigrationStep::Begin, 0), |above| (MigrationStep::AskAgain, above));
+            self.migrations.push(Migration {
+                task,
                 source,
                 life,
                 target: source,
@@ -164,84 +165,85 @@ impl World {
                 above,
             });
         }
-        for mut mover in std::mem::take(&mut self.movers) {
-            let is_alive = self.hosts[mover.source].machine.is_some()
-                && self.hosts[mover.source].lives == mover.life;
+        for mut migration in std::mem::take(&mut self.migrations) {
+            let is_alive = self.hosts[migration.source].machine.is_some()
+                && self.hosts[migration.source].lives == migration.life;
             if !is_alive {
-                self.end_import(&mover);
+                self.end_import(&migration);
                 continue;
             }
-            let is_due = self.now >= mover.at && !self.hosts[mover.source].is_frozen;
-            if !is_due || self.step(&mut mover) {
-                mover.at = mover.at.max(self.now);
-                self.movers.push(mover);
+            let is_due = self.now >= migration.at && !self.hosts[migration.source].is_frozen;
+            if !is_due || self.step(&mut migration) {
+                migration.at = migration.at.max(self.now);
+                self.migrations.push(migration);
             }
         }
     }
 
-    /// The connection of a source ends, and its target sees it, if it is the same process.
-    fn end_import(&mut self, mover: &Mover) {
-        if self.hosts[mover.target].lives == mover.target_life
-            && let Some(machine) = self.ours(mover.target)
+    /// Notifies the target that the source's connection has closed, unless the target has restarted.
+    fn end_import(&mut self, migration: &Migration) {
+        if self.hosts[migration.target].lives == migration.target_life
+            && let Some(machine) = self.as_redoubt(migration.target)
         {
-            machine.handle_import_ended(mover.errand.name);
-            self.perform(mover.target);
+            machine.handle_import_ended(migration.task.name);
+            self.perform(migration.target);
         }
     }
 
-    /// One step of a source; false if it is over.
-    fn step(&mut self, mover: &mut Mover) -> bool {
-        let (name, source, now) = (mover.errand.name, mover.source, self.now);
-        self.learn(source);
-        mover.at = now + Millis(between(&mut self.random, 0, 400));
-        let phase = match mover.next {
-            Next::Begin => Phase::Connecting,
-            Next::Copy => Phase::Copying,
-            Next::Hold | Next::Grant => Phase::Holding,
-            Next::Take | Next::AskAgain => Phase::Granted,
+    /// Runs one step of a migration. Returns false if the migration has finished.
+    fn step(&mut self, migration: &mut Migration) -> bool {
+        let (name, source, now) = (migration.task.name, migration.source, self.now);
+        self.update_facts(source);
+        migration.at = now + Millis(between(&mut self.random, 0, 400));
+        let phase = match migration.next {
+            MigrationStep::Begin => Phase::Connecting,
+            MigrationStep::Copy => Phase::Copying,
+            MigrationStep::Hold | MigrationStep::Grant => Phase::Holding,
+            MigrationStep::Take | MigrationStep::AskAgain => Phase::Granted,
         };
-        let Some(machine) = self.ours(source) else { return false };
-        if mover.next == Next::AskAgain && machine.is_taken_over(name) {
-            return self.end(mover, Ok(()));
+        let Some(machine) = self.as_redoubt(source) else { return false };
+        if migration.next == MigrationStep::AskAgain && machine.is_taken_over(name) {
+            return self.end(migration, Ok(()));
         }
-        if let Err(why) = machine.carry_on(name, phase) {
-            return self.end(mover, Err(why));
+        if let Err(why) = machine.advance_migration(name, phase) {
+            return self.end(migration, Err(why));
         }
-        let needs_link = !matches!(mover.next, Next::Begin | Next::AskAgain);
-        if needs_link && !self.is_linked(mover) {
-            if mover.next != Next::Take {
-                return self.end(mover, Err("lost".to_owned()));
+        let needs_link = !matches!(migration.next, MigrationStep::Begin | MigrationStep::AskAgain);
+        if needs_link && !self.is_linked(migration) {
+            if migration.next != MigrationStep::Take {
+                return self.end(migration, Err("lost".to_owned()));
             }
-            self.end_import(mover);
-            mover.next = Next::AskAgain;
+            self.end_import(migration);
+            migration.next = MigrationStep::AskAgain;
             return true;
         }
-        match mover.next {
-            Next::Begin => return self.begin(mover),
-            Next::Copy => {
-                let found = self.hosts[source].keys.found.and(&mover.errand.slots);
-                let staged = &mut self.hosts[mover.target].keys.staged;
+        match migration.next {
+            MigrationStep::Begin => return self.begin(migration),
+            MigrationStep::Copy => {
+                let found = self.hosts[source].keys.found.and(&migration.task.slots);
+                let staged = &mut self.hosts[migration.target].keys.staged;
                 *staged = staged.or(&found);
-                mover.next = Next::Hold;
+                migration.next = MigrationStep::Hold;
             }
-            Next::Hold => mover.next = Next::Grant,
-            Next::Grant => return self.grant(mover),
-            Next::Take => {
-                let answer = self.told(mover.target, LINK + mover.life, &mover.request());
-                // The answer may be lost.
+            MigrationStep::Hold => migration.next = MigrationStep::Grant,
+            MigrationStep::Grant => return self.grant(migration),
+            MigrationStep::Take => {
+                let answer =
+                    self.command_as(migration.target, LINK + migration.life, &migration.request());
+                // The reply may be lost.
                 if !self.random.one_in(4) {
-                    return self.hear_answer(mover, &answer);
+                    return self.process_reply(migration, &answer);
                 }
-                self.end_import(mover);
+                self.end_import(migration);
                 if self.mutation == Some(Mutation::Impatient) {
-                    return self.end(mover, Err("no answer".to_owned()));
+                    return self.end(migration, Err("no reply".to_owned()));
                 }
-                mover.next = Next::AskAgain;
+                migration.next = MigrationStep::AskAgain;
             }
-            Next::AskAgain => {
-                if let Some(target) = self.target_of(mover) {
-                    let answer = self.told(target, 0, &mover.request());
-                    return self.hear_answer(mover, &answer);
+            MigrationStep::AskAgain => {
+                if let Some(target) = self.target_of(migration) {
+                    let answer = self.command_as(target, 0, &migration.request());
+                    return self.process_reply(migration, &answer);
                 }
             }
         }
@@ -249,90 +251,92 @@ impl World {
         true
     }
 
-    fn begin(&mut self, mover: &mut Mover) -> bool {
-        let Some(target) = self.target_of(mover) else {
-            return self.end(mover, Err("unreachable".to_owned()));
+    fn begin(&mut self, migration: &mut Migration) -> bool {
+        let Some(target) = self.target_of(migration) else {
+            return self.end(migration, Err("unreachable".to_owned()));
         };
-        (mover.target, mover.target_life) = (target, self.hosts[target].lives);
-        let (Errand { name, source, .. }, (first, last)) = (&mover.errand, mover.range());
+        (migration.target, migration.target_life) = (target, self.hosts[target].lives);
+        let (MigrationTask { name, source, .. }, (first, last)) =
+            (&migration.task, migration.range());
         let line = format!("receiveslots {name} {source} {first} {last}");
-        let answer = self.told(target, LINK + mover.life, &line);
+        let answer = self.command_as(target, LINK + migration.life, &line);
         if answer.starts_with("TRYAGAIN") {
             return true;
         }
         if answer != "OK" {
-            return self.end(mover, Err(answer));
+            return self.end(migration, Err(answer));
         }
-        mover.next = Next::Copy;
-        self.perform(mover.source);
+        migration.next = MigrationStep::Copy;
+        self.perform(migration.source);
         true
     }
 
-    fn grant(&mut self, mover: &mut Mover) -> bool {
-        let Some(machine) = self.ours(mover.source) else { return false };
-        match machine.grant(mover.errand.name) {
-            Ok(above) => mover.above = above,
-            Err(why) => return self.end(mover, Err(why)),
+    fn grant(&mut self, migration: &mut Migration) -> bool {
+        let Some(machine) = self.as_redoubt(migration.source) else { return false };
+        match machine.grant(migration.task.name) {
+            Ok(above) => migration.above = above,
+            Err(why) => return self.end(migration, Err(why)),
         }
-        self.perform(mover.source);
-        if self.hosts[mover.source].disk_fails {
-            return self.end(mover, Err("not saved".to_owned()));
+        self.perform(migration.source);
+        if self.hosts[migration.source].disk_fails {
+            return self.end(migration, Err("not saved".to_owned()));
         }
-        self.tell_replicas(mover);
-        if let Some((_, served)) = self.checks.replaced.get_mut(&mover.target) {
-            *served = served.without(&mover.errand.slots);
+        self.replicate_grant(migration);
+        if let Some((_, served)) = self.checks.replaced.get_mut(&migration.target) {
+            *served = served.without(&migration.task.slots);
         }
-        mover.next = Next::Take;
+        migration.next = MigrationStep::Take;
         true
     }
 
-    /// Where the target is, if it can be reached.
-    fn target_of(&mut self, mover: &Mover) -> Option<usize> {
-        let at = self.ours(mover.source)?.other_end(mover.errand.name)?;
-        host_at(at.port).filter(|&target| self.reaches(mover.source, target))
+    /// Returns the target's host, if it is reachable.
+    fn target_of(&mut self, migration: &Migration) -> Option<usize> {
+        let at = self.as_redoubt(migration.source)?.other_end(migration.task.name)?;
+        host_at(at.port).filter(|&target| self.reaches(migration.source, target))
     }
 
-    /// The target's replicas that keep up learn of the grant.
-    fn tell_replicas(&mut self, mover: &Mover) {
+    /// Replicates the grant to the target's connected replicas.
+    fn replicate_grant(&mut self, migration: &Migration) {
         for host in 0..self.hosts.len() {
-            if self.followed_by(host) == Some(mover.target)
-                && let Some(machine) = self.ours(host)
+            if self.followed_by(host) == Some(migration.target)
+                && let Some(machine) = self.as_redoubt(host)
             {
-                machine.note_grant(mover.errand.slots.clone(), mover.above);
+                machine.note_grant(migration.task.slots.clone(), migration.above);
             }
         }
         self.replicate_keys();
     }
 
-    fn hear_answer(&mut self, mover: &mut Mover, answer: &str) -> bool {
+    fn process_reply(&mut self, migration: &mut Migration, answer: &str) -> bool {
         if answer == "OK" {
-            return self.end(mover, Ok(()));
+            return self.end(migration, Ok(()));
         }
         if answer.starts_with("NOTTAKEN") {
-            return self.end(mover, Err(answer.to_owned()));
+            return self.end(migration, Err(answer.to_owned()));
         }
-        mover.next = Next::AskAgain;
+        migration.next = MigrationStep::AskAgain;
         true
     }
 
-    fn end(&mut self, mover: &Mover, how: Result<(), String>) -> bool {
-        let (now, name) = (self.now, mover.errand.name);
-        self.trace.note(now, format_args!("{} hands over {name}: {how:?}", mover.source));
-        if let Some(machine) = self.ours(mover.source) {
+    fn end(&mut self, migration: &Migration, how: Result<(), String>) -> bool {
+        let (now, name) = (self.now, migration.task.name);
+        self.trace
+            .note(now, format_args!("{} finished migration {name}: {how:?}", migration.source));
+        if let Some(machine) = self.as_redoubt(migration.source) {
             match how {
-                Ok(()) => machine.handle_taken(now, name),
-                Err(why) => machine.handle_given_up(now, name, &why),
+                Ok(()) => machine.handle_migration_done(now, name),
+                Err(why) => machine.handle_migration_failed(now, name, &why),
             }
         }
-        self.perform(mover.source);
-        self.end_import(mover);
+        self.perform(migration.source);
+        self.end_import(migration);
         false
     }
 
-    /// Whether the connection of a transfer is still there.
-    fn is_linked(&self, mover: &Mover) -> bool {
-        self.hosts[mover.target].lives == mover.target_life
-            && self.reaches(mover.source, mover.target)
+    /// Returns whether the connection of a migration is still open.
+    fn is_linked(&self, migration: &Migration) -> bool {
+        self.hosts[migration.target].lives == migration.target_life
+            && self.reaches(migration.source, migration.target)
     }
 
     fn reaches(&self, from: usize, to: usize) -> bool {
@@ -340,34 +344,36 @@ impl World {
         there.machine.is_some() && !there.is_frozen && !self.network.is_cut(from, to)
     }
 
-    /// Servers delete, bring and copy keys.
-    pub(super) fn tend_keys(&mut self) {
+    /// Runs the servers' key tasks and replicates keys.
+    pub(super) fn process_keys(&mut self) {
         for host in 0..self.hosts.len() {
             let now = self.now;
-            let place = &mut self.hosts[host];
-            let Some(machine) = place.machine.as_mut().and_then(Machine::ours) else { continue };
-            if place.is_frozen {
+            let entry = &mut self.hosts[host];
+            let Some(machine) = entry.machine.as_mut().and_then(Machine::as_redoubt) else {
+                continue;
+            };
+            if entry.is_frozen {
                 continue;
             }
             let followed = machine.followed().and_then(|primary| host_at(primary.port));
             let is_primary = machine.followed().is_none();
-            if is_primary && !std::mem::replace(&mut place.was_primary, true) {
-                machine.handle_promoted(now, &place.keys.found, &place.keys.staged);
+            if is_primary && !std::mem::replace(&mut entry.was_primary, true) {
+                machine.handle_promoted(now, &entry.keys.found, &entry.keys.staged);
             }
-            place.was_primary = is_primary;
-            let former = std::mem::replace(&mut place.follows, followed);
-            let (lost, arrivals) = (machine.take_lost(), machine.take_arrivals());
-            let chores = [
-                (!lost.is_empty()).then_some(Chore::Delete(lost)),
-                (arrivals != Arrivals::default()).then_some(Chore::Arrived(arrivals)),
+            entry.was_primary = is_primary;
+            let former = std::mem::replace(&mut entry.follows, followed);
+            let (lost, staged_work) = (machine.take_lost(), machine.take_staged_work());
+            let key_tasks = [
+                (!lost.is_empty()).then_some(KeyTask::Delete(lost)),
+                (staged_work != StagedKeyWork::default()).then_some(KeyTask::Arrived(staged_work)),
             ];
-            for chore in chores.into_iter().flatten() {
-                let begins = place.chores.back().map_or(now, |(earlier, _)| now.max(*earlier));
-                let ends = begins + Millis(between(&mut self.random, 0, CHORE_MS_MAX));
-                place.chores.push_back((ends, chore));
+            for key_task in key_tasks.into_iter().flatten() {
+                let begins = entry.key_tasks.back().map_or(now, |(earlier, _)| now.max(*earlier));
+                let ends = begins + Millis(between(&mut self.random, 0, KEY_TASK_MS_MAX));
+                entry.key_tasks.push_back((ends, key_task));
             }
-            while let Some((_, chore)) = place.chores.pop_front_if(|(ends, _)| *ends <= now) {
-                place.keys.tend(&chore, machine, is_primary);
+            while let Some((_, key_task)) = entry.key_tasks.pop_front_if(|(ends, _)| *ends <= now) {
+                entry.keys.run_task(&key_task, machine, is_primary);
             }
             self.perform(host);
             if let Some(former) = former.filter(|_| is_primary) {
@@ -379,10 +385,10 @@ impl World {
         self.replicate_keys();
     }
 
-    /// Whether a server has yet to do something about its keys.
-    pub(super) fn has_chores(&self) -> bool {
+    /// Returns whether any server has pending key tasks.
+    pub(super) fn has_key_tasks(&self) -> bool {
         let holds = |machine: &Machine| !machine.held_slots().is_empty();
-        self.hosts.iter().any(|host| !host.chores.is_empty() || host.machine.iter().any(holds))
+        self.hosts.iter().any(|host| !host.key_tasks.is_empty() || host.machine.iter().any(holds))
     }
 
     fn replicate_keys(&mut self) {
@@ -393,7 +399,7 @@ impl World {
         }
     }
 
-    /// Whether each slot's owner has its keys, and no other primary. Once all agree.
+    /// Checks that each slot's keys are on its owner and on no other primary. Called once all nodes agree.
     pub(super) fn check_keys(&mut self) {
         let mut complaints = Vec::new();
         for (at, host) in self.hosts.iter().enumerate() {
@@ -402,11 +408,11 @@ impl World {
                 continue;
             }
             let (own, keys) = (machine.own_slots(), &host.keys);
-            let lacking = own.without(&keys.found).without(&self.missed);
+            let missing = own.without(&keys.found).without(&self.missed);
             let too_many = keys.found.without(&own);
-            if !lacking.is_empty() || !too_many.is_empty() || !keys.staged.is_empty() {
+            if !missing.is_empty() || !too_many.is_empty() || !keys.staged.is_empty() {
                 complaints.push(format!(
-                    "{at} lacks the keys of {lacking:?}, and has those of {too_many:?} and {:?}",
+                    "{at} is missing keys of {missing:?}, has extra keys of {too_many:?} and staged keys of {:?}",
                     keys.staged
                 ));
             }

@@ -1,10 +1,10 @@
-//! The world: nodes of a cluster, their servers and disks, and time.
+//! The simulated world of a cluster: its nodes, their servers and disks, and time.
 
 use super::checks::{Checks, on_disk};
 use super::machine::Machine;
 use super::mutation::{Mutation, without_slots, without_votes};
 use super::network::{End, Event, Network};
-use super::transfers::{Chore, Keys, Mover};
+use super::transfers::{KeyTask, Keys, Migration};
 use crate::queue::Queue;
 use crate::setup::{between, pick};
 use crate::trace::Trace;
@@ -16,39 +16,39 @@ use std::collections::VecDeque;
 
 /// The port of the first node's bus.
 const PORT: u16 = 17_000;
-/// Wall time when the world begins.
+/// The wall-clock time at the start of a run.
 const BEGIN_UNIX: Millis = Millis(1_700_000_000_000);
-/// How often servers write and replicate, and it is looked who takes writes.
+/// The interval at which servers write and replicate, and at which write ownership is checked.
 const STEP: Millis = Millis(50);
-/// So long a voter that was killed is away.
+/// How long a killed voter stays down.
 const TRAPPED: Millis = Millis(10);
 
 /// A node and its server.
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own, not a state")]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub(super) struct Host {
     pub(super) machine: Option<Machine>,
-    /// It runs Redis.
-    is_stock: bool,
+    /// Whether the host runs the Redis model.
+    is_redis: bool,
     pub(super) disk: Option<String>,
-    /// The epochs that are on disk: of the cluster, of the last vote, and of the node's slots.
+    /// The epochs on disk: the current epoch, the last vote epoch and the config epoch.
     pub(super) saved: (u64, u64, u64),
-    /// What was on disk before.
+    /// The previous contents of the config file.
     older: Option<String>,
     pub(super) disk_fails: bool,
     pub(super) is_frozen: bool,
     settings: Settings,
     pub(super) lives: u64,
-    /// The slots whose keys it has.
+    /// The slots in which the server has keys.
     pub(super) keys: Keys,
-    /// What its process has to do about them, and when each is done.
-    pub(super) chores: VecDeque<(Millis, Chore)>,
-    /// It was a primary when its keys were looked at last.
+    /// The pending key tasks, with their completion times.
+    pub(super) key_tasks: VecDeque<(Millis, KeyTask)>,
+    /// Whether the node was a primary when its keys were last processed.
     pub(super) was_primary: bool,
-    /// Whom it followed then.
+    /// The node's primary at that time.
     pub(super) follows: Option<usize>,
     offset: u64,
     silence: Option<Millis>,
-    /// Whose stream reaches it.
+    /// The host from which the server receives the replication stream.
     source: Option<usize>,
     is_paused: bool,
 }
@@ -61,23 +61,23 @@ pub(super) struct World {
     pub(super) queue: Queue<Event>,
     pub(super) network: Network,
     pub(super) hosts: Vec<Host>,
-    /// How many shards there are; the first hosts begin as their primaries.
+    /// The number of shards. The first hosts start as their primaries.
     pub(super) primaries: usize,
     pub(super) timeout: Millis,
-    /// The least and the greatest latency.
+    /// The minimum and maximum latency.
     pub(super) latency: (u64, u64),
     pub(super) kills_voters: bool,
-    /// Slots begin to move now and then.
+    /// Whether random slot migrations are started.
     pub(super) moves_slots: bool,
-    pub(super) movers: Vec<Mover>,
-    /// Slots whose keys replicas had missed that became primaries.
+    pub(super) migrations: Vec<Migration>,
+    /// Slots whose keys were missing on replicas when they were promoted.
     pub(super) missed: SlotSet,
     pub(super) mutation: Option<Mutation>,
     next_step: Millis,
     seed: u64,
 }
 
-/// The place of the node that clients reach at `port`.
+/// Returns the index of the host with the client port `port`.
 pub(super) fn host_at(port: u16) -> Option<usize> {
     port.checked_add(10_000)?.checked_sub(PORT).map(usize::from)
 }
@@ -89,15 +89,15 @@ impl World {
         let replicas = pick(&mut random, &[1, 2, 2]);
         let timeout = Millis(pick(&mut random, &[1_000, 2_000]));
         let latency = pick(&mut random, &[(0, 2), (1, 10), (10, 60)]);
-        // Broken rules are looked for among nodes that keep the others.
-        let stock_step = if mutation.is_some() { 0 } else { pick(&mut random, &[0, 0, 2, 3]) };
+        // Mutations are tested only with Redoubt nodes, which follow all the other rules.
+        let redis_step = if mutation.is_some() { 0 } else { pick(&mut random, &[0, 0, 2, 3]) };
         let hosts = (0..primaries * (1 + replicas)).map(|host| {
             let mut settings = Settings { node_timeout: timeout, ..Settings::default() };
             let port = PORT + u16::try_from(host).unwrap_or(0);
             (settings.announced.bus_port, settings.announced.port) = (port, port - 10_000);
             Host {
                 machine: None,
-                is_stock: stock_step > 0 && host % stock_step == 1,
+                is_redis: redis_step > 0 && host % redis_step == 1,
                 disk: None,
                 saved: (0, 0, 0),
                 older: None,
@@ -106,7 +106,7 @@ impl World {
                 settings,
                 lives: 0,
                 keys: Keys::default(),
-                chores: VecDeque::new(),
+                key_tasks: VecDeque::new(),
                 was_primary: true,
                 follows: None,
                 offset: 1,
@@ -127,7 +127,7 @@ impl World {
             latency,
             kills_voters: false,
             moves_slots: false,
-            movers: Vec::new(),
+            migrations: Vec::new(),
             missed: SlotSet::default(),
             mutation,
             next_step: Millis(0),
@@ -136,7 +136,7 @@ impl World {
         }
     }
 
-    /// Makes a cluster of the nodes, as `redis-cli --cluster create` does.
+    /// Creates the cluster as `redis-cli --cluster create` does.
     pub(super) fn form(&mut self) {
         for host in 0..self.hosts.len() {
             self.start(host);
@@ -145,8 +145,8 @@ impl World {
             let range = |nth: usize| nth * usize::from(cluster::SLOTS) / self.primaries;
             let (first, last) = (range(host), range(host + 1) - 1);
             self.command(host, &format!("addslotsrange {first} {last}"));
-            let places = (first..=last).filter_map(|slot| u16::try_from(slot).ok());
-            self.hosts[host].keys.found = places.collect();
+            let slots = (first..=last).filter_map(|slot| u16::try_from(slot).ok());
+            self.hosts[host].keys.found = slots.collect();
         }
         for host in 0..self.hosts.len() {
             self.command(host, &format!("set-config-epoch {}", host + 1));
@@ -162,9 +162,9 @@ impl World {
         }
     }
 
-    /// Whether some nodes are Redis: those hand no slots over as a whole.
-    pub(super) fn has_stock(&self) -> bool {
-        self.hosts.iter().any(|host| host.is_stock)
+    /// Returns whether any node is the Redis model, which has no atomic slot migration.
+    pub(super) fn has_redis(&self) -> bool {
+        self.hosts.iter().any(|host| host.is_redis)
     }
 
     pub(super) fn id(&self, host: usize) -> Option<NodeId> {
@@ -172,53 +172,55 @@ impl World {
     }
 
     pub(super) fn command(&mut self, host: usize, line: &str) -> String {
-        self.told(host, 0, line)
+        self.command_as(host, 0, line)
     }
 
-    /// What a node answers to `CLUSTER line` by the client of that number.
-    pub(super) fn told(&mut self, host: usize, id: u64, line: &str) -> String {
-        self.learn(host);
+    /// Runs `CLUSTER line` on a node as the given client, and returns the reply.
+    pub(super) fn command_as(&mut self, host: usize, id: u64, line: &str) -> String {
+        self.update_facts(host);
         let now = self.now;
-        let place = &mut self.hosts[host];
-        let Some(machine) = &mut place.machine else { return String::new() };
-        let answer = machine.command(now, line, &place.keys, id);
+        let entry = &mut self.hosts[host];
+        let Some(machine) = &mut entry.machine else { return String::new() };
+        let answer = machine.command(now, line, &entry.keys, id);
         self.perform(host);
-        // What is not on disk is not told.
+        // A change that is not on disk is not acknowledged.
         if self.hosts[host].disk_fails { "ERR not saved".to_owned() } else { answer }
     }
 
-    /// Starts the process of a node, unless it runs.
+    /// Starts the process of a node, unless it is running.
     pub(super) fn start(&mut self, host: usize) {
         let (now, seed) = (self.now, self.seed);
-        let place = &mut self.hosts[host];
-        if place.machine.is_some() {
+        let entry = &mut self.hosts[host];
+        if entry.machine.is_some() {
             return;
         }
-        place.lives += 1;
+        entry.lives += 1;
         let text = match self.mutation {
-            Some(Mutation::ForgetVotes) => place.disk.as_deref().map(without_votes),
-            Some(Mutation::ForgetSlots) => place.disk.as_deref().map(without_slots),
-            Some(Mutation::OlderFile) => place.older.clone().or(place.disk.clone()),
-            _ => place.disk.clone(),
+            Some(Mutation::ForgetVotes) => entry.disk.as_deref().map(without_votes),
+            Some(Mutation::ForgetSlots) => entry.disk.as_deref().map(without_slots),
+            Some(Mutation::OlderFile) => entry.older.clone().or(entry.disk.clone()),
+            _ => entry.disk.clone(),
         };
-        let random = Random::from_seed(seed ^ (host as u64) << 32 ^ place.lives << 48);
-        let (settings, text) = (place.settings.clone(), text.unwrap_or_default());
-        place.machine = Some(Machine::start(place.is_stock, settings, &text, random, now));
-        (place.silence, place.source, place.is_paused) = (None, None, false);
-        place.was_primary = false;
-        place.chores.clear();
-        // It would find its slots again by their keys.
+        let random = Random::from_seed(seed ^ (host as u64) << 32 ^ entry.lives << 48);
+        let (settings, text) = (entry.settings.clone(), text.unwrap_or_default());
+        entry.machine = Some(Machine::start(entry.is_redis, settings, &text, random, now));
+        (entry.silence, entry.source, entry.is_paused) = (None, None, false);
+        entry.was_primary = false;
+        entry.key_tasks.clear();
+        // With this mutation, the node would otherwise recover its slots from its keys.
         let looks = self.mutation != Some(Mutation::ForgetSlots);
-        if let Some(machine) = place.machine.as_mut().and_then(Machine::ours).filter(|_| looks) {
-            machine.handle_loaded(&place.keys.found);
+        if let Some(machine) =
+            entry.machine.as_mut().and_then(Machine::as_redoubt).filter(|_| looks)
+        {
+            machine.handle_loaded(&entry.keys.found);
         }
         self.perform(host);
     }
 
-    /// Ends the process of a node at once.
+    /// Kills the process of a node.
     pub(super) fn kill(&mut self, host: usize) {
         self.hosts[host].machine = None;
-        // The next process gives the same numbers to its connections.
+        // The next process reuses the same link IDs.
         self.queue.cancel(|event| match event {
             Event::Open { from: end, .. }
             | Event::Opened(end)
@@ -235,7 +237,7 @@ impl World {
         self.run_until(span, |_| false);
     }
 
-    /// Lets time pass until `done`, at most `span`. True if it came to that.
+    /// Advances time until `done` is true, for at most `span`. Returns whether `done` became true.
     pub(super) fn run_until(&mut self, span: Millis, done: impl Fn(&mut World) -> bool) -> bool {
         let until = self.now + span;
         while self.checks.violation.is_none() {
@@ -253,12 +255,12 @@ impl World {
             self.now = next;
             if event.is_some_and(|at| at <= next) {
                 if let Some((_, event)) = self.queue.next(next) {
-                    self.happen(event);
+                    self.dispatch(event);
                 }
             } else if self.next_step <= next {
                 self.next_step = next + STEP;
                 self.serve();
-                self.tend_keys();
+                self.process_keys();
                 if self.moves_slots && self.random.one_in(20) {
                     self.begin_transfer();
                 }
@@ -268,7 +270,7 @@ impl World {
                     return true;
                 }
             } else if let Some((_, host)) = timer {
-                self.learn(host);
+                self.update_facts(host);
                 if let Some(machine) = &mut self.hosts[host].machine {
                     machine.handle_timeout(next);
                 }
@@ -278,16 +280,16 @@ impl World {
         false
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         let host = match event {
             Event::Open { from, to, .. } if from.host == to => return,
             Event::Open { to, .. } => to,
             Event::Opened(end) | Event::Data(end) | Event::Closed(end) => end.host,
-            Event::Fault(fault, begins) => return self.strike(fault, begins),
+            Event::Fault(fault, begins) => return self.apply_fault(fault, begins),
             Event::Start(host) => return self.start(host),
         };
         if self.hosts[host].is_frozen {
-            // Its sockets fill; it reads them when it wakes, in their order.
+            // Events queue up in the sockets, and are read in order when the process resumes.
             self.queue.plan(self.now + STEP, event);
             return;
         }
@@ -303,8 +305,8 @@ impl World {
                 if !self.is_delayed(end)
                     && let Some(bytes) = self.network.take(end)
                 {
-                    self.learn(host);
-                    self.hear(end, &bytes);
+                    self.update_facts(host);
+                    self.receive(end, &bytes);
                 }
             }
             Event::Closed(end) => {
@@ -317,10 +319,10 @@ impl World {
         self.perform(host);
     }
 
-    fn hear(&mut self, end: End, bytes: &[u8]) {
+    fn receive(&mut self, end: End, bytes: &[u8]) {
         let now = self.now;
-        let Ok(Frame::Whole(_, mut message)) = frame(bytes) else {
-            return self.violate("a message cannot be read".to_owned());
+        let Ok(Frame::Complete(_, mut message)) = frame(bytes) else {
+            return self.violate("cannot decode a message".to_owned());
         };
         if self.mutation == Some(Mutation::OldClaims)
             && let Message::Full(header, _) = &mut message
@@ -354,11 +356,11 @@ impl World {
         }
     }
 
-    /// Tells a machine how its server does.
-    pub(super) fn learn(&mut self, host: usize) {
+    /// Passes the state of a server to its state machine.
+    pub(super) fn update_facts(&mut self, host: usize) {
         let now = self.now;
         let Host { machine, offset, silence, source, is_paused, .. } = &mut self.hosts[host];
-        // The server may still follow another one than it is to follow by now.
+        // The server may still be replicating from its previous primary.
         let followed = machine.as_ref().and_then(Machine::followed);
         let is_linked = source.is_some() && *source == followed.and_then(|at| host_at(at.port));
         let facts = Facts {
@@ -370,11 +372,11 @@ impl World {
             is_paused: *is_paused,
         };
         if let Some(machine) = machine {
-            machine.learn(now, facts);
+            machine.update_facts(now, facts);
         }
     }
 
-    /// Clients write, and replicas follow.
+    /// Simulates client writes and replication.
     fn serve(&mut self) {
         for host in 0..self.hosts.len() {
             let followed = self.followed_by(host);
@@ -382,17 +384,17 @@ impl World {
             let writes = between(&mut self.random, 0, 100);
             let takes_writes = !self.writable(host).is_empty();
             let now = self.now;
-            let place = &mut self.hosts[host];
-            place.source = followed;
+            let entry = &mut self.hosts[host];
+            entry.source = followed;
             if let Some(offset) = offset {
-                (place.offset, place.silence) = (offset, Some(now));
-            } else if takes_writes && !place.is_paused {
-                place.offset += writes;
+                (entry.offset, entry.silence) = (offset, Some(now));
+            } else if takes_writes && !entry.is_paused {
+                entry.offset += writes;
             }
         }
     }
 
-    /// The living primary whose stream reaches a replica.
+    /// Returns the running primary from which a replica receives the replication stream.
     pub(super) fn followed_by(&self, host: usize) -> Option<usize> {
         let followed = self.hosts[host].machine.as_ref()?.followed()?;
         let at = host_at(followed.port)?;
@@ -403,13 +405,13 @@ impl World {
         (is_there && !self.hosts[host].is_frozen && !self.network.is_cut(host, at)).then_some(at)
     }
 
-    /// The slots for which a node takes writes.
+    /// Returns the slots for which a node accepts writes.
     pub(super) fn writable(&self, host: usize) -> SlotSet {
         let Host { machine, is_frozen, .. } = &self.hosts[host];
         let machine = machine.as_ref().filter(|machine| !is_frozen && machine.is_up());
-        // One that has slept holds its clients back until it is vouched for again.
+        // After a pause, a node blocks its clients until its leases are renewed.
         let waits = self.mutation != Some(Mutation::ServeAsleep);
-        let machine = machine.filter(|machine| !waits || machine.is_vouched_for(self.now));
+        let machine = machine.filter(|machine| !waits || machine.has_lease(self.now));
         let served = |machine: &Machine| match self.mutation {
             Some(Mutation::ServeHeld) => machine.own_slots(),
             _ => machine.own_slots().without(&machine.held_slots()),
@@ -422,9 +424,9 @@ impl World {
         while let Some(action) = self.hosts[host].machine.as_mut().and_then(Machine::poll_action) {
             match action {
                 Action::Save => self.save(host),
-                Action::Duty => {
-                    let place = &mut self.hosts[host];
-                    place.is_paused = place.machine.as_ref().is_some_and(Machine::holds_writes);
+                Action::DesiredRole => {
+                    let entry = &mut self.hosts[host];
+                    entry.is_paused = entry.machine.as_ref().is_some_and(Machine::holds_writes);
                 }
                 Action::Connect(link, to) => {
                     self.open(End { host, link }, usize::from(to.port.saturating_sub(PORT)));
@@ -450,33 +452,31 @@ impl World {
     fn save(&mut self, host: usize) {
         let now = self.now;
         let is_late = self.mutation == Some(Mutation::SaveLate);
-        let place = &mut self.hosts[host];
-        let Some(machine) = &mut place.machine else { return };
+        let entry = &mut self.hosts[host];
+        let Some(machine) = &mut entry.machine else { return };
         let Some(text) = machine.file() else { return };
-        machine.note_save(now, !place.disk_fails);
-        if place.disk_fails {
-            if place.is_stock {
-                // It ends, and is started again by whoever does.
+        machine.note_save(now, !entry.disk_fails);
+        if entry.disk_fails {
+            if entry.is_redis {
+                // Redis exits, and is restarted when the faults end.
                 self.kill(host);
             }
             return;
         }
         if is_late {
-            place.disk = place.older.replace(text);
+            entry.disk = entry.older.replace(text);
         } else {
-            place.older = place.disk.replace(text);
+            entry.older = entry.disk.replace(text);
         }
-        let voted = place.saved.1;
-        place.saved = on_disk(place.disk.as_deref().unwrap_or_default());
-        if place.saved.1 < voted {
-            self.violate(format!(
-                "{host} does not know any more that it has voted in epoch {voted}"
-            ));
+        let voted = entry.saved.1;
+        entry.saved = on_disk(entry.disk.as_deref().unwrap_or_default());
+        if entry.saved.1 < voted {
+            self.violate(format!("{host} lost the record of its vote in epoch {voted}"));
         }
     }
 
-    /// Whether all nodes run, find the cluster up, and have the same map.
-    pub(super) fn is_whole(&mut self) -> bool {
+    /// Returns whether all nodes are running, consider the cluster up and have the same slot map.
+    pub(super) fn is_converged(&mut self) -> bool {
         let mut maps = Vec::new();
         for host in 0..self.hosts.len() {
             let is_up = self.hosts[host].machine.as_ref().is_some_and(Machine::is_up);
@@ -491,7 +491,7 @@ impl World {
         maps.iter().all(|map| *map == maps[0]) && epochs.len() == maps[0].len()
     }
 
-    /// Who has which slots under which epoch, as CLUSTER NODES says it at a node.
+    /// Returns the ID, epoch and slots of each slot owner, from CLUSTER NODES on a node.
     fn map(&mut self, host: usize) -> Vec<(String, String, Vec<String>)> {
         let text = self.command(host, "nodes");
         let owner = |line: &str| {
@@ -503,7 +503,7 @@ impl World {
         map
     }
 
-    /// The state of the cluster for a report.
+    /// Describes the state of the cluster for a violation report.
     pub(super) fn describe(&mut self) -> String {
         let nodes = (0..self.hosts.len()).map(|host| {
             let is_up = self.hosts[host].machine.as_ref().is_some_and(Machine::is_up);

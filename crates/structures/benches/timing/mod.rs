@@ -1,11 +1,11 @@
-//! What the benches share: a hash, an order by chance, and the median of some passes.
+//! Shared benchmark code: a hash function, shuffling, and the median of several passes.
 
 use base::clock::monotonic_us;
 use base::random::Random;
 use std::hash::Hasher;
 use std::hint::black_box;
 
-/// Passes of each measurement.
+/// The number of passes per measurement.
 pub const PASSES: usize = 5;
 
 fn fold(left: u64, right: u64) -> u64 {
@@ -15,7 +15,7 @@ fn fold(left: u64, right: u64) -> u64 {
     half(0) ^ half(8)
 }
 
-/// A hash of `key` that costs little and spreads well.
+/// Returns a cheap, well-distributed hash of `key`.
 pub fn hash(key: &[u8]) -> u64 {
     let mut state = 0x9E37_79B9_7F4A_7C15 ^ key.len() as u64;
     for part in key.chunks(8) {
@@ -26,7 +26,7 @@ pub fn hash(key: &[u8]) -> u64 {
     fold(state, 0xA076_1D64_78BD_642F)
 }
 
-/// The same for the standard library's maps.
+/// Adapts that hash function to the maps of the standard library.
 #[derive(Default)]
 pub struct Fold(u64);
 
@@ -40,7 +40,7 @@ impl Hasher for Fold {
     }
 }
 
-/// Puts `items` into an order drawn from `random`.
+/// Shuffles `items` using `random`.
 pub fn shuffle<T>(items: &mut [T], random: &mut Random) {
     for index in (1..items.len()).rev() {
         let other = usize::try_from(random.below(index as u64 + 1)).expect("an index");
@@ -48,7 +48,7 @@ pub fn shuffle<T>(items: &mut [T], random: &mut Random) {
     }
 }
 
-/// Nanoseconds per operation, in tenths, of the median pass. What a pass returns is dropped outside.
+/// Returns the time per operation of the median pass, in units of 0.1 ns. Dropping the result of a pass is not timed.
 pub fn measure<T>(operations: usize, mut pass: impl FnMut() -> T) -> u64 {
     let mut times: Vec<u64> = (0..PASSES)
         .map(|_| {

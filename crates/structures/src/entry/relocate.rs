@@ -1,4 +1,4 @@
-//! Moving an entry, and the box of its value, to other allocations.
+//! Relocation of an entry and of the box that holds its value.
 
 use super::pointer::{allocate, layout};
 use super::{BOXED, Entry};
@@ -7,9 +7,9 @@ use std::alloc::dealloc;
 use std::ptr;
 
 impl<B> Entry<B> {
-    /// Moves the entry and the box of its value, if it has one, where `mover` wants them; not what the
-    /// value owns. Key, value and all marks stay. `moved` is told of the entry at its new place while the
-    /// bytes at the old one can still be read.
+    /// Relocates the entry and the box of its value, if `mover` selects them. Allocations that the value owns are not
+    /// moved. The key, value and metadata are preserved. Calls `moved` with the relocated entry while the old
+    /// allocation is still readable.
     pub fn relocate(&mut self, mover: &mut Mover, moved: impl FnOnce(&Entry<B>)) {
         if self.encoding() == BOXED {
             self.relocate_box(mover);
@@ -21,8 +21,8 @@ impl<B> Entry<B> {
         }
         let size = self.allocated_bytes();
         let fresh = allocate(size);
-        // SAFETY: 1. Both allocations are `size` bytes long and distinct. 2. A boxed value is owned by
-        // the copy from here on: the old bytes are freed, not dropped.
+        // SAFETY: 1. Both allocations are `size` bytes long and distinct. 2. Ownership of a boxed value moves to the
+        // copy: the old bytes are freed, not dropped.
         unsafe { ptr::copy_nonoverlapping(old, fresh.as_ptr(), size) };
         self.set_base(fresh);
         moved(self);
@@ -32,8 +32,8 @@ impl<B> Entry<B> {
 
     fn relocate_box(&mut self, mover: &mut Mover) {
         let at = self.value_pointer().cast::<*mut B>();
-        // SAFETY: 1. The value is a pointer from `Box::into_raw` that we alone own (invariant 3). 2. What
-        // is written is one as well, and the one that was read is forgotten.
+        // SAFETY: 1. The value is a pointer from `Box::into_raw` owned only by this entry (invariant 3). 2. It is
+        // overwritten with another such pointer, and the old one is forgotten.
         unsafe {
             let mut boxed = Box::from_raw(at.read_unaligned());
             mover.boxed(&mut boxed);

@@ -1,4 +1,4 @@
-//! Entries against a plain struct, and the sizes the layout promises.
+//! Compares entries with a plain struct, and checks the sizes that the layout guarantees.
 
 use super::{Entry, NewValue, ValueMut, ValueRef};
 use base::Millis;
@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 type Shared = Rc<()>;
 
-/// The safe twin.
+/// A value of the safe reference model.
 #[derive(Clone, Debug, PartialEq)]
 enum Value {
     Int(i64),
@@ -54,24 +54,24 @@ fn new_value<'a>(value: &'a Value, shared: &Shared) -> NewValue<'a, Shared> {
     }
 }
 
-struct Twin {
+struct Model {
     key: Vec<u8>,
     value: Value,
     expire_at: Option<u64>,
     marks: (u32, u32, u8),
 }
 
-fn check(entry: &mut Entry<Shared>, twin: &Twin, shared: &Shared) {
-    assert_eq!(entry.key(), twin.key);
-    assert_eq!(entry.expire_at(), twin.expire_at.map(Millis));
-    assert_eq!((entry.epoch(), entry.access(), entry.tag()), twin.marks);
-    match (&twin.value, entry.value()) {
+fn check(entry: &mut Entry<Shared>, model: &Model, shared: &Shared) {
+    assert_eq!(entry.key(), model.key);
+    assert_eq!(entry.expire_at(), model.expire_at.map(Millis));
+    assert_eq!((entry.epoch(), entry.access(), entry.tag()), model.marks);
+    match (&model.value, entry.value()) {
         (Value::Int(expected), ValueRef::Int(number)) => assert_eq!(number, *expected),
         (Value::Bytes(expected), ValueRef::Bytes(bytes)) => assert_eq!(bytes, expected),
         (Value::Boxed, ValueRef::Boxed(_)) => {}
         (expected, found) => panic!("expected {expected:?}, found {found:?}"),
     }
-    let boxes = usize::from(twin.value == Value::Boxed);
+    let boxes = usize::from(model.value == Value::Boxed);
     assert_eq!(Rc::strong_count(shared), 1 + boxes, "a box was leaked or dropped twice");
     match entry.value_mut() {
         ValueMut::Bytes(bytes) => bytes.reverse(),
@@ -82,44 +82,44 @@ fn check(entry: &mut Entry<Shared>, twin: &Twin, shared: &Shared) {
     }
 }
 
-fn run(entry: Entry<Shared>, twin: &mut Twin, step: Step, shared: &Shared) -> Entry<Shared> {
+fn run(entry: Entry<Shared>, model: &mut Model, step: Step, shared: &Shared) -> Entry<Shared> {
     let mut entry = entry;
     match step {
         Step::Set(value) => {
             let old = entry.set_value(new_value(&value, shared));
-            assert_eq!(old.is_some(), twin.value == Value::Boxed);
-            twin.value = value;
+            assert_eq!(old.is_some(), model.value == Value::Boxed);
+            model.value = value;
         }
         Step::Expire(at) => {
             entry.set_expire_at(at.map(Millis));
-            twin.expire_at = at;
+            model.expire_at = at;
         }
         Step::Rename(key) => {
             entry = entry.renamed(&key);
-            twin.key = key;
+            model.key = key;
         }
         Step::Append(tail) => {
-            if let Value::Bytes(bytes) = &mut twin.value {
+            if let Value::Bytes(bytes) = &mut model.value {
                 entry.append_bytes(&tail);
                 bytes.extend(tail);
             }
         }
         Step::Resize(length) => {
-            if let Value::Bytes(bytes) = &mut twin.value {
+            if let Value::Bytes(bytes) = &mut model.value {
                 entry.resize_bytes(length);
                 bytes.resize(length, 0);
             }
         }
         Step::TakeBoxed => {
             if entry.take_boxed().is_some() {
-                twin.value = Value::Int(0);
+                model.value = Value::Int(0);
             }
         }
         Step::Marks(epoch, access, tag) => {
             entry.set_epoch(epoch);
             entry.set_access(access);
             entry.set_tag(tag);
-            twin.marks = (epoch, access, tag);
+            model.marks = (epoch, access, tag);
         }
     }
     entry
@@ -141,11 +141,11 @@ proptest! {
     ) {
         let shared = Rc::new(());
         let mut entry = Entry::new(&key, new_value(&first, &shared), expire_at.map(Millis));
-        let mut twin = Twin { key, value: first, expire_at, marks: (0, 0, 0) };
-        check(&mut entry, &twin, &shared);
+        let mut model = Model { key, value: first, expire_at, marks: (0, 0, 0) };
+        check(&mut entry, &model, &shared);
         for step in steps {
-            entry = run(entry, &mut twin, step, &shared);
-            check(&mut entry, &twin, &shared);
+            entry = run(entry, &mut model, step, &shared);
+            check(&mut entry, &model, &shared);
         }
         drop(entry);
         prop_assert_eq!(Rc::strong_count(&shared), 1);
@@ -197,12 +197,12 @@ fn the_access_clock_keeps_24_bits_and_leaves_the_tag() {
 
 #[test]
 #[should_panic(expected = "only bytes have a length")]
-fn a_number_has_no_length() {
+fn appending_to_an_integer_panics() {
     Entry::<u8>::new(b"k", NewValue::Int(7), None).append_bytes(b"x");
 }
 
 #[test]
-fn entries_may_be_sent() {
+fn entries_are_send_and_sync() {
     fn is_send_and_sync<T: Send + Sync>() {}
     is_send_and_sync::<Entry<Vec<u8>>>();
     is_send_and_sync::<crate::Table<Vec<u8>>>();

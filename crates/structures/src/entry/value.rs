@@ -1,6 +1,6 @@
-//! The values of an entry, as they come in and go out, and the bits that say which kind is stored.
+//! The types for storing and borrowing the value of an entry, and the bits that identify its encoding.
 
-/// Length of the values that are not bytes: a number or a pointer.
+/// The stored length of an integer or a pointer.
 pub(super) const WORD_BYTES: usize = 8;
 
 pub(super) const ENCODING_SHIFT: u32 = 28;
@@ -15,9 +15,9 @@ pub(super) const BOXED: u32 = 2 << ENCODING_SHIFT;
 pub enum NewValue<'a, B> {
     /// A number, stored in eight bytes.
     Int(i64),
-    /// Bytes, copied behind the key; at most [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX).
+    /// Bytes, copied after the key; at most [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX).
     Bytes(&'a [u8]),
-    /// Anything else, boxed.
+    /// Any other value, which is stored in a box.
     Boxed(B),
 }
 
@@ -28,18 +28,18 @@ pub enum ValueRef<'a, B> {
     Int(i64),
     /// Bytes.
     Bytes(&'a [u8]),
-    /// Anything else.
+    /// A boxed value.
     Boxed(&'a B),
 }
 
-/// A stored value, borrowed for change. Numbers change through [`Entry::set_value`](crate::Entry::set_value).
+/// A mutably borrowed value. To change an integer, use [`Entry::set_value`](crate::Entry::set_value).
 #[derive(Debug, PartialEq, Eq)]
 pub enum ValueMut<'a, B> {
     /// A number.
     Int(i64),
-    /// Bytes, whose length stays.
+    /// Bytes, whose length cannot be changed.
     Bytes(&'a mut [u8]),
-    /// Anything else.
+    /// A boxed value.
     Boxed(&'a mut B),
 }
 

@@ -1,11 +1,11 @@
-//! Intsets against ordered sets.
+//! Compares intsets with ordered sets.
 
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 #[test]
-fn bytes_are_those_of_stock() {
+fn bytes_match_redis() {
     let mut set: IntsetBuf = [2, 1].into_iter().collect();
     assert_eq!(set.as_bytes(), [2, 0, 0, 0, 2, 0, 0, 0, 1, 0, 2, 0]);
     assert!(set.insert(-70_000));
@@ -31,7 +31,7 @@ proptest! {
                 prop_assert_eq!(set.remove(value), model.remove(&value));
             }
             prop_assert_eq!(set.view().contains(value), insert);
-            let view = Intset::validate(set.as_bytes()).expect("edits keep the form");
+            let view = Intset::validate(set.as_bytes()).expect("edits preserve validity");
             prop_assert!(view.iter().eq(model.iter().copied()));
             prop_assert_eq!(view.first(), model.first().copied());
             prop_assert_eq!(view.last(), model.last().copied());
@@ -40,7 +40,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_never_panic(bytes in prop::collection::vec(0_u8..9, 0..40)) {
+    fn untrusted_bytes_never_panic(bytes in prop::collection::vec(0_u8..9, 0..40)) {
         if let Some(view) = Intset::validate(&bytes) {
             prop_assert_eq!(view.iter().count(), view.len());
         }

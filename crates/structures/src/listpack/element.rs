@@ -1,12 +1,12 @@
-//! One element of a pack: reading and writing its head, its body and the length behind them.
+//! Encoding and decoding of a listpack element: its header, body and backlen.
 
-/// The longest head: that of a 64-bit integer, which is all head.
+/// The maximum header length: that of a 64-bit integer, which has no body.
 const HEAD_LEN_MAX: usize = 9;
 
-/// Strings shorter than this have a head of one byte.
+/// Strings shorter than this have a 1-byte header.
 const SHORT_LEN_MIN: usize = 64;
 
-/// Strings shorter than this have a head of two bytes.
+/// Strings shorter than this have a header of at most 2 bytes.
 const LONG_LEN_MIN: usize = 4096;
 
 const STRING_32: u8 = 0xf0;
@@ -18,14 +18,14 @@ const INT_64: u8 = 0xf4;
 /// An element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Item<'a> {
-    /// An integer, which stands for its decimal digits.
+    /// An integer, which represents its decimal form.
     Int(i64),
     /// Any other string.
     Bytes(&'a [u8]),
 }
 
 impl<'a> Item<'a> {
-    /// `bytes` as a pack keeps them: as an integer if they spell one canonically.
+    /// Returns `bytes` as a listpack stores them: as an integer if they are the canonical form of one.
     pub fn of(bytes: &'a [u8]) -> Item<'a> {
         integer(bytes).map_or(Item::Bytes(bytes), Item::Int)
     }
@@ -35,7 +35,7 @@ impl<'a> Item<'a> {
         out.extend_from_slice(self.bytes(&mut itoa::Buffer::new()));
     }
 
-    /// The string; digits of an integer are put into `buffer`.
+    /// Returns the string, formatting an integer into `buffer`.
     pub fn bytes<'b>(self, buffer: &'b mut itoa::Buffer) -> &'b [u8]
     where
         'a: 'b,
@@ -46,12 +46,12 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// The string as bytes of its own.
+    /// Returns an owned copy of the string.
     pub fn to_vec(self) -> Vec<u8> {
         self.bytes(&mut itoa::Buffer::new()).to_vec()
     }
 
-    /// Whether the string is `bytes`.
+    /// Returns whether the string equals `bytes`.
     pub fn is(self, bytes: &[u8]) -> bool {
         match self {
             Item::Int(value) => integer(bytes) == Some(value),
@@ -59,17 +59,17 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// The length of the string.
+    /// Returns the length of the string.
     pub fn len(self) -> usize {
         self.bytes(&mut itoa::Buffer::new()).len()
     }
 
-    /// Whether the string is empty.
+    /// Returns whether the string is empty.
     pub fn is_empty(self) -> bool {
         matches!(self, Item::Bytes([]))
     }
 
-    /// The integer that the string spells canonically, however it is kept.
+    /// Returns the integer of which the string is the canonical form, regardless of its encoding.
     pub fn as_int(self) -> Option<i64> {
         match self {
             Item::Int(value) => Some(value),
@@ -78,7 +78,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// The integer that `bytes` spell as it would be printed: no sign but a minus, no needless zeros.
+/// Parses an integer in canonical form: no plus sign and no leading zeros.
 pub fn integer(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', digits @ ..] => (true, digits),
@@ -102,15 +102,15 @@ pub fn integer(bytes: &[u8]) -> Option<i64> {
 }
 
 /// An element about to be written.
-pub(super) struct Encoded<'a> {
+pub(super) struct EncodedElement<'a> {
     head: [u8; HEAD_LEN_MAX],
     head_len: usize,
     body: &'a [u8],
-    back: Back,
+    back: Backlen,
 }
 
-impl<'a> Encoded<'a> {
-    pub(super) fn of(item: Item<'a>) -> Encoded<'a> {
+impl<'a> EncodedElement<'a> {
+    pub(super) fn of(item: Item<'a>) -> EncodedElement<'a> {
         let (head, head_len, body) = match item {
             Item::Int(value) => {
                 let (head, len) = int_head(value);
@@ -121,15 +121,15 @@ impl<'a> Encoded<'a> {
                 (head, len, bytes)
             }
         };
-        Encoded { head, head_len, body, back: Back::of(head_len + body.len()) }
+        EncodedElement { head, head_len, body, back: Backlen::of(head_len + body.len()) }
     }
 
-    /// The bytes it takes.
+    /// Returns the encoded length in bytes.
     pub(super) fn len(&self) -> usize {
         self.head_len + self.body.len() + self.back.as_slice().len()
     }
 
-    /// Adds it to `pack`.
+    /// Appends the element to `pack`.
     #[inline]
     pub(super) fn append(&self, pack: &mut Vec<u8>) {
         pack.extend_from_slice(&self.head[..self.head_len]);
@@ -137,9 +137,9 @@ impl<'a> Encoded<'a> {
         pack.extend_from_slice(self.back.as_slice());
     }
 
-    /// Fills `place`, which is [`Encoded::len`] long.
-    pub(super) fn fill(&self, place: &mut [u8]) {
-        let (head, rest) = place.split_at_mut(self.head_len);
+    /// Writes the element to `target`, which must be [`EncodedElement::len`] bytes long.
+    pub(super) fn fill(&self, target: &mut [u8]) {
+        let (head, rest) = target.split_at_mut(self.head_len);
         let (body, back) = rest.split_at_mut(self.body.len());
         head.copy_from_slice(&self.head[..self.head_len]);
         body.copy_from_slice(self.body);
@@ -147,24 +147,24 @@ impl<'a> Encoded<'a> {
     }
 }
 
-/// The length behind an element.
-pub(super) struct Back {
+/// The backlen: the length that is stored after an element for reverse traversal.
+pub(super) struct Backlen {
     bytes: [u8; 5],
     len: usize,
 }
 
-impl Back {
-    /// The one for a head and body of `len` bytes.
-    pub(super) fn of(len: usize) -> Back {
+impl Backlen {
+    /// Encodes the backlen for a header and body of `len` bytes.
+    pub(super) fn of(len: usize) -> Backlen {
         let count = back_len(len);
         let mut bytes = [0; 5];
         let mut rest = len;
-        for place in bytes[..count].iter_mut().rev() {
-            *place = low_byte(rest) | 0x80;
+        for target in bytes[..count].iter_mut().rev() {
+            *target = low_byte(rest) | 0x80;
             rest >>= 7;
         }
         bytes[0] &= 0x7f;
-        Back { bytes, len: count }
+        Backlen { bytes, len: count }
     }
 
     pub(super) fn as_slice(&self) -> &[u8] {
@@ -172,8 +172,8 @@ impl Back {
     }
 }
 
-/// How many bytes the length behind a head and body of `len` bytes takes. Those of more than one
-/// byte leave out the greatest length they could hold, as stock's do.
+/// Returns the size of the backlen for a header and body of `len` bytes. As in Redis, multi-byte sizes exclude the
+/// largest length that they could represent.
 pub(super) fn back_len(len: usize) -> usize {
     match len {
         0..=127 => 1,
@@ -184,7 +184,7 @@ pub(super) fn back_len(len: usize) -> usize {
     }
 }
 
-/// The length that stands in the bytes before `at`.
+/// Decodes the backlen that ends at `at`.
 pub(super) fn read_back(bytes: &[u8], at: usize) -> usize {
     let (mut len, mut shift) = (0, 0);
     for &byte in bytes[..at].iter().rev().take(5) {
@@ -197,9 +197,9 @@ pub(super) fn read_back(bytes: &[u8], at: usize) -> usize {
     len
 }
 
-/// The element at `at` of a pack, and the length of its head and body.
+/// Returns the element at `at` and the length of its header and body.
 pub(super) fn decode(pack: &[u8], at: usize) -> (Item<'_>, usize) {
-    // One-byte heads are nearly all there are; the rest is out of line.
+    // Nearly all headers are 1 byte long. The other cases are handled out of line.
     let head = pack[at];
     if head < 0x80 {
         (Item::Int(i64::from(head)), 1)
@@ -207,11 +207,11 @@ pub(super) fn decode(pack: &[u8], at: usize) -> (Item<'_>, usize) {
         let len = usize::from(head & 0x3f);
         (Item::Bytes(&pack[at + 1..at + 1 + len]), 1 + len)
     } else {
-        decode_foreign(&pack[at..]).expect("the pack was made here or validated")
+        decode_checked(&pack[at..]).expect("the listpack was built locally or validated")
     }
 }
 
-/// The length of head and body of the element at `at` of a pack.
+/// Returns the length of the header and body of the element at `at`.
 pub(super) fn len_at(pack: &[u8], at: usize) -> usize {
     match pack[at] {
         0..0x80 => 1,
@@ -221,7 +221,7 @@ pub(super) fn len_at(pack: &[u8], at: usize) -> usize {
     }
 }
 
-/// The length of head and body of an element whose head is `head`, if that says so.
+/// Returns the length of an element's header and body if `head` is a complete 1-byte header.
 pub(super) fn short_len(head: u8) -> Option<usize> {
     match head {
         0..0x80 => Some(1),
@@ -230,8 +230,9 @@ pub(super) fn short_len(head: u8) -> Option<usize> {
     }
 }
 
-/// The element that `bytes` begin with and the length of its head and body, if they do.
-pub(super) fn decode_foreign(bytes: &[u8]) -> Option<(Item<'_>, usize)> {
+/// Decodes the element at the start of `bytes` and returns it with the length of its header and body. Returns `None` if
+/// the element is invalid or truncated.
+pub(super) fn decode_checked(bytes: &[u8]) -> Option<(Item<'_>, usize)> {
     let (&head, rest) = bytes.split_first()?;
     let string = |head_len: usize, len: usize| {
         let end = head_len.checked_add(len)?;
@@ -242,7 +243,7 @@ pub(super) fn decode_foreign(bytes: &[u8]) -> Option<(Item<'_>, usize)> {
         0x80..0xc0 => string(1, usize::from(head & 0x3f))?,
         0xc0..0xe0 => {
             let low = *rest.first()?;
-            // The sign moves to the highest bit and back, so that it fills the bits it leaves.
+            // Shift the sign to the highest bit and back to sign-extend the value.
             let value = i16::from_be_bytes([head << 3 | low >> 5, low << 3]) >> 3;
             (Item::Int(value.into()), 2)
         }
@@ -303,7 +304,7 @@ fn string_head(len: usize) -> ([u8; HEAD_LEN_MAX], usize) {
         2
     } else {
         head[0] = STRING_32;
-        let len = u32::try_from(len).expect("an element of a pack is shorter than 4 GB");
+        let len = u32::try_from(len).expect("a listpack element is shorter than 4 GB");
         head[1..5].copy_from_slice(&len.to_le_bytes());
         5
     };

@@ -1,12 +1,12 @@
-//! The elements of a pack in order, from either end.
+//! A double-ended iterator over the elements of a listpack.
 
 use super::element::{Item, back_len, decode, read_back};
 
-/// What [`super::Listpack::iter`] gives.
+/// The iterator returned by [`super::Listpack::iter`].
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     bytes: &'a [u8],
-    /// Where the next element from the front is, and where the next from the back ends.
+    /// The offset of the next element from the front. `back` is the end offset of the next element from the back.
     front: usize,
     back: usize,
 }

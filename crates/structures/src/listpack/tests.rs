@@ -1,4 +1,4 @@
-//! Packs against vectors of strings, and against bytes written by stock.
+//! Compares listpacks with vectors of strings and with bytes written by Redis.
 
 use super::*;
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn pack(items: &[&[u8]]) -> ListpackBuf {
     pack
 }
 
-/// Every encoding, as the specification gives it.
+/// Checks every encoding against the specification.
 #[test]
 fn elements_have_the_bytes_of_the_specification() {
     let rows: &[(&[u8], &[u8])] = &[
@@ -71,7 +71,7 @@ fn more_elements_than_the_header_counts() {
 }
 
 #[test]
-fn finding_passes_over_values() {
+fn find_skips_values() {
     let pack = pack(&[b"a", b"b", b"b", b"5", b"5", b"c"]);
     let view = pack.view();
     assert_eq!(view.find(None, b"b", 1), view.index(2));
@@ -179,7 +179,7 @@ proptest! {
         let (mut pack, mut model) = (ListpackBuf::new(), Vec::new());
         for edit in edits {
             apply(&mut pack, &mut model, edit);
-            let view = Listpack::validate(pack.as_bytes()).expect("edits keep the form");
+            let view = Listpack::validate(pack.as_bytes()).expect("edits preserve validity");
             prop_assert_eq!(view.len(), model.len());
             prop_assert_eq!(strings(view), model.clone());
             let mut backwards: Vec<_> = view.iter().rev().map(Item::to_vec).collect();
@@ -196,14 +196,14 @@ proptest! {
                     view.index(isize::try_from(first).unwrap())
                 );
             }
-            // One spelling only: packing the same strings anew gives the same bytes.
+            // The encoding is canonical: encoding the same strings again yields the same bytes.
             let again: Vec<&[u8]> = model.iter().map(Vec::as_slice).collect();
             prop_assert_eq!(super::tests::pack(&again), pack.clone());
         }
     }
 
     #[test]
-    fn damaged_packs_are_refused_or_walked(
+    fn corrupt_listpacks_are_rejected_or_traversable(
         items in prop::collection::vec(string(), 0..8),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in 0_usize..3,
@@ -222,12 +222,12 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn untrusted_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         let _ = Listpack::validate(&bytes);
     }
 
     #[test]
-    fn integers_are_those_that_print_so(bytes in "-?[0-9]{0,20}") {
+    fn only_canonical_integers_are_parsed(bytes in "-?[0-9]{0,20}") {
         let known = bytes.parse::<i64>().ok().filter(|value| value.to_string() == bytes);
         prop_assert_eq!(integer(bytes.as_bytes()), known);
     }

@@ -1,4 +1,4 @@
-//! Rows by the format's definition, a string packed by stock, round trips and damaged inputs.
+//! Tests cases from the format definition, a string compressed by Redis, round trips and corrupt input.
 
 use super::*;
 use proptest::prelude::*;
@@ -18,13 +18,13 @@ fn elements_by_definition() {
         (b"\x01ab\x40\x01", b"ababab"),
         (b"\x02abc\x20\x02", b"abcabc"),
     ];
-    for &(packed, text) in rows {
-        assert_eq!(decompress(packed, text.len()).unwrap(), text);
+    for &(compressed, text) in rows {
+        assert_eq!(decompress(compressed, text.len()).unwrap(), text);
     }
 }
 
 #[test]
-fn damage_is_named() {
+fn corrupt_input_returns_the_specific_error() {
     let rows: &[(&[u8], usize, LzfError)] = &[
         (b"\x02ab", 3, LzfError::Truncated),
         (b"\x00a\xe0\x00", 10, LzfError::Truncated),
@@ -37,17 +37,17 @@ fn damage_is_named() {
         (b"\x00a", usize::MAX, LzfError::BadLength),
         (b"", 1, LzfError::BadLength),
     ];
-    for &(packed, len, error) in rows {
-        assert_eq!(decompress(packed, len), Err(error), "{packed:?}");
+    for &(compressed, len, error) in rows {
+        assert_eq!(decompress(compressed, len), Err(error), "{compressed:?}");
     }
 }
 
 #[test]
-fn runs_shrink_and_noise_is_left_alone() {
+fn runs_compress_and_random_data_does_not() {
     let zeros = vec![0; 100_000];
-    let packed = pack(&zeros);
-    assert!(packed.len() < 100_000 / 80, "{}", packed.len());
-    assert_eq!(decompress(&packed, zeros.len()).unwrap(), zeros);
+    let compressed = pack(&zeros);
+    assert!(compressed.len() < 100_000 / 80, "{}", compressed.len());
+    assert_eq!(decompress(&compressed, zeros.len()).unwrap(), zeros);
     let noise: Vec<u8> = (0u32..200).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     let mut out = b"before".to_vec();
     assert_eq!(Compressor::new().compress(&noise, noise.len() - 4, &mut out), None);
@@ -55,7 +55,7 @@ fn runs_shrink_and_noise_is_left_alone() {
 }
 
 #[test]
-fn inputs_do_not_see_each_other() {
+fn inputs_are_compressed_independently() {
     let mut compressor = Compressor::new();
     let mut near_the_end = Compressor { base: u32::MAX - 150, ..Compressor::new() };
     for n in 0..100 {
@@ -70,17 +70,17 @@ fn inputs_do_not_see_each_other() {
 
 proptest! {
     #[test]
-    fn unpacking_undoes_packing(
+    fn compression_round_trips(
         pieces in prop::collection::vec((prop::collection::vec(any::<u8>(), 1..20), 1usize..400), 0..60)
     ) {
         let input: Vec<u8> = pieces.iter().flat_map(|(bytes, times)| bytes.repeat(*times)).collect();
-        let packed = pack(&input);
-        prop_assert_eq!(decompress(&packed, input.len()).unwrap(), input);
+        let compressed = pack(&input);
+        prop_assert_eq!(decompress(&compressed, input.len()).unwrap(), input);
     }
 
     #[test]
-    fn any_bytes_unpack_or_are_refused(packed: Vec<u8>, len in 0usize..10_000) {
-        if let Ok(text) = decompress(&packed, len) {
+    fn arbitrary_bytes_decompress_or_are_rejected(compressed: Vec<u8>, len in 0usize..10_000) {
+        if let Ok(text) = decompress(&compressed, len) {
             prop_assert_eq!(text.len(), len);
         }
     }

@@ -1,23 +1,24 @@
-//! A page of a [`super::PagedSet`]: some members packed into one allocation.
+//! A page of a [`super::PagedSet`]: several members packed into one allocation.
 //!
 //! ```text
 //!  0       4       8        8+n      8+2n
 //!  | epoch | count | n tags | n codes | free ... | record n-1 | ... | record 1 | record 0 |
 //! ```
-//! A tag is eight bits of a member's hash, so that a search looks at few members; a code says what the
-//! record at the other end is, and how long:
+//! A tag is 8 bits of a member's hash, so that a search compares few members. A code specifies the type and length of
+//! the corresponding record at the end of the page:
 //!
 //! ```text
-//!  0..=127          the member itself, of so many bytes
-//!  128              nothing: the member is the next of the far ones, an allocation of its own
-//!  128 + 8..=127    when the member ends (8 bytes, little-endian milliseconds), then the member
+//!  0..=127          the member, with that length
+//!  128              no record: the member is the next external one, in a separate allocation
+//!  128 + 8..=127    the expiry (8 bytes, little-endian milliseconds), then the member
 //! ```
-//! The place of a record follows from the codes of those before it, eight of which are added at a time.
-//! The allocation has a size class, and an empty page has none.
+//! The offset of a record is computed from the preceding codes, which are summed 8 at a time. The allocation is rounded
+//! up to a size class. An empty page has no allocation.
 //!
 //! Invariants:
-//! 1. The bytes are none, with a count of zero, or `8 + 2 * count` and those of the records at least.
-//! 2. There are as many far members as codes of 128, in the same order.
+//! 1. Either the buffer is empty and the count is zero, or the buffer holds at least `8 + 2 * count` bytes plus the
+//!    records.
+//! 2. There is one external member for each code of 128, in the same order.
 
 use super::Member;
 use crate::prefetch::{LINE_BYTES, prefetch};
@@ -25,43 +26,43 @@ use crate::{Mover, size_class};
 use base::Millis;
 use std::slice;
 
-/// Bytes before the tags.
+/// The length of the page header, in bytes.
 const HEAD: usize = 8;
-/// The bits of a code that are the record's length.
+/// The bits of a code that hold the record's length.
 const LENGTH: u8 = 0x7F;
-/// The code of a far member; with a length, that of a member that expires.
-const FAR: u8 = 0x80;
+/// The code of an external member. Combined with a length, it marks a member with an expiry.
+const EXTERNAL: u8 = 0x80;
 const EXPIRY_BYTES: usize = 8;
-/// The expiry of a far member that has none.
+/// The stored expiry of an external member that does not expire.
 const NEVER: u64 = u64::MAX;
-/// Far members that a page makes room for at a time.
-const FAR_STEP: usize = 2;
+/// The minimum growth of a page's list of external members.
+const EXTERNAL_STEP: usize = 2;
 
-/// Lines of a page that are fetched together.
+/// The number of cache lines of a page that are prefetched together.
 const PREFETCHED_LINES: usize = 4;
-/// Tags compared, and codes added, at a time.
+/// The number of tags compared, or codes summed, per step.
 const STEP: usize = 16;
-/// One in each byte.
+/// A word with 1 in each byte.
 const ONES: u64 = 0x0101_0101_0101_0101;
-/// The low byte of each pair.
+/// A mask for the low byte of each pair of bytes.
 const EVENS: u64 = 0x00FF_00FF_00FF_00FF;
 
-/// Members that belong together by their hashes.
+/// The members whose hashes map to the same bucket.
 #[derive(Clone, Default)]
 pub(super) struct Page {
     bytes: Box<[u8]>,
-    #[allow(clippy::box_collection, reason = "most pages have none, and 16 bytes less")]
-    far: Option<Box<Vec<Far>>>,
+    #[allow(clippy::box_collection, reason = "saves 16 bytes; most pages have none")]
+    external: Option<Box<Vec<ExternalMember>>>,
 }
 
-/// A member too long for a record, behind eight bytes of expiry.
+/// A member that is too long for a record, preceded by an 8-byte expiry.
 #[derive(Clone, Debug)]
-struct Far(Box<[u8]>);
+struct ExternalMember(Box<[u8]>);
 
-impl Far {
-    fn new(member: &[u8], expire_at: Option<Millis>) -> Far {
+impl ExternalMember {
+    fn new(member: &[u8], expire_at: Option<Millis>) -> ExternalMember {
         let expiry = expire_at.map_or(NEVER, |at| at.0).to_le_bytes();
-        Far([&expiry, member].concat().into_boxed_slice())
+        ExternalMember([&expiry, member].concat().into_boxed_slice())
     }
 
     fn member(&self) -> Member<'_> {
@@ -74,18 +75,18 @@ impl Far {
     }
 }
 
-/// The expiry that `bytes` begin with, and the rest.
+/// Splits `bytes` into the leading expiry and the rest.
 fn read_expiry(bytes: &[u8]) -> (Millis, &[u8]) {
-    let (expiry, rest) = bytes.split_first_chunk().expect("an expiry stands first");
+    let (expiry, rest) = bytes.split_first_chunk().expect("the record starts with an expiry");
     (Millis(u64::from_le_bytes(*expiry)), rest)
 }
 
-/// The code of a member.
+/// Returns the code of a member.
 fn code_of(len: usize, expires: bool) -> u8 {
     let bytes = if expires { len + EXPIRY_BYTES } else { len };
     match u8::try_from(bytes) {
-        Ok(bytes) if bytes <= LENGTH => bytes | if expires { FAR } else { 0 },
-        _ => FAR,
+        Ok(bytes) if bytes <= LENGTH => bytes | if expires { EXTERNAL } else { 0 },
+        _ => EXTERNAL,
     }
 }
 
@@ -94,7 +95,7 @@ fn record_len(code: u8) -> usize {
     usize::from(code & LENGTH)
 }
 
-/// Up to eight bytes from `at` on, zeros behind the end.
+/// Loads up to 8 bytes starting at `at`, padded with zeros.
 #[inline]
 fn load(bytes: &[u8], at: usize) -> u64 {
     match bytes.get(at..at + 8) {
@@ -109,12 +110,11 @@ fn load_last(bytes: &[u8], at: usize) -> u64 {
     rest.iter().rev().fold(0, |word, &byte| word << 8 | u64::from(byte))
 }
 
-/// A bit for each of sixteen tags that equals `tag`.
+/// Returns a mask with a bit set for each of the 16 tags that equals `tag`.
 ///
-/// `cargo bench -p structures --bench paged_set`, medians and extremes of three runs in turns: a member
-/// that is there is found in 184 ns (147 to 208), one that is not in 90 (76 to 98). Byte by byte, as
-/// elsewhere, it is 355 (294 to 391) and 294 (271 to 354); with arithmetic on the words 386 (299 to 523)
-/// and 171 (83 to 191).
+/// Measured with `cargo bench -p structures --bench paged_set` (median and range of 3 interleaved runs): a hit takes
+/// 184 ns (147 to 208) and a miss 90 ns (76 to 98). The portable bytewise version takes 355 ns (294 to 391) and 294 ns
+/// (271 to 354). Word arithmetic takes 386 ns (299 to 523) and 171 ns (83 to 191).
 #[inline]
 #[cfg(target_arch = "x86_64")]
 fn matches(tags: [u64; 2], tag: u8) -> u32 {
@@ -127,7 +127,7 @@ fn matches(tags: [u64; 2], tag: u8) -> u32 {
     }
 }
 
-/// A bit for each of sixteen tags that equals `tag`.
+/// Returns a mask with a bit set for each of the 16 tags that equals `tag`.
 #[inline]
 #[cfg(not(target_arch = "x86_64"))]
 fn matches(tags: [u64; 2], tag: u8) -> u32 {
@@ -135,20 +135,20 @@ fn matches(tags: [u64; 2], tag: u8) -> u32 {
     bytes.fold(0, |mask, (index, here)| mask | u32::from(here == tag) << index)
 }
 
-/// So many low bits, but 16 at most.
+/// Returns a mask of the low `count` bits, at most 16.
 #[inline]
 fn low_bits(count: usize) -> u32 {
     if count >= STEP { 0xFFFF } else { (1 << count) - 1 }
 }
 
-/// `word` with all but the first `bytes` bytes cleared.
+/// Returns `word` with all but the first `bytes` bytes cleared.
 #[inline]
 fn first(word: u64, bytes: usize) -> u64 {
     if bytes >= 8 { word } else { word & ((1 << (bytes * 8)) - 1) }
 }
 
 impl Page {
-    /// How many members there are.
+    /// Returns the number of members.
     #[inline]
     pub(super) fn len(&self) -> usize {
         match self.bytes.get(4..HEAD) {
@@ -157,7 +157,7 @@ impl Page {
         }
     }
 
-    /// The epoch; 0 of an empty page.
+    /// Returns the epoch, or 0 for an empty page.
     #[inline]
     pub(super) fn epoch(&self) -> u32 {
         let epoch = self.bytes.first_chunk();
@@ -167,32 +167,32 @@ impl Page {
     /// Sets the epoch, unless the page is empty.
     #[inline]
     pub(super) fn set_epoch(&mut self, epoch: u32) {
-        if let Some(place) = self.bytes.first_chunk_mut() {
-            *place = epoch.to_le_bytes();
+        if let Some(target) = self.bytes.first_chunk_mut() {
+            *target = epoch.to_le_bytes();
         }
     }
 
-    /// Bytes of its allocations.
+    /// Returns the total size of the page's allocations, in bytes.
     pub(super) fn allocated_bytes(&self) -> usize {
-        let far = self.far.as_deref().map_or(0, |far| {
-            size_of::<Vec<Far>>()
-                + far.capacity() * size_of::<Far>()
-                + far.iter().map(Far::allocated_bytes).sum::<usize>()
+        let external = self.external.as_deref().map_or(0, |external| {
+            size_of::<Vec<ExternalMember>>()
+                + external.capacity() * size_of::<ExternalMember>()
+                + external.iter().map(ExternalMember::allocated_bytes).sum::<usize>()
         });
-        self.bytes.len() + far
+        self.bytes.len() + external
     }
 
-    /// Moves its allocations where `mover` wants them.
+    /// Relocates the page's allocations that `mover` selects.
     pub(super) fn relocate(&mut self, mover: &mut Mover) {
         mover.bytes(&mut self.bytes);
-        if let Some(far) = &mut self.far {
-            mover.boxed(far);
-            mover.vec(far);
-            far.iter_mut().for_each(|far| mover.bytes(&mut far.0));
+        if let Some(external) = &mut self.external {
+            mover.boxed(external);
+            mover.vec(external);
+            external.iter_mut().for_each(|external| mover.bytes(&mut external.0));
         }
     }
 
-    /// Asks for all lines of most pages at once: who reads one will read another.
+    /// Prefetches enough cache lines to cover most pages, because every access reads several of them.
     #[inline]
     pub(super) fn prefetch(&self) {
         let base = self.bytes.as_ptr();
@@ -212,7 +212,7 @@ impl Page {
         self.bytes.get(HEAD + count..HEAD + 2 * count).unwrap_or_default()
     }
 
-    /// The bytes of the first `count` records, together.
+    /// Returns the total length of the first `count` records.
     #[inline]
     fn records_len(&self, count: usize) -> usize {
         let codes = HEAD + self.len();
@@ -225,18 +225,18 @@ impl Page {
         sum
     }
 
-    /// The lengths in the first `count` codes from `at` on, but of a step at most.
+    /// Sums the lengths in `count` codes starting at `at`, but in at most `STEP` codes.
     #[inline]
     fn sum_step(&self, at: usize, count: usize) -> usize {
         let lengths = u64::from(LENGTH) * ONES;
         let low = first(load(&self.bytes, at), count) & lengths;
         let high = first(load(&self.bytes, at + 8), count.saturating_sub(8)) & lengths;
-        // Four sums of four at most 508 each; their sum ends up in the highest 16 bits.
+        // The 4 partial sums are at most 508 each. Their total ends up in the highest 16 bits.
         let sums = (low & EVENS) + (low >> 8 & EVENS) + (high & EVENS) + (high >> 8 & EVENS);
         usize::try_from(sums.wrapping_mul(0x0001_0001_0001_0001) >> 48).expect("sixteen bits")
     }
 
-    /// The number of `member`, whose hash has `tag`.
+    /// Returns the index of `member`, whose hash has `tag`.
     #[inline]
     pub(super) fn find(&self, tag: u8, member: &[u8]) -> Option<usize> {
         self.prefetch();
@@ -261,52 +261,56 @@ impl Page {
     #[inline]
     fn is_at(&self, index: usize, member: &[u8]) -> bool {
         let code = self.bytes[HEAD + self.len() + index];
-        if code < FAR {
+        if code < EXTERNAL {
             usize::from(code) == member.len() && self.record(index, code) == member
         } else {
             self.member(index).bytes == member
         }
     }
 
-    /// The record of member number `index`, whose code is `code`.
+    /// Returns the record of the member at `index`, whose code is `code`.
     #[inline]
     fn record(&self, index: usize, code: u8) -> &[u8] {
         let end = self.bytes.len() - self.records_len(index);
         &self.bytes[end - record_len(code)..end]
     }
 
-    /// Member number `index`, which is below `len`.
+    /// Returns the member at `index`, which must be less than `len`.
     pub(super) fn member(&self, index: usize) -> Member<'_> {
         let code = self.codes()[index];
-        if code == FAR {
-            self.far(self.far_before(index))
+        if code == EXTERNAL {
+            self.external(self.external_before(index))
         } else {
             member_of(code, self.record(index, code))
         }
     }
 
-    fn far(&self, index: usize) -> Member<'_> {
-        self.far.as_deref().expect("a code says there is one")[index].member()
+    fn external(&self, index: usize) -> Member<'_> {
+        self.external.as_deref().expect("the code refers to an external member")[index].member()
     }
 
-    /// How many of the members before `index` are far.
-    fn far_before(&self, index: usize) -> usize {
-        self.codes()[..index].iter().map(|&code| usize::from(code == FAR)).sum()
+    /// Returns the number of external members before `index`.
+    fn external_before(&self, index: usize) -> usize {
+        self.codes()[..index].iter().map(|&code| usize::from(code == EXTERNAL)).sum()
     }
 
     pub(super) fn iter(&self) -> PageIter<'_> {
-        PageIter { codes: self.codes().iter(), rest: &self.bytes, far: self.far_slice().iter() }
+        PageIter {
+            codes: self.codes().iter(),
+            rest: &self.bytes,
+            external: self.external_slice().iter(),
+        }
     }
 
-    fn far_slice(&self) -> &[Far] {
-        self.far.as_deref().map_or(&[], Vec::as_slice)
+    fn external_slice(&self) -> &[ExternalMember] {
+        self.external.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Adds a member, which is not there yet.
+    /// Adds a member, which must not be present yet.
     pub(super) fn push(&mut self, tag: u8, member: &[u8], expire_at: Option<Millis>) {
         let code = code_of(member.len(), expire_at.is_some());
         let count = self.len();
-        let records = self.make_room(1, record_len(code));
+        let records = self.reserve(1, record_len(code));
         self.bytes.copy_within(HEAD + count..HEAD + 2 * count, HEAD + count + 1);
         self.bytes[HEAD + count] = tag;
         self.bytes[HEAD + 2 * count + 1] = code;
@@ -314,12 +318,12 @@ impl Page {
         let end = self.bytes.len() - records;
         let record = &mut self.bytes[end - record_len(code)..end];
         match expire_at {
-            _ if code == FAR => {
-                let far = self.far.get_or_insert_default();
-                if far.len() == far.capacity() {
-                    far.reserve_exact(far.len().max(FAR_STEP));
+            _ if code == EXTERNAL => {
+                let external = self.external.get_or_insert_default();
+                if external.len() == external.capacity() {
+                    external.reserve_exact(external.len().max(EXTERNAL_STEP));
                 }
-                far.push(Far::new(member, expire_at));
+                external.push(ExternalMember::new(member, expire_at));
             }
             None => record.copy_from_slice(member),
             Some(at) => {
@@ -330,9 +334,9 @@ impl Page {
         }
     }
 
-    /// Sees to room for so many more members with records of so many bytes; gives the bytes of the
-    /// records there are.
-    fn make_room(&mut self, members: usize, bytes: usize) -> usize {
+    /// Reserves space for `members` more members with `bytes` bytes of records. Returns the total length of the
+    /// existing records.
+    fn reserve(&mut self, members: usize, bytes: usize) -> usize {
         let count = self.len();
         let records = self.records_len(count);
         let needed = HEAD + 2 * (count + members) + records + bytes;
@@ -342,7 +346,7 @@ impl Page {
         records
     }
 
-    /// Moves to an allocation of `total` bytes, which has room for all of it.
+    /// Moves the page to an allocation of `total` bytes, which must be large enough for its contents.
     fn resize(&mut self, total: usize, records: usize) {
         let mut fresh = vec![0; total].into_boxed_slice();
         let front = (HEAD + 2 * self.len()).min(self.bytes.len());
@@ -356,7 +360,7 @@ impl Page {
         self.bytes[4..HEAD].copy_from_slice(&count.to_le_bytes());
     }
 
-    /// Takes member number `index` out. The others keep their order.
+    /// Removes the member at `index`, preserving the order of the others.
     pub(super) fn remove(&mut self, index: usize) {
         let count = self.len();
         if count == 1 {
@@ -364,12 +368,13 @@ impl Page {
             return;
         }
         let code = self.codes()[index];
-        if code == FAR {
-            let at = self.far_before(index);
-            let far = self.far.as_deref_mut().expect("a code says there is one");
-            far.remove(at);
-            if far.is_empty() {
-                self.far = None;
+        if code == EXTERNAL {
+            let at = self.external_before(index);
+            let external =
+                self.external.as_deref_mut().expect("the code refers to an external member");
+            external.remove(at);
+            if external.is_empty() {
+                self.external = None;
             }
         }
         let (before, records) = (self.records_len(index), self.records_len(count));
@@ -381,27 +386,28 @@ impl Page {
         self.bytes.copy_within(code + 1..HEAD + 2 * count, code - 1);
         self.set_len(count - 1);
         let used = HEAD + 2 * (count - 1) + records - gone;
-        // Only when half is free, so that coming and going does not move it each time.
+        // Shrink only when 50% is free, so that alternating inserts and removals do not reallocate.
         if 2 * used <= total {
             self.resize(size_class(used), records - gone);
         }
     }
 
-    /// Sets or removes the expiry of member number `index`, which may get another number.
+    /// Sets or removes the expiry of the member at `index`. The member's index may change.
     pub(super) fn set_expire_at(&mut self, index: usize, at: Option<Millis>) {
         let (tag, code) = (self.tags()[index], self.codes()[index]);
         match at {
-            Some(at) if code > FAR => {
+            Some(at) if code > EXTERNAL => {
                 let begin = self.bytes.len() - self.records_len(index + 1);
                 self.bytes[begin..begin + EXPIRY_BYTES].copy_from_slice(&at.0.to_le_bytes());
             }
-            _ if code == FAR => {
-                let number = self.far_before(index);
-                let far = self.far.as_deref_mut().expect("a code says there is one");
+            _ if code == EXTERNAL => {
+                let number = self.external_before(index);
+                let external =
+                    self.external.as_deref_mut().expect("the code refers to an external member");
                 let expiry = at.map_or(NEVER, |at| at.0);
-                far[number].0[..EXPIRY_BYTES].copy_from_slice(&expiry.to_le_bytes());
+                external[number].0[..EXPIRY_BYTES].copy_from_slice(&expiry.to_le_bytes());
             }
-            None if code < FAR => {}
+            None if code < EXTERNAL => {}
             _ => {
                 let member = self.member(index).bytes.to_vec();
                 self.remove(index);
@@ -410,31 +416,31 @@ impl Page {
         }
     }
 
-    /// Takes out the members for whose numbers `goes` is true, into a page of their own.
-    pub(super) fn split_off(&mut self, goes: &[bool]) -> Page {
+    /// Moves the members for which `selected` is true to a new page.
+    pub(super) fn split_off(&mut self, selected: &[bool]) -> Page {
         let (mut stay, mut gone) =
-            (self.with_room_for(goes, false), self.with_room_for(goes, true));
-        let far = self.far.take().map_or_else(Vec::new, |far| *far);
-        let mut far = far.into_iter();
-        for ((&tag, &code), (record, &goes)) in
-            self.tags().iter().zip(self.codes()).zip(self.records().zip(goes))
+            (self.builder_for(selected, false), self.builder_for(selected, true));
+        let external = self.external.take().map_or_else(Vec::new, |external| *external);
+        let mut external = external.into_iter();
+        for ((&tag, &code), (record, &selected)) in
+            self.tags().iter().zip(self.codes()).zip(self.records().zip(selected))
         {
-            let far = if code == FAR { far.next() } else { None };
-            (if goes { &mut gone } else { &mut stay }).push_record(tag, code, record, far);
+            let external = if code == EXTERNAL { external.next() } else { None };
+            (if selected { &mut gone } else { &mut stay }).push_record(tag, code, record, external);
         }
         *self = stay.finish();
         gone.finish()
     }
 
-    /// A builder with room for the members for which `goes` is `side`.
-    fn with_room_for(&self, goes: &[bool], side: bool) -> Builder {
-        let chosen = self.codes().iter().zip(goes).filter(|&(_, &goes)| goes == side);
+    /// Returns a builder sized for the members for which `selected` equals `side`.
+    fn builder_for(&self, selected: &[bool], side: bool) -> Builder {
+        let chosen = self.codes().iter().zip(selected).filter(|&(_, &selected)| selected == side);
         let (count, bytes) =
             chosen.fold((0, 0), |(count, bytes), (&code, _)| (count + 1, bytes + record_len(code)));
         Builder::new(count, bytes)
     }
 
-    /// The records as they lie.
+    /// Iterates over the raw records.
     fn records(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = &self.bytes[..];
         self.codes().iter().map(move |&code| {
@@ -444,7 +450,7 @@ impl Page {
         })
     }
 
-    /// Takes all members of `other` in.
+    /// Moves all members of `other` into this page.
     pub(super) fn absorb(&mut self, other: Page) {
         if self.len() == 0 {
             *self = other;
@@ -452,7 +458,7 @@ impl Page {
         }
         let (count, more) = (self.len(), other.len());
         let bytes = other.records_len(more);
-        let records = self.make_room(more, bytes);
+        let records = self.reserve(more, bytes);
         self.bytes.copy_within(HEAD + count..HEAD + 2 * count, HEAD + count + more);
         self.bytes[HEAD + count..HEAD + count + more].copy_from_slice(other.tags());
         let codes = HEAD + 2 * count + more;
@@ -460,23 +466,23 @@ impl Page {
         let end = self.bytes.len() - records;
         self.bytes[end - bytes..end].copy_from_slice(&other.bytes[other.bytes.len() - bytes..]);
         self.set_len(count + more);
-        if let Some(far) = other.far {
-            self.far.get_or_insert_default().extend(*far);
+        if let Some(external) = other.external {
+            self.external.get_or_insert_default().extend(*external);
         }
     }
 }
 
-/// The member of a record that is not far.
+/// Decodes the member in an inline record.
 #[inline]
 fn member_of(code: u8, record: &[u8]) -> Member<'_> {
-    if code < FAR {
+    if code < EXTERNAL {
         return Member { bytes: record, expire_at: None };
     }
     let (at, bytes) = read_expiry(record);
     Member { bytes, expire_at: Some(at) }
 }
 
-/// A page that is filled with members whose number and records are known.
+/// Builds a page whose member count and total record length are known in advance.
 struct Builder {
     page: Page,
     count: usize,
@@ -487,19 +493,19 @@ struct Builder {
 impl Builder {
     fn new(count: usize, bytes: usize) -> Builder {
         let total = if count == 0 { 0 } else { size_class(HEAD + 2 * count + bytes) };
-        let page = Page { bytes: vec![0; total].into_boxed_slice(), far: None };
+        let page = Page { bytes: vec![0; total].into_boxed_slice(), external: None };
         Builder { page, count: 0, codes: HEAD + count, end: total }
     }
 
-    fn push_record(&mut self, tag: u8, code: u8, record: &[u8], far: Option<Far>) {
+    fn push_record(&mut self, tag: u8, code: u8, record: &[u8], external: Option<ExternalMember>) {
         let bytes = &mut self.page.bytes;
         bytes[HEAD + self.count] = tag;
         bytes[self.codes + self.count] = code;
         bytes[self.end - record.len()..self.end].copy_from_slice(record);
         self.end -= record.len();
         self.count += 1;
-        if let Some(far) = far {
-            self.page.far.get_or_insert_default().push(far);
+        if let Some(external) = external {
+            self.page.external.get_or_insert_default().push(external);
         }
     }
 
@@ -515,15 +521,15 @@ impl Builder {
 #[derive(Clone, Debug)]
 pub struct PageIter<'a> {
     codes: slice::Iter<'a, u8>,
-    /// The page up to the record before the next.
+    /// The part of the page that precedes the records returned so far.
     rest: &'a [u8],
-    far: slice::Iter<'a, Far>,
+    external: slice::Iter<'a, ExternalMember>,
 }
 
 impl<'a> PageIter<'a> {
-    /// Of no page.
+    /// Returns an empty iterator.
     pub(super) fn empty() -> PageIter<'a> {
-        PageIter { codes: [].iter(), rest: &[], far: [].iter() }
+        PageIter { codes: [].iter(), rest: &[], external: [].iter() }
     }
 }
 
@@ -533,8 +539,8 @@ impl<'a> Iterator for PageIter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Member<'a>> {
         let code = *self.codes.next()?;
-        if code == FAR {
-            return self.far.next().map(Far::member);
+        if code == EXTERNAL {
+            return self.external.next().map(ExternalMember::member);
         }
         let (rest, record) = self.rest.split_at(self.rest.len() - record_len(code));
         self.rest = rest;

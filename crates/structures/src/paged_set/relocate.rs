@@ -1,13 +1,13 @@
-//! Moving what a paged set owns to other allocations, a page at a time.
+//! Relocation of the allocations of a paged set, one page at a time.
 
 use super::{CHUNK_PAGES, PagedSet};
 use crate::Mover;
 use crate::linear::{bucket_of, next_cursor};
 
 impl PagedSet {
-    /// Moves what one page owns where `mover` wants it, and with the first page of a chunk the chunk. No
-    /// page changes, so nobody who watches is told. Gives how many members the page has, and the next
-    /// cursor; cursors are those of [`PagedSet::scan`].
+    /// Relocates the allocations of one page that `mover` selects, and the chunk too if the page is its first. The
+    /// contents do not change, so no observer is called. Returns the number of members in the page and the next cursor.
+    /// Cursors are the same as for [`PagedSet::scan`].
     pub fn relocate_some(&mut self, cursor: u64, mover: &mut Mover) -> (usize, u64) {
         if self.pages == 0 {
             return (0, 0);

@@ -1,4 +1,5 @@
-//! Paged sets against `std::collections::BTreeMap`, SCAN's guarantee, the bound on growth steps, memory.
+//! Compares paged sets with `std::collections::BTreeMap`, and tests the SCAN guarantee, the bound on resize steps and
+//! memory usage.
 
 use super::{CHUNK_PAGES, MEMBERS_PER_PAGE_MAX, Member, PageIter, PageWatch, PagedSet};
 use crate::{Mover, size_class};
@@ -8,7 +9,7 @@ use proptest::prelude::*;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A hash good enough for tests, the same everywhere.
+/// A deterministic hash function for tests.
 fn mix(key: &[u8]) -> u64 {
     key.iter().fold(0xCBF2_9CE4_8422_2325_u64, |hash, &byte| {
         let hash = (hash ^ u64::from(byte)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -22,7 +23,7 @@ fn poor(key: &[u8]) -> u64 {
     low | (low % 2) << 63
 }
 
-/// Members of every kind: empty, short, at the limits of records, far.
+/// Returns a member of varying kind: empty, short, near the record size limits, or external.
 fn member(number: u32) -> Vec<u8> {
     let len = match number % 16 {
         0 => 118,
@@ -62,7 +63,7 @@ enum Step {
     Clone,
     Move,
     Scan,
-    Walk,
+    SnapshotScan,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -78,56 +79,64 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Clone),
         2 => Just(Step::Move),
         6 => Just(Step::Scan),
-        6 => Just(Step::Walk),
+        6 => Just(Step::SnapshotScan),
     ]
 }
 
 type Model = BTreeMap<Vec<u8>, Option<Millis>>;
 
-/// Saves the set as it was when it began, page by page, while the set is changed.
+/// Saves a point-in-time copy of the set page by page while the set is modified.
 #[derive(Default)]
-struct Walk {
-    cut: u32,
+struct SnapshotScan {
+    scan_epoch: u32,
     expected: Model,
     saved: Model,
     cursor: u64,
 }
 
-impl PageWatch for Walk {
+impl PageWatch for SnapshotScan {
     fn before(&mut self, epoch: u32, members: PageIter<'_>) -> u32 {
-        if epoch < self.cut {
+        if epoch < self.scan_epoch {
             for member in members {
                 let again = self.saved.insert(member.bytes.to_vec(), member.expire_at);
                 assert!(again.is_none(), "a member is saved twice");
             }
         }
-        self.cut.max(epoch)
+        self.scan_epoch.max(epoch)
     }
 }
 
-/// A set, its model, a scan under way, and a walk.
+/// A set, its model, a running cursor scan and a running snapshot scan.
 struct Pair {
     set: PagedSet,
     model: Model,
-    walk: Walk,
+    snapshot: SnapshotScan,
     hash: fn(&[u8]) -> u64,
     cursor: u64,
-    /// What the scan must still visit, or has visited.
+    /// The members that have been present since the scan started, which it must visit.
     stayed: BTreeSet<Vec<u8>>,
     seen: BTreeSet<Vec<u8>>,
 }
 
 impl Pair {
     fn new(hash: fn(&[u8]) -> u64) -> Pair {
-        let (set, model, walk) = Default::default();
-        Pair { set, model, walk, hash, cursor: 0, stayed: BTreeSet::new(), seen: BTreeSet::new() }
+        let (set, model, snapshot) = Default::default();
+        Pair {
+            set,
+            model,
+            snapshot,
+            hash,
+            cursor: 0,
+            stayed: BTreeSet::new(),
+            seen: BTreeSet::new(),
+        }
     }
 
     fn insert(&mut self, number: u32, at: Option<u64>) {
         let (member, at) = (member(number), at.map(Millis));
         let is_new = !self.model.contains_key(&member);
         assert_eq!(
-            self.set.insert((self.hash)(&member), &member, at, &self.hash, &mut self.walk),
+            self.set.insert((self.hash)(&member), &member, at, &self.hash, &mut self.snapshot),
             is_new
         );
         if is_new {
@@ -138,7 +147,7 @@ impl Pair {
     fn remove(&mut self, number: u32) {
         let member = member(number);
         let was_there = self.model.remove(&member).is_some();
-        assert_eq!(self.set.remove((self.hash)(&member), &member, &mut self.walk), was_there);
+        assert_eq!(self.set.remove((self.hash)(&member), &member, &mut self.snapshot), was_there);
         self.stayed.remove(&member);
     }
 
@@ -152,7 +161,7 @@ impl Pair {
                 let (member, at) = (member(number), at.map(Millis));
                 let held = self.model.get_mut(&member).map(|held| *held = at).is_some();
                 assert_eq!(
-                    self.set.set_expire_at((self.hash)(&member), &member, at, &mut self.walk),
+                    self.set.set_expire_at((self.hash)(&member), &member, at, &mut self.snapshot),
                     held
                 );
             }
@@ -160,11 +169,11 @@ impl Pair {
             Step::Clone => self.set = self.set.clone(),
             Step::Move => self.relocate(),
             Step::Scan => self.scan(),
-            Step::Walk => self.step_walk(),
+            Step::SnapshotScan => self.step_snapshot(),
         }
     }
 
-    /// Moves every page, which changes nothing.
+    /// Relocates every page, which must not change the contents.
     fn relocate(&mut self) {
         let (mut seen, mut cursor, mut mover) = (0, 0, Mover::of_all());
         loop {
@@ -178,29 +187,29 @@ impl Pair {
         assert_eq!(seen, self.set.len());
     }
 
-    /// Takes out all that has ended.
+    /// Removes all expired members.
     fn drain(&mut self, now: Millis) {
-        let ended = |at: Option<Millis>| at.is_some_and(|at| at <= now);
+        let expired = |at: Option<Millis>| at.is_some_and(|at| at <= now);
         let mut cursor = 0;
         loop {
             cursor = self.set.drain_where(
                 cursor,
-                |member| ended(member.expire_at),
+                |member| expired(member.expire_at),
                 |member| {
-                    assert!(ended(member.expire_at));
+                    assert!(expired(member.expire_at));
                     assert_eq!(self.model.remove(member.bytes), Some(member.expire_at));
                     self.stayed.remove(member.bytes);
                 },
-                &mut self.walk,
+                &mut self.snapshot,
             );
             if cursor == 0 {
                 break;
             }
         }
-        assert!(!self.model.values().any(|&at| ended(at)));
+        assert!(!self.model.values().any(|&at| expired(at)));
     }
 
-    /// One call of a scan; after the last, all that stayed since the first has been seen.
+    /// Runs one scan step. After the last step, checks that every member present throughout was visited.
     fn scan(&mut self) {
         if self.cursor == 0 {
             self.stayed = self.model.keys().cloned().collect();
@@ -215,16 +224,17 @@ impl Pair {
         }
     }
 
-    /// One call of a walk; after the last, exactly what was there at the first has been saved.
-    fn step_walk(&mut self) {
-        if self.walk.cursor == 0 {
-            let (cut, expected) = (self.walk.cut + 1, self.model.clone());
-            self.walk = Walk { cut, expected, ..Walk::default() };
+    /// Runs one snapshot step. After the last step, checks that exactly the initial members were saved.
+    fn step_snapshot(&mut self) {
+        if self.snapshot.cursor == 0 {
+            let (scan_epoch, expected) = (self.snapshot.scan_epoch + 1, self.model.clone());
+            self.snapshot = SnapshotScan { scan_epoch, expected, ..SnapshotScan::default() };
         }
-        let Pair { set, walk, .. } = self;
-        walk.cursor = set.scan_page(walk.cursor, |epoch, members| walk.before(epoch, members));
-        if walk.cursor == 0 {
-            assert_eq!(walk.saved, walk.expected);
+        let Pair { set, snapshot, .. } = self;
+        snapshot.cursor =
+            set.scan_page(snapshot.cursor, |epoch, members| snapshot.before(epoch, members));
+        if snapshot.cursor == 0 {
+            assert_eq!(snapshot.saved, snapshot.expected);
         }
     }
 
@@ -269,8 +279,8 @@ proptest! {
         while pair.cursor != 0 {
             pair.scan();
         }
-        while pair.walk.cursor != 0 {
-            pair.step_walk();
+        while pair.snapshot.cursor != 0 {
+            pair.step_snapshot();
         }
     }
 }
@@ -294,7 +304,7 @@ fn scan_visits_everything_once_if_nothing_changes() {
 }
 
 #[test]
-fn any_cursor_ends() {
+fn scan_terminates_from_any_cursor() {
     let set = filled(amount(5_000));
     for cursor in [1, 77, 1 << 40, u64::MAX, u64::MAX - 1] {
         let (mut at, mut calls) = (cursor, 0);
@@ -324,7 +334,7 @@ fn no_insertion_splits_more_than_one_page() {
         assert!(set.page_count() - before <= 1);
         moved_max = moved_max.max(hashes.get());
     }
-    // A page that is split has 20 members on average, with a deviation of less than five.
+    // A page that is split has 20 members on average, with a standard deviation below 5.
     assert!(moved_max < 60, "one insertion hashed {moved_max} members");
 }
 
@@ -346,7 +356,7 @@ fn no_removal_merges_more_than_one_page_and_memory_returns() {
 }
 
 #[test]
-fn a_member_costs_little() {
+fn per_member_overhead_is_small() {
     assert_eq!(PagedSet::default().heap_bytes(), 0);
     assert!(filled(1).heap_bytes() <= 80);
     if cfg!(miri) {
@@ -365,7 +375,7 @@ fn a_member_costs_little() {
 }
 
 #[test]
-fn long_members_stand_alone() {
+fn long_members_are_stored_externally() {
     let mut set = PagedSet::default();
     let long = vec![b'x'; 3 << 20];
     let hash = mix(&long);
@@ -401,7 +411,7 @@ fn random_members_are_nearly_uniform() {
         }
         assert_eq!(hits.len(), keep as usize);
         if !cfg!(miri) {
-            // 1,000 expected with a deviation of 32: six deviations either way.
+            // The expected count is 1,000 with a standard deviation of 32. Allow 6 standard deviations.
             assert!(hits.values().all(|&hit| hit.abs_diff(draws) < 200), "{keep}: {hits:?}");
         }
     }

@@ -1,15 +1,14 @@
-//! Moving what a sorted set owns to other allocations, step by step: first the table, then the tree.
+//! Incremental relocation of the allocations of a sorted set: first the table, then the tree.
 
 use super::tree::{Item, Member};
-use super::{Sorted, score_of};
+use super::{SortedIndex, score_of};
 use crate::Mover;
 
-impl Sorted {
-    /// Moves what one bucket of the table owns where `mover` wants it, entries too. O(log n) for each
-    /// entry that is moved. Gives how many members that were, and the next cursor; cursors are those of
-    /// [`Sorted::scan`].
+impl SortedIndex {
+    /// Relocates the allocations of one table bucket that `mover` selects, including the entries. O(log n) per moved
+    /// entry. Returns the number of members visited and the next cursor. Cursors are the same as for [`SortedIndex::scan`].
     pub fn relocate_members(&mut self, cursor: u64, mover: &mut Mover) -> (usize, u64) {
-        let Sorted { table, tree, .. } = self;
+        let SortedIndex { table, tree, .. } = self;
         let mut members = 0;
         let next = table.relocate_some(cursor, mover, |entry, mover| {
             members += 1;
@@ -20,8 +19,8 @@ impl Sorted {
         (members, next)
     }
 
-    /// Moves the tree's nodes around the member of that rank where `mover` wants them. O(log n). Gives
-    /// the first rank behind that leaf; zero at the end.
+    /// Relocates the tree nodes on the path to `rank` that `mover` selects. O(log n). Returns the first rank after that
+    /// leaf, or zero at the end.
     pub fn relocate_nodes(&mut self, rank: usize, mover: &mut Mover) -> usize {
         self.tree.relocate(rank, mover).unwrap_or(0)
     }
@@ -33,9 +32,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sorted_set_whose_parts_move_stays_the_same() {
+    fn relocation_preserves_a_sorted_set() {
         let count: u32 = if cfg!(miri) { 300 } else { 20_000 };
-        let mut sorted = Sorted::new(hash);
+        let mut sorted = SortedIndex::new(hash);
         for number in 0..count {
             sorted.insert(format!("member-{number}").as_bytes(), f64::from(number * 7 % 501));
         }

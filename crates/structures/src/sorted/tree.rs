@@ -1,9 +1,9 @@
-//! A counted B+ tree of items ordered by (score, member). It owns no member: see `sorted`.
+//! A counted B+ tree of items ordered by (score, member). The tree does not own the members; see `sorted`.
 //!
-//! Invariants: no node but the root is empty; all leaves have one depth; a child's `count` is the
-//! number of items under it and its `first` the first of them.
+//! Invariants: only the root can be empty; all leaves have the same depth; a child's `count` is the number of items in
+//! its subtree, and its `first` is the first of them.
 
-use super::Sorted;
+use super::SortedIndex;
 use crate::entry::untagged;
 use crate::prefetch::prefetch;
 use crate::{Entry, Mover};
@@ -12,17 +12,17 @@ use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
 use std::slice;
 
-/// Items of a leaf, and children of an inner node.
+/// The maximum number of items in a leaf and of children in an inner node.
 const WIDTH: usize = 64;
 
 /// Points to an entry of the table, whose key is the member.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Member(NonNull<u8>);
 
-// SAFETY: 1. It is a shared view of an entry that the same `Sorted` owns, and moves with it. 2. Nothing
-// in an entry is bound to a thread.
+// SAFETY: 1. A member is a shared view of an entry that the same `SortedIndex` owns, and is sent with it. 2. An entry
+// contains no thread-bound state.
 unsafe impl Send for Member {}
-// SAFETY: 1. Through it one reads bytes that do not change.
+// SAFETY: 1. A member exposes only immutable bytes.
 unsafe impl Sync for Member {}
 
 impl Member {
@@ -30,35 +30,35 @@ impl Member {
         Member(entry.word())
     }
 
-    /// The member's bytes, for as long as the sorted set is not changed.
+    /// Returns the member's bytes, which are valid until the sorted set is modified.
     #[inline]
-    pub(super) fn bytes(self, _owner: &Sorted) -> &[u8] {
-        // SAFETY: 1. The item is in the tree of `_owner`, so its entry is in the table (invariants 1 and
-        // 3 of `sorted`). 2. `&Sorted` keeps it there for the lifetime given out.
+    pub(super) fn bytes(self, _owner: &SortedIndex) -> &[u8] {
+        // SAFETY: 1. The item is in the tree of `_owner`, so its entry is in the table (invariants 1 and 3 of
+        // `sorted`). 2. `&SortedIndex` keeps it there for the returned lifetime.
         unsafe { self.raw() }
     }
 
-    /// Hints that its entry will be read.
+    /// Prefetches the member's entry.
     #[inline]
     pub(super) fn prefetch(self) {
         prefetch(untagged(self.0.as_ptr()).cast_const());
     }
 
-    /// The entry that holds the member. `cargo bench -p structures --bench sorted`: 30 ns each in order
-    /// (29 to 31 in three runs), where looking them up in the table takes 276 (255 to 293).
+    /// Returns the entry that holds the member. In `cargo bench -p structures --bench sorted`, this takes 30 ns per
+    /// member in order (29 to 31 over 3 runs), compared with 276 ns (255 to 293) for a table lookup.
     #[inline]
-    pub(super) fn entry<'a>(&'a self, _owner: &'a Sorted) -> &'a Entry<()> {
-        // SAFETY: 1. An `Entry` is its word, and the word is that of a live entry (as in `bytes`). 2. What
-        // is given out is shared, so it is neither dropped nor changed but in its atomics.
+    pub(super) fn entry<'a>(&'a self, _owner: &'a SortedIndex) -> &'a Entry<()> {
+        // SAFETY: 1. An `Entry` has the layout of its word, which points to a live entry (as in `bytes`). 2. The
+        // reference is shared, so the entry is not dropped and only its atomics can change.
         unsafe { &*std::ptr::from_ref(&self.0).cast::<Entry<()>>() }
     }
 
     /// # Safety
-    /// The entry is in the table for as long as `'a`.
+    /// The entry must stay in the table for `'a`.
     #[inline]
     unsafe fn raw<'a>(self) -> &'a [u8] {
-        // SAFETY: 1. The word is that of a live entry (the caller). 2. The copy is never dropped, so the
-        // table stays its owner. 3. A key's bytes do not move or change (invariant 2 of `sorted`).
+        // SAFETY: 1. The caller guarantees that the word points to a live entry. 2. The copy is never dropped, so the
+        // table remains the owner. 3. The key does not move or change (invariant 2 of `sorted`).
         unsafe {
             let entry = ManuallyDrop::new(Entry::<()>::from_word(self.0.as_ptr()));
             let key = entry.key();
@@ -75,11 +75,11 @@ pub(super) struct Item {
 }
 
 impl Item {
-    /// How the item stands to (score, member). Only called on items of the tree.
+    /// Compares the item with (score, member). Must be called only on items in the tree.
     fn compare(&self, score: f64, member: &[u8]) -> Ordering {
         let scores = self.score.partial_cmp(&score).unwrap_or(Ordering::Equal);
-        // SAFETY: 1. Items of the tree have their entries in the table (invariants 1 and 3 of `sorted`),
-        // and the bytes are let go at once.
+        // SAFETY: 1. The entries of tree items are in the table (invariants 1 and 3 of `sorted`), and the borrow ends
+        // immediately.
         scores.then_with(|| unsafe { self.member.raw() }.cmp(member))
     }
 }
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// Puts an item in; the right part of a node that had to be split.
+    /// Inserts an item. Returns the new right sibling if the node was split.
     fn insert(&mut self, item: Item, member: &[u8]) -> Option<Node> {
         match self {
             Node::Leaf(items) => {
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// Replaces the pointer of an item that stays where it is in the order.
+    /// Replaces the pointer of an item without changing its position.
     fn repoint(&mut self, item: Item, member: &[u8]) {
         match self {
             Node::Leaf(items) => {
@@ -167,8 +167,8 @@ impl Node {
         }
     }
 
-    /// Moves the nodes on the way to the leaf of the item of that rank, `first` being the rank of the
-    /// first item under this one. Gives the rank behind that leaf.
+    /// Relocates the nodes on the path to the leaf that contains `rank`. `first` is the rank of the first item in this
+    /// subtree. Returns the first rank after that leaf.
     fn relocate(&mut self, rank: usize, first: usize, mover: &mut Mover) -> usize {
         match self {
             Node::Leaf(items) => {
@@ -194,7 +194,7 @@ impl Node {
         }
     }
 
-    /// Takes an item out: true if it was there.
+    /// Removes an item and returns whether it was present.
     fn remove(&mut self, score: f64, member: &[u8]) -> bool {
         match self {
             Node::Leaf(items) => {
@@ -217,12 +217,12 @@ impl Node {
     }
 }
 
-/// The child under which (score, member) stands or would stand.
+/// Returns the index of the child that contains, or would contain, (score, member).
 fn place(children: &[Child], score: f64, member: &[u8]) -> usize {
     children.partition_point(|child| child.first.compare(score, member).is_le()).saturating_sub(1)
 }
 
-/// Joins child `at` with the next or the previous one if both together are small.
+/// Merges child `at` with its next or previous sibling if their combined size is small.
 fn join(children: &mut Vec<Child>, at: usize) {
     let left = if at + 1 < children.len() { at } else { at.saturating_sub(1) };
     let [a, b] = [left, left + 1].map(|one| children.get(one).map(|child| child.node.width()));
@@ -235,7 +235,7 @@ fn join(children: &mut Vec<Child>, at: usize) {
     match (&mut *target.node, *right.node) {
         (Node::Leaf(items), Node::Leaf(more)) => items.extend(more),
         (Node::Inner(children), Node::Inner(more)) => children.extend(more),
-        _ => unreachable!("all leaves have one depth"),
+        _ => unreachable!("all leaves have the same depth"),
     }
 }
 
@@ -253,7 +253,7 @@ impl Default for Tree {
 
 impl Tree {
     pub(super) fn insert(&mut self, item: Item) {
-        // SAFETY: 1. The caller has put the entry into the table, and the bytes are let go at the end.
+        // SAFETY: 1. The caller has inserted the entry into the table, and the borrow ends with this call.
         let member = unsafe { item.member.raw() };
         if let Some(right) = self.root.insert(item, member) {
             let left = std::mem::replace(&mut self.root, Node::Leaf(Vec::new()));
@@ -262,16 +262,16 @@ impl Tree {
         }
     }
 
-    /// Has the item of this score and member point to `item.member`, which is another place of the same
-    /// entry. The old place can still be read.
+    /// Updates the item with this score and member to point to `item.member`, the new address of the same entry. The
+    /// old address must still be readable.
     pub(super) fn repoint(&mut self, item: Item) {
-        // SAFETY: 1. The caller has the entry, and the bytes are let go at the end.
+        // SAFETY: 1. The caller holds the entry, and the borrow ends with this call.
         let member = unsafe { item.member.raw() };
         self.root.repoint(item, member);
     }
 
-    /// Moves the nodes that begin on the way to the item of that rank. Gives the rank behind its leaf,
-    /// `None` behind the last.
+    /// Relocates the nodes that start on the path to `rank`. Returns the first rank after that leaf, or `None` after
+    /// the last leaf.
     pub(super) fn relocate(&mut self, rank: usize, mover: &mut Mover) -> Option<usize> {
         let count = self.root.count();
         let behind = self.root.relocate(rank, 0, mover);
@@ -289,7 +289,7 @@ impl Tree {
         }
     }
 
-    /// The leaf of the item of that rank, and the item's place in it.
+    /// Returns the leaf that contains `rank`, and the index of the item in it.
     pub(super) fn leaf(&self, mut rank: usize) -> Option<(&[Item], usize)> {
         let mut node = &self.root;
         loop {
@@ -310,7 +310,7 @@ impl Tree {
         }
     }
 
-    /// How many items `is_before` holds for: a first part of them.
+    /// Returns the length of the prefix of items that satisfy `is_before`.
     pub(super) fn partition(&self, is_before: &mut impl FnMut(&Item) -> bool) -> usize {
         let (mut node, mut rank) = (&self.root, 0);
         loop {

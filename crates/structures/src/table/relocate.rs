@@ -1,4 +1,4 @@
-//! Moving what a table owns to other allocations, a bucket at a time.
+//! Relocation of the allocations of a table, one bucket at a time.
 
 use super::{CHUNK_BUCKETS, Table, allocate_chunk, first_chunk_buckets, free_chunk};
 use crate::chain::SLOTS;
@@ -6,8 +6,8 @@ use crate::{Entry, Mover};
 use std::ptr;
 
 impl<B> Table<B> {
-    /// Moves what one bucket owns where `mover` wants it, and with the first bucket of a chunk the chunk:
-    /// all but the entries, which are given to `visit`. Cursors are those of [`Table::scan`].
+    /// Relocates the allocations of one bucket that `mover` selects, and the chunk too if the bucket is its first.
+    /// Entries are not moved but passed to `visit`. Cursors are the same as for [`Table::scan`].
     pub fn relocate_some(
         &mut self,
         cursor: u64,
@@ -30,14 +30,13 @@ impl<B> Table<B> {
 
     fn relocate_chunk(&mut self, index: usize, mover: &mut Mover) {
         let old = self.chunks[index];
-        // SAFETY: 1. A chunk is an allocation of its own.
+        // SAFETY: 1. A chunk is a separate allocation.
         if !unsafe { mover.wants(old.as_ptr().cast()) } {
             return;
         }
         let buckets = if index == 0 { first_chunk_buckets(self.buckets) } else { CHUNK_BUCKETS };
         let fresh = allocate_chunk(buckets);
-        // SAFETY: 1. Both chunks have so many buckets of initialised words (invariant 2), and are
-        // distinct.
+        // SAFETY: 1. Both chunks hold `buckets` buckets of initialized words (invariant 2), and are distinct.
         unsafe { ptr::copy_nonoverlapping(old.as_ptr(), fresh.as_ptr(), buckets * SLOTS) };
         self.chunks[index] = fresh;
         free_chunk(old, buckets);

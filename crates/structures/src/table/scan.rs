@@ -1,6 +1,6 @@
-//! Walking a table: cursors that survive growth and shrinking, iteration, random choice.
+//! Traversal of a table: cursors that remain valid across resizing, iteration and random sampling.
 //!
-//! A cursor visits one bucket; the `linear` module says why that keeps SCAN's guarantees.
+//! Each cursor step visits one bucket. The `linear` module explains why this preserves the guarantees of SCAN.
 
 use super::Table;
 use crate::chain::{Chain, Word};
@@ -9,16 +9,16 @@ use crate::linear::next_cursor;
 use base::random::Random;
 use std::iter;
 
-/// Slots among which `random` chooses: with longer chains (less than one in a thousand) it prefers the
-/// entries of shorter ones a little.
+/// The number of slots from which `random` samples. Entries in longer chains (fewer than 0.1% of chains) are slightly
+/// less likely to be picked.
 const RANDOM_SLOTS: usize = 16;
-/// Draws of `random` before it takes any entry near the last one drawn.
+/// The number of attempts after which `random` falls back to an entry near the last sampled bucket.
 const RANDOM_DRAWS_MAX: usize = 64;
 
 impl<B> Table<B> {
-    /// Visits one bucket and returns the next cursor; zero begins, and zero ends. Every entry present
-    /// from the first call to the last is visited at least once, though the table grow and shrink
-    /// between them. Cursors stay below the next power of two of the bucket count.
+    /// Visits one bucket and returns the next cursor. A scan starts at zero and is complete when zero is returned.
+    /// Every entry present from the first call to the last is visited at least once, even if the table is resized
+    /// between calls. Cursors are less than the bucket count rounded up to a power of two.
     pub fn scan<'a>(&'a self, cursor: u64, mut visit: impl FnMut(&'a Entry<B>)) -> u64 {
         let Some((bucket, next)) = self.step(cursor) else { return 0 };
         let chain = self.chain(bucket);
@@ -31,7 +31,7 @@ impl<B> Table<B> {
         next
     }
 
-    /// As [`Table::scan`], with entries that may be changed, but not given another key.
+    /// Like [`Table::scan`], but with mutable entries. Their keys must not be changed.
     pub fn scan_mut(&mut self, cursor: u64, mut visit: impl FnMut(&mut Entry<B>)) -> u64 {
         let Some((bucket, next)) = self.step(cursor) else { return 0 };
         let chain = self.chain(bucket);
@@ -43,8 +43,8 @@ impl<B> Table<B> {
         next
     }
 
-    /// Asks the processor for what so many calls of [`Table::scan`] from `cursor` on will look at. Bucket, overflow and
-    /// entries are each named by the one before: for all buckets at once that is three waits, not three for each.
+    /// Prefetches the data for `buckets` calls of [`Table::scan`] starting at `cursor`. Bucket, overflow and entries
+    /// are dependent loads, so batching them takes 3 memory stalls in total instead of 3 per bucket.
     pub fn prefetch_scan(&self, cursor: u64, buckets: usize) {
         let next = |&(_, next): &(usize, u64)| self.step(next).filter(|_| next != 0);
         let steps = || iter::successors(self.step(cursor), next).take(buckets);
@@ -54,8 +54,8 @@ impl<B> Table<B> {
         chains().for_each(Chain::prefetch_values);
     }
 
-    /// As [`Table::scan_mut`], and takes out every entry for which `remove` holds, giving it to
-    /// `removed`. The table may shrink by as many buckets as it lost entries.
+    /// Like [`Table::scan_mut`], but removes every entry for which `remove` returns true and passes it to `removed`.
+    /// The table may shrink by one bucket per removed entry.
     pub fn drain_where(
         &mut self,
         cursor: u64,
@@ -66,7 +66,7 @@ impl<B> Table<B> {
         let chain = self.chain(bucket);
         chain.prefetch_all();
         let before = self.len;
-        // From the end: what fills a hole has been looked at already.
+        // Iterate in reverse, so that the entry that fills a hole has already been visited.
         for index in (0..chain.len()).rev() {
             let slot = chain.slot(index);
             // SAFETY: 1. As in `scan_mut`; the borrow ends before the slot is emptied.
@@ -80,13 +80,13 @@ impl<B> Table<B> {
         next
     }
 
-    /// All entries, in no order.
+    /// Iterates over all entries in arbitrary order.
     pub fn iter(&self) -> Iter<'_, B> {
         Iter { table: self, bucket: 0, index: 0, chain_len: self.chain_len(0), left: self.len }
     }
 
-    /// A random entry, all being about equally likely. Touches two buckets on average when the table is
-    /// well filled.
+    /// Returns a random entry, with approximately uniform distribution. Accesses 2 buckets on average in a well-filled
+    /// table.
     pub fn random(&self, random: &mut Random) -> Option<&Entry<B>> {
         if self.is_empty() {
             return None;
@@ -100,7 +100,7 @@ impl<B> Table<B> {
                 return Some(self.entry_at(bucket, index));
             }
         }
-        // Nearly empty: the next entry from here on.
+        // The table is nearly empty, so pick an entry of the next non-empty bucket.
         for _ in 0..self.buckets {
             let len = self.chain_len(bucket);
             if len > 0 {
@@ -111,7 +111,7 @@ impl<B> Table<B> {
         None
     }
 
-    /// The bucket of a cursor, and the cursor behind it; `None` without buckets.
+    /// Returns the bucket of `cursor` and the next cursor, or `None` if there are no buckets.
     fn step(&self, cursor: u64) -> Option<(usize, u64)> {
         if self.buckets == 0 {
             return None;
@@ -124,7 +124,7 @@ impl<B> Table<B> {
         if bucket < self.buckets { self.chain(bucket).len() } else { 0 }
     }
 
-    /// An entry by place; `index` is below the length of the bucket's chain.
+    /// Returns the entry at `index` in the chain of `bucket`. `index` must be less than the chain's length.
     fn entry_at(&self, bucket: usize, index: usize) -> &Entry<B> {
         let slot: *mut Word = self.chain(bucket).slot(index);
         // SAFETY: 1. As in `scan`.
@@ -133,10 +133,10 @@ impl<B> Table<B> {
 }
 
 fn below(random: &mut Random, bound: usize) -> usize {
-    usize::try_from(random.below(bound as u64)).expect("less than a usize")
+    usize::try_from(random.below(bound as u64)).expect("the bound fits a usize")
 }
 
-/// All entries of a table. Made by [`Table::iter`].
+/// An iterator over the entries of a table, created by [`Table::iter`].
 pub struct Iter<'a, B> {
     table: &'a Table<B>,
     bucket: usize,

@@ -1,7 +1,7 @@
-//! Tables against `std::collections::HashMap`, SCAN's guarantee, the bound on growth steps, and drops.
+//! Compares tables with `std::collections::HashMap`, and tests the SCAN guarantee, the bound on resize steps and drops.
 
 use super::{ENTRIES_PER_BUCKET_MAX, Table, is_same};
-use crate::{Entry, Fetched, Mover, NewValue, ValueRef};
+use crate::{Entry, Mover, NewValue, PrefetchStage, ValueRef};
 use base::Millis;
 use base::random::Random;
 use proptest::prelude::*;
@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-/// A hash good enough for tests, the same everywhere.
+/// A deterministic hash function for tests.
 fn mix(key: &[u8]) -> u64 {
     key.iter().fold(0xCBF2_9CE4_8422_2325_u64, |hash, &byte| {
         let hash = (hash ^ u64::from(byte)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -38,7 +38,7 @@ fn number_of(value: &ValueRef<'_, Rc<()>>) -> i64 {
     }
 }
 
-/// A table of `0..count`, each number's value being the number.
+/// Returns a table that maps each number in `0..count` to itself.
 fn filled(count: u32) -> Table<Rc<()>> {
     let mut table = Table::new();
     for number in 0..count {
@@ -82,7 +82,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct Pair {
     table: Table<Rc<()>>,
-    twin: HashMap<u32, i64>,
+    model: HashMap<u32, i64>,
     hash: fn(&[u8]) -> u64,
     next: i64,
 }
@@ -92,7 +92,7 @@ impl Pair {
         self.next += 1;
         let hash = (self.hash)(&number_key(number));
         let old = self.table.insert(hash, entry(number, self.next), &self.hash);
-        assert_eq!(old.map(|old| number_of(&old.value())), self.twin.insert(number, self.next));
+        assert_eq!(old.map(|old| number_of(&old.value())), self.model.insert(number, self.next));
     }
 
     fn apply(&mut self, step: &Step) {
@@ -102,23 +102,23 @@ impl Pair {
             Step::Remove(number) => {
                 let key = number_key(number);
                 let old = self.table.remove((self.hash)(&key), &key);
-                assert_eq!(old.map(|old| number_of(&old.value())), self.twin.remove(&number));
+                assert_eq!(old.map(|old| number_of(&old.value())), self.model.remove(&number));
             }
             Step::Rewrite(number) | Step::Replace(number) => self.change(step, number),
             Step::Drain(cursor, modulus) => self.drain(cursor, modulus),
             Step::Clear => {
                 self.table.clear();
-                self.twin.clear();
+                self.model.clear();
                 assert_eq!(self.table.memory_bytes(), 0);
             }
         }
     }
 
-    /// Changes an entry in its slot, so that it moves or becomes another.
+    /// Modifies an entry in its slot, so that it is reallocated or replaced.
     fn change(&mut self, step: &Step, number: u32) {
         let key = number_key(number);
         let found = self.table.find_mut((self.hash)(&key), &key);
-        assert_eq!(found.is_some(), self.twin.contains_key(&number));
+        assert_eq!(found.is_some(), self.model.contains_key(&number));
         let Some(found) = found else { return };
         self.next += 1;
         if matches!(step, Step::Replace(_)) {
@@ -128,7 +128,7 @@ impl Pair {
             found.set_expire_at(Some(base::Millis(1)));
             found.set_value(NewValue::Int(self.next));
         }
-        self.twin.insert(number, self.next);
+        self.model.insert(number, self.next);
     }
 
     fn drain(&mut self, cursor: u64, modulus: u32) {
@@ -140,26 +140,26 @@ impl Pair {
             |entry| gone.push(entry),
         );
         for entry in gone {
-            let key = entry.key().strip_prefix(b"key:").expect("our keys have a prefix");
-            let number: u32 = String::from_utf8_lossy(key).parse().expect("our keys are numbers");
+            let key = entry.key().strip_prefix(b"key:").expect("test keys have a prefix");
+            let number: u32 = String::from_utf8_lossy(key).parse().expect("test keys are numbers");
             assert!(odd(number_of(&entry.value())));
-            assert_eq!(self.twin.remove(&number), Some(number_of(&entry.value())));
+            assert_eq!(self.model.remove(&number), Some(number_of(&entry.value())));
         }
     }
 
     fn check(&self) {
-        assert_eq!(self.table.len(), self.twin.len());
-        assert_eq!(self.table.iter().count(), self.twin.len());
-        for (&number, &value) in &self.twin {
+        assert_eq!(self.table.len(), self.model.len());
+        assert_eq!(self.table.iter().count(), self.model.len());
+        for (&number, &value) in &self.model {
             let key = number_key(number);
             let hash = (self.hash)(&key);
-            let mut fetched = Fetched::Nothing;
+            let mut fetched = PrefetchStage::Nothing;
             while let Some((lines, now)) = self.table.next_lines(hash, fetched) {
                 lines.prefetch();
                 fetched = now;
             }
-            assert_eq!(fetched, Fetched::All);
-            let found = self.table.find(hash, &key).expect("the twin has it");
+            assert_eq!(fetched, PrefetchStage::All);
+            let found = self.table.find(hash, &key).expect("the key is in the model");
             assert_eq!((found.key(), number_of(&found.value())), (&key[..], value));
         }
         let buckets = self.table.bucket_count();
@@ -178,16 +178,16 @@ proptest! {
     #[test]
     fn behaves_as_a_map(is_poor in any::<bool>(), steps in prop::collection::vec(step(), 0..150)) {
         let hash = if is_poor { poor } else { mix };
-        let mut pair = Pair { table: Table::new(), twin: HashMap::new(), hash, next: 0 };
+        let mut pair = Pair { table: Table::new(), model: HashMap::new(), hash, next: 0 };
         for step in steps {
             pair.apply(&step);
-            assert_eq!(pair.table.len(), pair.twin.len());
+            assert_eq!(pair.table.len(), pair.model.len());
         }
         pair.check();
     }
 
     #[test]
-    fn scan_visits_all_that_stays(seed in any::<u64>(), start in 0_u32..600, swing in 1_u64..80) {
+    fn scan_visits_every_entry_present_throughout(seed in any::<u64>(), start in 0_u32..600, swing in 1_u64..80) {
         let mut random = Random::from_seed(seed);
         let start = amount(start);
         let mut table = filled(start);
@@ -207,7 +207,7 @@ proptest! {
                 break;
             }
             grows ^= random.one_in(4);
-            // Growth must end, or a scan could go on for ever.
+            // Growth must be bounded, or the scan might never finish.
             for _ in 0..random.below(swing) {
                 if grows && fresh < start + 3000 {
                     table.insert(mix(&number_key(fresh)), entry(fresh, fresh.into()), &mix);
@@ -242,7 +242,7 @@ fn scan_visits_everything_once_if_nothing_changes() {
 }
 
 #[test]
-fn any_cursor_ends() {
+fn scan_terminates_from_any_cursor() {
     let table = filled(amount(5_000));
     for cursor in [1, 77, 1 << 40, u64::MAX, u64::MAX - 1] {
         let (mut at, mut calls) = (cursor, 0);
@@ -363,7 +363,7 @@ fn random_entries_are_nearly_uniform() {
         }
         assert_eq!(hits.len(), keep as usize);
         if !cfg!(miri) {
-            // 1,000 expected with a deviation of 32: six deviations either way.
+            // The expected count is 1,000 with a standard deviation of 32. Allow 6 standard deviations.
             assert!(hits.values().all(|&hit| hit.abs_diff(draws) < 200), "{keep}: {hits:?}");
         }
     }
@@ -371,7 +371,7 @@ fn random_entries_are_nearly_uniform() {
 }
 
 #[test]
-fn a_table_whose_parts_move_stays_the_same() {
+fn relocation_preserves_a_table() {
     for (hasher, count) in [(mix as fn(&[u8]) -> u64, amount(20_000)), (poor, amount(2_000) % 90)] {
         let alive = Rc::new(());
         let mut table = Table::new();
@@ -391,7 +391,7 @@ fn a_table_whose_parts_move_stays_the_same() {
         };
         let before = places(&table);
         let (mut cursor, mut mover) = (0, Mover::of_all());
-        // What was freed is taken again: only so many entries are surely elsewhere, while all are kept.
+        // Occupy the freed memory, so that no relocated entry can reuse an old address.
         let mut kept = Vec::new();
         loop {
             cursor = table.relocate_some(cursor, &mut mover, |entry, mover| {
@@ -407,7 +407,7 @@ fn a_table_whose_parts_move_stays_the_same() {
         assert_eq!(table.len(), count as usize);
         for number in 0..count {
             let key = number_key(number);
-            let entry = table.find(hasher(&key), &key).expect("it is there");
+            let entry = table.find(hasher(&key), &key).expect("the key is present");
             match number % 3 {
                 0 => assert_eq!(entry.value(), ValueRef::Int(number.into())),
                 1 => assert_eq!(entry.value(), ValueRef::Bytes(b"bytes")),

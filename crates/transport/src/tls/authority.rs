@@ -1,4 +1,4 @@
-//! An authority of one's own, and certificates that it signs: for a group of nodes that nobody else need trust.
+//! A private CA that issues certificates for a group of nodes that only need to trust each other.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -6,91 +6,96 @@ use rcgen::{
 };
 use thiserror::Error;
 
-/// Why a certificate cannot be made.
+/// An error in generating a certificate.
 #[derive(Debug, Error)]
-#[error("cannot make a certificate: {0}")]
-pub struct NotMade(#[from] rcgen::Error);
+#[error("cannot generate a certificate: {0}")]
+pub struct GenerateError(#[from] rcgen::Error);
 
-/// Who signs certificates.
+/// A certificate authority (CA).
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
 }
 
-/// A certificate and its key, in PEM.
+/// A certificate and its private key, in PEM format.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: String,
-    /// The key.
+    /// The private key.
     pub key: String,
 }
 
-/// Until when a certificate holds.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Term {
-    /// As long as anybody may use it.
+pub enum Lifetime {
+    /// The certificate effectively never expires.
     #[default]
-    Open,
-    /// It has ended.
-    Over,
+    Unlimited,
+    /// The certificate has already expired.
+    Expired,
 }
 
 impl Authority {
-    /// A new one of that name.
+    /// Creates a CA with the given name and a new key.
     ///
     /// # Errors
-    /// The system gives no random numbers.
-    pub fn new(name: &str) -> Result<Authority, NotMade> {
-        let (key, params) = (KeyPair::generate()?, of_authority(name)?);
+    /// Returns an error if the system cannot provide random numbers.
+    pub fn new(name: &str) -> Result<Authority, GenerateError> {
+        let (key, params) = (KeyPair::generate()?, ca_params(name)?);
         let certificate = params.self_signed(&key)?.pem();
         Ok(Authority { issuer: Issuer::new(params, key), certificate })
     }
 
-    /// The one of that name that has been made before: its certificate and its key, in PEM.
+    /// Loads an existing CA from its name, certificate and key. The certificate and key are in PEM format.
     ///
     /// # Errors
-    /// It is no key.
-    pub fn known(name: &str, certificate: &str, key: &str) -> Result<Authority, NotMade> {
-        let issuer = Issuer::new(of_authority(name)?, KeyPair::from_pem(key)?);
+    /// Returns an error if the key is invalid.
+    pub fn known(name: &str, certificate: &str, key: &str) -> Result<Authority, GenerateError> {
+        let issuer = Issuer::new(ca_params(name)?, KeyPair::from_pem(key)?);
         Ok(Authority { issuer, certificate: certificate.to_owned() })
     }
 
-    /// Its key in PEM. Who has it can be anybody.
+    /// Returns the CA's private key in PEM format. The key allows impersonating any node, so it must remain secret.
     pub fn key(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// Its certificate in PEM, for those who are to trust it.
+    /// Returns the CA certificate in PEM format, for distribution to peers.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// A certificate for `name`, reached at `hosts`: names and addresses.
+    /// Issues a certificate for `name` that is valid for the host names and IP addresses in `hosts`.
     ///
     /// # Errors
-    /// A host is no name of one.
-    pub fn issue(&self, name: &str, hosts: &[&str], term: Term) -> Result<Issued, NotMade> {
+    /// Returns an error if a host is invalid.
+    pub fn issue(
+        &self,
+        name: &str,
+        hosts: &[&str],
+        lifetime: Lifetime,
+    ) -> Result<IssuedCertificate, GenerateError> {
         let key = KeyPair::generate()?;
         let mut params = params(name, hosts)?;
         params.use_authority_key_identifier_extension = true;
-        if term == Term::Over {
+        if lifetime == Lifetime::Expired {
             params.not_after = date_time_ymd(2001, 1, 1);
         }
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
-        Ok(Issued { certificate, key: key.serialize_pem() })
+        Ok(IssuedCertificate { certificate, key: key.serialize_pem() })
     }
 }
 
-fn of_authority(name: &str) -> Result<CertificateParams, NotMade> {
+fn ca_params(name: &str) -> Result<CertificateParams, GenerateError> {
     let mut params = params(name, &[])?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
 
-fn params(name: &str, hosts: &[&str]) -> Result<CertificateParams, NotMade> {
+fn params(name: &str, hosts: &[&str]) -> Result<CertificateParams, GenerateError> {
     let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.remove(DnType::CommonName);

@@ -4,18 +4,18 @@ use super::x509::X509;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::ext::pkix::name::GeneralName;
 
-/// A certificate, as operators want to know it.
+/// A summary of a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificate {
-    /// Its serial number in hexadecimal digits.
+    /// The serial number in hexadecimal.
     pub serial: String,
-    /// The second since 1970 from which it holds.
+    /// The start of the validity period, in Unix seconds.
     pub from_s: u64,
-    /// The last second in which it holds.
+    /// The last second of the validity period, in Unix seconds.
     pub until_s: u64,
-    /// The common name of its subject; the first, if there are several.
+    /// The first common name of the subject.
     pub common_name: Option<Vec<u8>>,
-    /// The URIs among its subject's other names.
+    /// The URIs among the subject alternative names.
     pub uris: Vec<Vec<u8>>,
 }
 

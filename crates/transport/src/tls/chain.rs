@@ -21,9 +21,9 @@ use x509_cert::der::oid::db::rfc5280::{
 };
 use x509_cert::time::Time;
 
-/// The most certificates in a chain.
+/// Maximum number of certificates in a chain.
 const DEPTH_MAX: usize = 16;
-/// The most signatures that one verification checks. This bounds the CPU time that a peer can use.
+/// Maximum number of signatures checked in one verification. This bounds the CPU time that a peer can use.
 const SIGNATURES_MAX: usize = 64;
 
 /// The bits of `nsCertType`.
@@ -38,7 +38,7 @@ pub(super) enum Purpose {
     Server,
 }
 
-/// Why a chain is rejected.
+/// The reason why a chain is rejected.
 #[derive(Debug, Error)]
 pub(super) enum ChainError {
     #[error("no trusted CA has signed the certificate")]
@@ -51,7 +51,7 @@ pub(super) enum ChainError {
     Certificate { subject: String, is_leaf: bool, fault: Fault },
 }
 
-/// What is wrong with one certificate of a chain.
+/// A defect in one certificate of a chain.
 #[derive(Debug, Error)]
 pub(super) enum Fault {
     #[error("it expired at {0}")]
@@ -214,7 +214,7 @@ impl<'a> Search<'a> {
             let (below, above) = (path.iter().take(depth), path.iter().skip(depth + 1));
             let is_leaf = depth == 0;
             let check = || {
-                self.check_alone(certificate, is_leaf)?;
+                self.check_certificate(certificate, is_leaf)?;
                 if !is_leaf {
                     let intermediates = below.skip(1).filter(|one| !one.is_self_issued()).count();
                     check_ca(certificate, intermediates, depth + 1 == path.len())?;
@@ -229,8 +229,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Checks what does not depend on the other certificates of the chain.
-    fn check_alone(&self, certificate: &X509, is_leaf: bool) -> Result<(), Fault> {
+    /// Runs the checks that do not depend on the other certificates of the chain.
+    fn check_certificate(&self, certificate: &X509, is_leaf: bool) -> Result<(), Fault> {
         let (from_s, until_s) = certificate.validity_s();
         if self.now_s > until_s {
             return Err(Fault::Expired(certificate.validity.not_after));

@@ -4,7 +4,7 @@
 //! OpenSSL has and Redoubt does not, its TLS version is disabled with a warning.
 
 use super::signature::RSA_BITS_MIN;
-use super::{Speech, TlsError};
+use super::{ProtocolConfig, TlsError};
 use rustls::crypto::aws_lc_rs::cipher_suite::{
     TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
@@ -15,7 +15,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 /// The ciphers of TLS 1.3. AES-128 comes first because it is the fastest.
-const OF_TLS13: [(&str, SupportedCipherSuite); 3] = [
+const TLS13_CIPHERS: [(&str, SupportedCipherSuite); 3] = [
     ("TLS_AES_128_GCM_SHA256", TLS13_AES_128_GCM_SHA256),
     ("TLS_AES_256_GCM_SHA384", TLS13_AES_256_GCM_SHA384),
     ("TLS_CHACHA20_POLY1305_SHA256", TLS13_CHACHA20_POLY1305_SHA256),
@@ -28,7 +28,7 @@ const UNAVAILABLE_TLS13: [&str; 2] = ["TLS_AES_128_CCM_SHA256", "TLS_AES_128_CCM
 type Cipher = (&'static str, SupportedCipherSuite);
 
 /// The ciphers of TLS 1.2, in OpenSSL's order.
-const OF_TLS12: [Cipher; 6] = [
+const TLS12_CIPHERS: [Cipher; 6] = [
     ("ECDHE-ECDSA-AES256-GCM-SHA384", TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
     ("ECDHE-RSA-AES256-GCM-SHA384", TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
     ("ECDHE-ECDSA-CHACHA20-POLY1305", TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
@@ -37,7 +37,7 @@ const OF_TLS12: [Cipher; 6] = [
     ("ECDHE-RSA-AES128-GCM-SHA256", TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
 ];
 
-/// The list that an empty `tls-ciphers` stands for.
+/// The list used if `tls-ciphers` is empty.
 const DEFAULT_TLS12: &str = "AES128:AES256:CHACHA20";
 
 /// The parts of the names and keywords of OpenSSL's ciphers, except for the broken ones.
@@ -62,14 +62,14 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub(super) fn new(speech: &Speech) -> Result<Policy, TlsError> {
+    pub(super) fn new(protocol_config: &ProtocolConfig) -> Result<Policy, TlsError> {
         let mut warnings = Vec::new();
-        let mut versions = versions(&speech.protocols, &mut warnings)?;
-        let tls13 = of_tls13(&speech.ciphersuites)?;
-        let (tls12, rsa_bits_min) = of_tls12(&speech.ciphers)?;
+        let mut versions = versions(&protocol_config.protocols, &mut warnings)?;
+        let tls13 = select_tls13(&protocol_config.ciphersuites)?;
+        let (tls12, rsa_bits_min) = select_tls12(&protocol_config.ciphers)?;
         if tls12.is_empty() && versions.contains(&&TLS12) {
             versions.retain(|version| **version != TLS12);
-            let cause = no_match(&speech.ciphers, &OF_TLS12);
+            let cause = no_match(&protocol_config.ciphers, &TLS12_CIPHERS);
             if versions.is_empty() {
                 return Err(TlsError::Cipher(cause));
             }
@@ -77,7 +77,7 @@ impl Policy {
         }
         if tls13.is_empty() && versions.contains(&&TLS13) {
             versions.retain(|version| **version != TLS13);
-            let cause = no_match(&speech.ciphersuites, &OF_TLS13);
+            let cause = no_match(&protocol_config.ciphersuites, &TLS13_CIPHERS);
             if versions.is_empty() {
                 return Err(TlsError::Ciphersuite(cause));
             }
@@ -114,26 +114,26 @@ fn versions(
     Ok(if versions.is_empty() { vec![&TLS13, &TLS12] } else { versions })
 }
 
-fn of_tls13(list: &str) -> Result<Vec<Cipher>, TlsError> {
+fn select_tls13(list: &str) -> Result<Vec<Cipher>, TlsError> {
     if list.is_empty() {
-        return Ok(OF_TLS13.to_vec());
+        return Ok(TLS13_CIPHERS.to_vec());
     }
     let mut names = list.split(':').map(str::trim);
     let mut chosen = Vec::new();
     for name in names.clone() {
-        let known = OF_TLS13.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        let known = TLS13_CIPHERS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         chosen.extend(known.filter(|cipher| !chosen.contains(*cipher)));
     }
     if chosen.is_empty() && !names.any(|name| UNAVAILABLE_TLS13.contains(&name)) {
-        return Err(TlsError::Ciphersuite(no_match(list, &OF_TLS13)));
+        return Err(TlsError::Ciphersuite(no_match(list, &TLS13_CIPHERS)));
     }
     Ok(chosen)
 }
 
 /// Returns the selected ciphers and the minimum size of RSA keys.
-fn of_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
+fn select_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
     let list = if list.is_empty() { DEFAULT_TLS12 } else { list };
-    let (mut chosen, mut unused) = (Vec::new(), OF_TLS12.to_vec());
+    let (mut chosen, mut unused) = (Vec::new(), TLS12_CIPHERS.to_vec());
     let (mut rsa_bits_min, mut selects_known) = (RSA_BITS_MIN, false);
     for item in list.split([':', ',', ';', ' ']).filter(|item| !item.is_empty()) {
         // A command may follow a rule without a separator, as in `DEFAULT@SECLEVEL=1`.
@@ -165,7 +165,7 @@ fn of_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
         }
     }
     if chosen.is_empty() && !selects_known {
-        return Err(TlsError::Cipher(no_match(list, &OF_TLS12)));
+        return Err(TlsError::Cipher(no_match(list, &TLS12_CIPHERS)));
     }
     Ok((chosen, rsa_bits_min))
 }
@@ -178,7 +178,8 @@ fn extract(ciphers: &mut Vec<Cipher>, rule: &str) -> Vec<Cipher> {
     ciphers.extract_if(.., is_match).collect()
 }
 
-/// In OpenSSL, `RSA` means RSA key exchange and `SHA256` means an HMAC, so neither matches here.
+/// Returns whether a cipher matches a keyword. In OpenSSL, `RSA` means RSA key exchange and `SHA256` means an HMAC, so
+/// neither matches any supported cipher.
 fn matches((name, suite): &Cipher, keyword: &str) -> bool {
     match keyword {
         "DEFAULT" | "ALL" | "HIGH" | "TLSv1.2" | "ECDH" | "ECDHE" | "EECDH" | "kECDHE"

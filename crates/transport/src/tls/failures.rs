@@ -1,7 +1,7 @@
 //! Describes, counts and logs failed handshakes.
 //!
-//! Every TLS socket of a server reports here, so that failures on the cluster bus and on Sentinel
-//! links are visible too. Those links reconnect several times a second, so the log is rate-limited.
+//! Every TLS socket of a server reports to this module, so that failures on the cluster bus and on Sentinel links are
+//! visible too. Those links reconnect several times a second, so the log is rate-limited.
 
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
@@ -54,7 +54,7 @@ impl FailureLog {
 
 /// Converts a TLS error to a socket error. Operators search logs for OpenSSL's wording, so
 /// certificate errors use it.
-pub(super) fn broken(error: Error) -> io::Error {
+pub(super) fn to_io_error(error: Error) -> io::Error {
     let text = match error {
         Error::InvalidCertificate(error) => {
             let cause = match error {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fs, io};
 
-/// Where systems keep the authorities that they trust.
+/// Common locations of the system's CA bundle.
 const SYSTEM_FILES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -66,8 +66,11 @@ pub(super) fn authorities(
     authorities: &Authorities,
     rsa_bits_min: u32,
 ) -> Result<Arc<TrustStore>, TlsError> {
-    let Authorities { file, directory } =
-        if *authorities == Authorities::default() { of_system() } else { authorities.clone() };
+    let Authorities { file, directory } = if *authorities == Authorities::default() {
+        system_authorities()
+    } else {
+        authorities.clone()
+    };
     let failed = |path: &Path, reason: String| {
         TlsError::Authorities(format!("{}: {reason}", path.display()))
     };
@@ -128,7 +131,7 @@ fn is_hash_name(path: &Path) -> bool {
 }
 
 /// Returns the CAs of the system, in the locations that OpenSSL uses.
-fn of_system() -> Authorities {
+fn system_authorities() -> Authorities {
     let named = |name| env::var_os(name).map(PathBuf::from);
     let known = || SYSTEM_FILES.iter().map(PathBuf::from).find(|path| path.is_file());
     match (named("SSL_CERT_FILE"), named("SSL_CERT_DIR")) {

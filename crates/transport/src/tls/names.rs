@@ -14,7 +14,7 @@ use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::name::Name;
 
-/// The most comparisons between the names of one certificate and the constraints of one CA.
+/// Maximum number of comparisons between the names of one certificate and the constraints of one CA.
 const COMPARISONS_MAX: usize = 1 << 16;
 
 /// A distinguished name in a form that ignores string types, ASCII case and repeated white space.
@@ -69,7 +69,7 @@ pub(super) fn matches_host(certificate: &X509, host: &ServerName<'_>) -> bool {
     })
 }
 
-/// A wildcard stands for the whole first label, and at least two labels must follow it.
+/// Matches a host name. A wildcard replaces the entire first label, and at least two labels must follow it.
 fn matches_dns(pattern: &str, host: &str) -> bool {
     match pattern.strip_prefix("*.") {
         Some(domain) => {

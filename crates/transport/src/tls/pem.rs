@@ -22,7 +22,7 @@ pub(super) struct Section {
     is_complete: bool,
 }
 
-/// Why a PEM file cannot be read.
+/// The reason why a PEM file cannot be read.
 #[derive(Debug, Error)]
 pub(super) enum PemError {
     #[error("{}", base::reason(.0))]

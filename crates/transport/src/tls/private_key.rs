@@ -29,7 +29,7 @@ use std::path::Path;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Why a private key cannot be loaded.
+/// The reason why a private key cannot be loaded.
 #[derive(Debug, Error)]
 pub(super) enum KeyError {
     #[error(transparent)]

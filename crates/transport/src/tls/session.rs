@@ -1,12 +1,13 @@
-//! One end of an encrypted connection: the handshake, and the bytes on both sides of it.
+//! One end of a TLS connection: the handshake, encryption and decryption.
 //!
-//! What was received is opened at once and whole, so that nothing waits here that the system would not tell of; of an
-//! incomplete record the rest comes by the socket. What was sealed and has found no room in the socket is *owed*: it
-//! goes before anything else, and nothing more is sealed until it has gone. Output that comes before the handshake is
-//! over is taken and waits for it, so that a user need not know of the handshake.
+//! Received data is decrypted immediately and completely, so the session never buffers input for which the kernel would
+//! not signal readiness; the rest of an incomplete record arrives through the socket. Encrypted output that the socket
+//! does not accept is buffered in `pending`. It is sent first, and no more data is encrypted until it has been sent.
+//! Output written during the handshake is buffered until the handshake completes, so callers do not need to handle the
+//! handshake.
 
 use super::Certificate;
-use super::failures::{FailureLog, broken};
+use super::failures::{FailureLog, to_io_error};
 use crate::Read;
 use base::lock::{Mutex, Rank};
 use rustix::buffer::spare_capacity;
@@ -23,38 +24,38 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Bytes received at once.
+/// Maximum bytes received in one call.
 const RECEIVED_BYTES_MAX: usize = 14 << 10;
-/// The same while much is on its way.
-const MANY_BYTES: usize = 128 << 10;
-/// Bytes that are sealed at once: four full records.
-const SEALED_BYTES_MAX: usize = 64 << 10;
+/// Maximum bytes received in one call if the caller expects a large amount of data.
+const BULK_RECEIVED_BYTES_MAX: usize = 128 << 10;
+/// Maximum bytes encrypted in one call: 4 full records.
+const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 
-/// What records begin with. No request nor reply does.
+/// The first byte of a TLS record. No RESP request or reply starts with one of these.
 const RECORD_TYPES: RangeInclusive<u8> = 20..=23;
 
-/// An encrypted connection. Its socket is passed in, so that there is one owner.
+/// A TLS session. The socket is passed to each method, so that it has a single owner.
 pub(crate) struct Session {
     state: Mutex<State>,
-    /// Bytes that were sealed and are still to be sent.
-    owed: AtomicUsize,
-    /// The handshake is under way.
-    is_greeting: AtomicBool,
-    /// The socket waits when it is read or written.
-    waits: bool,
-    /// Where a failed handshake is reported.
+    /// The number of encrypted bytes that are waiting to be sent.
+    pending: AtomicUsize,
+    /// Whether the handshake is in progress.
+    is_handshaking: AtomicBool,
+    /// Whether the socket is in blocking mode.
+    is_blocking: bool,
+    /// The log to which a failed handshake is reported.
     failures: Option<Arc<FailureLog>>,
 }
 
 struct State {
     tls: Connection,
-    /// What was sealed and not sent; `sent` bytes of it were.
-    owed: Vec<u8>,
+    /// Encrypted output, of which the first `sent` bytes have been sent.
+    pending: Vec<u8>,
     sent: usize,
-    /// What has come together with the end of the handshake, until it is read.
+    /// Application data that arrived with the end of the handshake and has not been read yet.
     early: Vec<u8>,
-    /// Something has come from the peer.
-    has_heard: bool,
+    /// Whether any bytes have arrived from the peer.
+    has_received: bool,
     /// Application data has arrived. Until then, a TLS 1.3 server may still reject the handshake.
     has_data: bool,
     /// The peer has sent `close_notify`.
@@ -66,53 +67,53 @@ struct State {
 impl Session {
     pub(super) fn new(
         mut tls: Connection,
-        waits: bool,
+        is_blocking: bool,
         failures: Option<Arc<FailureLog>>,
     ) -> Session {
-        // What is sealed at once has a limit of its own, above.
+        // `write` limits how much is encrypted at once, so `rustls` needs no limit.
         tls.set_buffer_limit(None);
-        let (owed, early) = (Vec::new(), Vec::new());
+        let (pending, early) = (Vec::new(), Vec::new());
         let state = State {
             tls,
-            owed,
+            pending,
             sent: 0,
             early,
-            has_heard: false,
+            has_received: false,
             has_data: false,
             has_ended: false,
             failure: None,
         };
         Session {
             state: Mutex::new(Rank::Leaf, state),
-            owed: AtomicUsize::new(0),
-            is_greeting: AtomicBool::new(true),
-            waits,
+            pending: AtomicUsize::new(0),
+            is_handshaking: AtomicBool::new(true),
+            is_blocking,
             failures,
         }
     }
 
-    /// Whether the two ends have yet to agree on keys.
-    pub(crate) fn is_greeting(&self) -> bool {
-        self.is_greeting.load(Ordering::Relaxed)
+    /// Returns whether the handshake is still in progress.
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.is_handshaking.load(Ordering::Relaxed)
     }
 
-    /// The certificate that the peer has shown, if it has.
+    /// Returns the peer's certificate, if it presented one.
     pub(crate) fn peer_certificate(&self) -> Option<Certificate> {
         Certificate::read(self.state.lock().tls.peer_certificates()?.first()?)
     }
 
-    /// Bytes that room in the socket is waited for.
-    pub(crate) fn owed_bytes(&self) -> usize {
-        self.owed.load(Ordering::Relaxed)
+    /// Returns the number of encrypted bytes that are waiting to be sent.
+    pub(crate) fn pending_tls_bytes(&self) -> usize {
+        self.pending.load(Ordering::Relaxed)
     }
 
-    /// Waits until the handshake is over.
+    /// Blocks until the handshake is complete.
     ///
     /// # Errors
-    /// Why the two do not agree.
-    pub(crate) fn greet(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+    /// Returns the reason why the handshake failed.
+    pub(crate) fn handshake(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
         let mut early = Vec::new();
-        while self.is_greeting() {
+        while self.is_handshaking() {
             match self.read(socket, &mut early)? {
                 Read::Some(_) => {}
                 Read::Nothing => return Err(io::ErrorKind::TimedOut.into()),
@@ -126,14 +127,14 @@ impl Session {
         Ok(())
     }
 
-    /// Reads what there is to the end of `input`, which grows if need be.
+    /// Appends the available plaintext to `input`, growing it if necessary.
     #[inline(never)]
     pub(crate) fn read(&self, socket: BorrowedFd<'_>, input: &mut Vec<u8>) -> io::Result<Read> {
-        if self.waits || self.is_greeting() {
-            // Who connects speaks first, even with nothing to say yet.
+        if self.is_blocking || self.is_handshaking() {
+            // The client starts the handshake, even if it has no data to send yet.
             let mut state = self.state.lock();
-            let sent = state.send(Wire::new(socket));
-            self.note(&state);
+            let sent = state.send(SocketWriter::new(socket));
+            self.publish(&state);
             sent?;
             if !state.early.is_empty() {
                 let early = std::mem::take(&mut state.early);
@@ -141,9 +142,13 @@ impl Session {
                 return Ok(Read::Some(early.len()));
             }
         }
-        let room = input.capacity() - input.len();
-        let most = if room > MANY_BYTES { MANY_BYTES } else { RECEIVED_BYTES_MAX };
-        let mut received = Vec::with_capacity(most);
+        let spare = input.capacity() - input.len();
+        let bytes_max = if spare > BULK_RECEIVED_BYTES_MAX {
+            BULK_RECEIVED_BYTES_MAX
+        } else {
+            RECEIVED_BYTES_MAX
+        };
+        let mut received = Vec::with_capacity(bytes_max);
         loop {
             received.clear();
             match retry_on_intr(|| recv(socket, spare_capacity(&mut received), RecvFlags::empty()))
@@ -153,17 +158,17 @@ impl Session {
                 Err(Errno::AGAIN) => return Ok(Read::Nothing),
                 Err(error) => return Err(error.into()),
             }
-            let was_greeting = self.is_greeting();
+            let was_handshaking = self.is_handshaking();
             let mut state = self.state.lock();
-            let opened = state.open(&received, input);
+            let decrypted = state.decrypt(&received, input);
             // The alert may make the peer reset the connection, after which it has no address.
-            let failed_peer = (opened.is_err() && !state.has_data).then(|| peer(socket));
-            // The peer's turn may be next, and it is told what was wrong.
-            let sent = state.send(Wire::new(socket));
-            self.note(&state);
+            let failed_peer = (decrypted.is_err() && !state.has_data).then(|| peer(socket));
+            // Send the next handshake message, or an alert that reports the error.
+            let sent = state.send(SocketWriter::new(socket));
+            self.publish(&state);
             let has_ended = state.has_ended;
             drop(state);
-            if let (Err(error), Some(peer), Some(log)) = (&opened, failed_peer, &self.failures) {
+            if let (Err(error), Some(peer), Some(log)) = (&decrypted, failed_peer, &self.failures) {
                 log.record(peer, error);
             }
             if has_ended {
@@ -171,60 +176,61 @@ impl Session {
                 // end, even if the peer leaves the connection open. It fails only after a reset.
                 let _ = shutdown(socket, Shutdown::Read);
             }
-            match (opened?, sent?) {
+            match (decrypted?, sent?) {
                 (0, ()) if has_ended => return Ok(Read::End),
-                (0, ()) if self.waits && was_greeting == self.is_greeting() => {}
-                (0, ()) if self.waits => return Ok(Read::Some(0)),
+                (0, ()) if self.is_blocking && was_handshaking == self.is_handshaking() => {}
+                (0, ()) if self.is_blocking => return Ok(Read::Some(0)),
                 (0, ()) => return Ok(Read::Nothing),
                 (count, ()) => return Ok(Read::Some(count)),
             }
         }
     }
 
-    /// Takes what there is room for of `bytes`, behind what is owed.
+    /// Sends pending output, then encrypts part of `bytes`. Returns the number of bytes consumed.
     #[inline(never)]
     pub(crate) fn write(&self, socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.state.lock();
         let written = state.write(socket, bytes);
-        self.note(&state);
+        self.publish(&state);
         written
     }
 
-    /// Tells the peer that nothing follows, if that can be done at once.
+    /// Sends `close_notify`, if that is possible without blocking.
     pub(crate) fn end(&self, socket: BorrowedFd<'_>) {
         let mut state = self.state.lock();
-        if !self.is_greeting() && state.owed.is_empty() {
+        if !self.is_handshaking() && state.pending.is_empty() {
             state.tls.send_close_notify();
-            // The peer may be gone, or take nothing any more: nobody waits for it.
+            // Do not block: the peer may have disconnected or stopped reading.
             let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-            let _ = state.send(Wire { socket, flags });
+            let _ = state.send(SocketWriter { socket, flags });
         }
     }
 
-    fn note(&self, state: &State) {
-        self.owed.store(state.owed.len() - state.sent, Ordering::Relaxed);
-        if self.is_greeting() {
-            self.is_greeting.store(state.tls.is_handshaking(), Ordering::Relaxed);
+    fn publish(&self, state: &State) {
+        self.pending.store(state.pending.len() - state.sent, Ordering::Relaxed);
+        if self.is_handshaking() {
+            self.is_handshaking.store(state.tls.is_handshaking(), Ordering::Relaxed);
         }
     }
 }
 
 impl State {
-    /// Opens what was received; gives how many bytes `input` has got.
-    fn open(&mut self, mut received: &[u8], input: &mut Vec<u8>) -> io::Result<usize> {
+    /// Decrypts the received bytes, and returns the number of bytes appended to `input`.
+    fn decrypt(&mut self, mut received: &[u8], input: &mut Vec<u8>) -> io::Result<usize> {
         if let Some(error) = &self.failure {
-            return Err(broken(error.clone()));
+            return Err(to_io_error(error.clone()));
         }
-        if !self.has_heard && !received.first().is_some_and(|first| RECORD_TYPES.contains(first)) {
-            // It would take an alert for a reply.
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak TLS"));
+        if !self.has_received && !received.first().is_some_and(|first| RECORD_TYPES.contains(first))
+        {
+            // Send no alert, which a plaintext peer would misread as a reply.
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer is not using TLS"));
         }
-        self.has_heard = true;
+        self.has_received = true;
         let before = input.len();
         // `rustls` consumes nothing after `close_notify`. The rest is ignored (RFC 8446, section 6.1).
         while !received.is_empty() && self.tls.read_tls(&mut received)? > 0 {
             let state = self.tls.process_new_packets();
-            let state = state.map_err(|error| broken(self.failure.insert(error).clone()))?;
+            let state = state.map_err(|error| to_io_error(self.failure.insert(error).clone()))?;
             self.has_ended |= state.peer_has_closed();
             let mut left = state.plaintext_bytes_to_read();
             self.has_data |= left > 0;
@@ -241,35 +247,35 @@ impl State {
     }
 
     fn write(&mut self, socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-        self.send(Wire::new(socket))?;
-        if !self.owed.is_empty() || bytes.is_empty() {
+        self.send(SocketWriter::new(socket))?;
+        if !self.pending.is_empty() || bytes.is_empty() {
             return Ok(0);
         }
-        let piece = bytes.get(..SEALED_BYTES_MAX).unwrap_or(bytes);
+        let piece = bytes.get(..ENCRYPTED_BYTES_MAX).unwrap_or(bytes);
         let count = self.tls.writer().write(piece)?;
-        self.send(Wire::new(socket))?;
+        self.send(SocketWriter::new(socket))?;
         Ok(count)
     }
 
-    /// Sends what is sealed; what finds no room is owed.
-    fn send(&mut self, mut wire: Wire<'_>) -> io::Result<()> {
-        while let Some(left) = self.owed.get(self.sent..).filter(|left| !left.is_empty()) {
-            match wire.write(left) {
+    /// Sends encrypted output, and buffers whatever the socket does not accept.
+    fn send(&mut self, mut writer: SocketWriter<'_>) -> io::Result<()> {
+        while let Some(left) = self.pending.get(self.sent..).filter(|left| !left.is_empty()) {
+            match writer.write(left) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) => return Err(error),
             }
         }
-        (self.owed, self.sent) = (Vec::new(), 0);
+        (self.pending, self.sent) = (Vec::new(), 0);
         while self.tls.wants_write() {
-            match self.tls.write_tls(&mut wire) {
+            match self.tls.write_tls(&mut writer) {
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }
         }
         while self.tls.wants_write() {
-            self.tls.write_tls(&mut self.owed)?;
+            self.tls.write_tls(&mut self.pending)?;
         }
         Ok(())
     }
@@ -281,23 +287,25 @@ fn peer(socket: BorrowedFd<'_>) -> Option<SocketAddr> {
 
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session").field("is_greeting", &self.is_greeting()).finish_non_exhaustive()
+        f.debug_struct("Session")
+            .field("is_greeting", &self.is_handshaking())
+            .finish_non_exhaustive()
     }
 }
 
-/// The socket, as `rustls` writes to it.
-struct Wire<'a> {
+/// An adapter through which `rustls` writes to the socket.
+struct SocketWriter<'a> {
     socket: BorrowedFd<'a>,
     flags: SendFlags,
 }
 
-impl<'a> Wire<'a> {
-    fn new(socket: BorrowedFd<'a>) -> Wire<'a> {
-        Wire { socket, flags: SendFlags::NOSIGNAL }
+impl<'a> SocketWriter<'a> {
+    fn new(socket: BorrowedFd<'a>) -> SocketWriter<'a> {
+        SocketWriter { socket, flags: SendFlags::NOSIGNAL }
     }
 }
 
-impl Write for Wire<'_> {
+impl Write for SocketWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(retry_on_intr(|| send(self.socket, bytes, self.flags))?)
     }

@@ -19,7 +19,7 @@ use x509_cert::spki::{AlgorithmIdentifier, AlgorithmIdentifierOwned, SubjectPubl
 /// The size of the smallest RSA key that is safe.
 pub(super) const RSA_BITS_MIN: u32 = 2048;
 
-/// Why a signature is rejected.
+/// The reason why a signature is rejected.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub(super) enum SignatureError {
     #[error("the signature is invalid")]

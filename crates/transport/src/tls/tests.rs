@@ -1,4 +1,4 @@
-//! Both ends of encrypted connections, with certificates made here: who is believed, and that bytes arrive.
+//! Tests of both ends of TLS connections with generated certificates: peer verification and data transfer.
 
 mod chains;
 mod cipher_lists;
@@ -7,7 +7,7 @@ mod formats;
 mod openssl;
 mod read_loop;
 
-use super::authority::{Authority, Issued, Term};
+use super::authority::{Authority, IssuedCertificate, Lifetime};
 use super::*;
 use crate::{Read, Socket};
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
@@ -17,35 +17,41 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use tempfile::TempDir;
 
-/// Certificates in a folder: those of two authorities, `ca` and `other`, and what `ca` has signed.
-struct Folder {
+/// A temporary directory with the certificates of two CAs, `ca` and `other`, and the certificates that they issued.
+struct Fixture {
     dir: TempDir,
     ca: Authority,
 }
 
-impl Folder {
-    fn new() -> Folder {
+impl Fixture {
+    fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let ca = Authority::new("ca").unwrap();
         let other = Authority::new("other").unwrap();
-        let folder = Folder { dir, ca };
-        fs::write(folder.path("ca.crt"), folder.ca.certificate()).unwrap();
-        fs::write(folder.path("other.crt"), other.certificate()).unwrap();
-        folder.put("server", &folder.ca.issue("server", &["localhost"], Term::Open).unwrap());
-        folder.put("client", &folder.ca.issue("client", &[], Term::Open).unwrap());
-        folder.put("old", &folder.ca.issue("old", &["localhost"], Term::Over).unwrap());
-        // What a careless reader takes for another name.
-        let cut = folder.ca.issue("cut", &["localhost\0.example"], Term::Open).unwrap();
-        folder.put("cut", &cut);
-        folder.put("stranger", &other.issue("stranger", &["localhost"], Term::Open).unwrap());
-        folder
+        let fixture = Fixture { dir, ca };
+        fs::write(fixture.path("ca.crt"), fixture.ca.certificate()).unwrap();
+        fs::write(fixture.path("other.crt"), other.certificate()).unwrap();
+        fixture.put(
+            "server",
+            &fixture.ca.issue("server", &["localhost"], Lifetime::Unlimited).unwrap(),
+        );
+        fixture.put("client", &fixture.ca.issue("client", &[], Lifetime::Unlimited).unwrap());
+        fixture.put("old", &fixture.ca.issue("old", &["localhost"], Lifetime::Expired).unwrap());
+        // A name with a NUL byte, which a naive parser would truncate.
+        let cut = fixture.ca.issue("cut", &["localhost\0.example"], Lifetime::Unlimited).unwrap();
+        fixture.put("cut", &cut);
+        fixture.put(
+            "untrusted",
+            &other.issue("untrusted", &["localhost"], Lifetime::Unlimited).unwrap(),
+        );
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    fn put(&self, name: &str, issued: &Issued) {
+    fn put(&self, name: &str, issued: &IssuedCertificate) {
         fs::write(self.path(&format!("{name}.crt")), &issued.certificate).unwrap();
         fs::write(self.path(&format!("{name}.key")), &issued.key).unwrap();
     }
@@ -59,18 +65,22 @@ impl Folder {
         Authorities { file: Some(self.path(&format!("{name}.crt"))), directory: None }
     }
 
-    fn server(&self) -> ServerRules {
+    fn server(&self) -> ServerTlsOptions {
         let (pair, authorities) = (self.pair("server"), self.authorities("ca"));
-        ServerRules { pair, authorities, ..ServerRules::default() }
+        ServerTlsOptions { pair, authorities, ..ServerTlsOptions::default() }
     }
 
-    fn client(&self) -> ClientRules {
+    fn client(&self) -> ClientTlsOptions {
         let pair = Some(self.pair("client"));
-        ClientRules { pair, authorities: Some(self.authorities("ca")), ..ClientRules::default() }
+        ClientTlsOptions {
+            pair,
+            authorities: Some(self.authorities("ca")),
+            ..ClientTlsOptions::default()
+        }
     }
 }
 
-/// Two ends that are connected and never wait.
+/// Returns a connected pair of non-blocking sockets.
 fn sockets() -> (Socket, Socket) {
     let (one, other) = UnixStream::pair().unwrap();
     for end in [&one, &other] {
@@ -81,10 +91,10 @@ fn sockets() -> (Socket, Socket) {
     (OwnedFd::from(one).into(), OwnedFd::from(other).into())
 }
 
-/// Lets the two speak until both have got as much as the other was given to send. The errors of both ends otherwise.
+/// Sends `bytes` in both directions until both ends have received them. On failure, returns the errors of both ends.
 fn exchange(
-    server: &ServerRules,
-    client: &ClientRules,
+    server: &ServerTlsOptions,
+    client: &ClientTlsOptions,
     name: Option<&str>,
     bytes: &[u8],
 ) -> Result<(), [Option<String>; 2]> {
@@ -100,7 +110,7 @@ fn exchange(
 fn exchange_over(ends: &[Socket; 2], bytes: &[u8]) -> Result<(), [Option<String>; 2]> {
     let (mut sent, mut got) = ([0; 2], [Vec::new(), Vec::new()]);
     let mut errors = [None, None];
-    // Each turn moves something, or the other end has failed.
+    // Each iteration makes progress, unless the other end has failed.
     for _ in 0..bytes.len() + 1000 {
         for at in 0..2 {
             let mut step = || -> io::Result<()> {
@@ -119,50 +129,58 @@ fn exchange_over(ends: &[Socket; 2], bytes: &[u8]) -> Result<(), [Option<String>
         return Err(errors);
     }
     assert!(got.iter().all(|got| got == bytes));
-    assert!(!ends[0].is_greeting() && !ends[1].is_greeting());
+    assert!(!ends[0].is_handshaking() && !ends[1].is_handshaking());
     Ok(())
 }
 
 #[test]
-fn what_is_sent_arrives_whole_through_small_buffers() {
-    let folder = Folder::new();
+fn data_arrives_intact_through_small_buffers() {
+    let fixture = Fixture::new();
     let bytes: Vec<u8> = (0..300_000_u32).map(|number| (number % 251) as u8).collect();
     for protocols in ["TLSv1.2", "TLSv1.3"] {
-        let speech = Speech { protocols: protocols.into(), ..Speech::default() };
-        let server = ServerRules { speech, ..folder.server() };
-        assert_eq!(exchange(&server, &folder.client(), None, &bytes), Ok(()), "{protocols}");
+        let protocol_config =
+            ProtocolConfig { protocols: protocols.into(), ..ProtocolConfig::default() };
+        let server = ServerTlsOptions { protocol_config, ..fixture.server() };
+        assert_eq!(exchange(&server, &fixture.client(), None, &bytes), Ok(()), "{protocols}");
     }
 }
 
 #[test]
-fn who_is_not_trusted_is_refused() {
-    let folder = Folder::new();
-    let (server, client) = (folder.server(), folder.client());
-    let of_server = |name: &str| ServerRules { pair: folder.pair(name), ..server.clone() };
-    let of_client = |name: &str| ClientRules { pair: Some(folder.pair(name)), ..client.clone() };
-    let nobody = ClientRules { pair: None, ..client.clone() };
-    let open = |strangers| ServerRules { strangers, ..server.clone() };
-    let alone = ServerRules { authorities: folder.authorities("stranger"), ..server.clone() };
-    let speech = |protocols: &str| Speech { protocols: protocols.into(), ..Speech::default() };
-    let new_only = ServerRules { speech: speech("TLSv1.3"), ..server.clone() };
-    let old_only = ClientRules { speech: speech("TLSv1.2"), ..client.clone() };
-    let credulous = ClientRules { authorities: None, ..client.clone() };
+fn untrusted_peers_are_rejected() {
+    let fixture = Fixture::new();
+    let (server, client) = (fixture.server(), fixture.client());
+    let of_server = |name: &str| ServerTlsOptions { pair: fixture.pair(name), ..server.clone() };
+    let of_client =
+        |name: &str| ClientTlsOptions { pair: Some(fixture.pair(name)), ..client.clone() };
+    let anonymous = ClientTlsOptions { pair: None, ..client.clone() };
+    let open = |client_auth| ServerTlsOptions { client_auth, ..server.clone() };
+    let alone =
+        ServerTlsOptions { authorities: fixture.authorities("untrusted"), ..server.clone() };
+    let protocol_config = |protocols: &str| ProtocolConfig {
+        protocols: protocols.into(),
+        ..ProtocolConfig::default()
+    };
+    let new_only =
+        ServerTlsOptions { protocol_config: protocol_config("TLSv1.3"), ..server.clone() };
+    let old_only =
+        ClientTlsOptions { protocol_config: protocol_config("TLSv1.2"), ..client.clone() };
+    let credulous = ClientTlsOptions { authorities: None, ..client.clone() };
     for (server, client, name, reason) in [
         (server.clone(), client.clone(), None, ""),
         (server.clone(), client.clone(), Some("localhost"), ""),
         (server.clone(), client.clone(), Some("elsewhere"), "not valid for name"),
         (of_server("cut"), client.clone(), Some("localhost"), "not valid for name"),
-        (of_server("stranger"), client.clone(), None, "unable to get local issuer"),
-        (of_server("stranger"), credulous, None, ""),
+        (of_server("untrusted"), client.clone(), None, "unable to get local issuer"),
+        (of_server("untrusted"), credulous, None, ""),
         (of_server("old"), client.clone(), None, "expired"),
-        (server.clone(), of_client("stranger"), None, "unable to get local issuer"),
+        (server.clone(), of_client("untrusted"), None, "unable to get local issuer"),
         (server.clone(), of_client("old"), None, "expired"),
-        (server.clone(), nobody.clone(), None, "no certificates"),
-        (open(Strangers::Welcome), nobody.clone(), None, ""),
-        (open(Strangers::Welcome), of_client("stranger"), None, "unable to get local issuer"),
-        (open(Strangers::Unasked), nobody, None, ""),
-        // Its certificate is itself what is trusted.
-        (alone, of_client("stranger"), None, ""),
+        (server.clone(), anonymous.clone(), None, "no certificates"),
+        (open(ClientAuth::Optional), anonymous.clone(), None, ""),
+        (open(ClientAuth::Optional), of_client("untrusted"), None, "unable to get local issuer"),
+        (open(ClientAuth::Disabled), anonymous, None, ""),
+        // The peer's own certificate is trusted directly.
+        (alone, of_client("untrusted"), None, ""),
         (new_only, old_only, None, "rotocol"),
     ] {
         let result = exchange(&server, &client, name, b"PING\r\n");
@@ -176,8 +194,8 @@ fn who_is_not_trusted_is_refused() {
     }
 }
 
-/// What `openssl x509 -req` makes of it without extensions: the same of version 1, signed anew.
-fn of_version_1(issued: &Issued, authority: &Authority) -> Issued {
+/// Converts a certificate to version 1 and signs it again, as `openssl x509 -req` does without extensions.
+fn to_version_1(issued: &IssuedCertificate, authority: &Authority) -> IssuedCertificate {
     use rcgen::SigningKey;
     use x509_cert::der::asn1::BitString;
     use x509_cert::der::{DecodePem, Encode, EncodePem};
@@ -188,50 +206,52 @@ fn of_version_1(issued: &Issued, authority: &Authority) -> Issued {
     let signature = key.sign(&certificate.tbs_certificate.to_der().unwrap()).unwrap();
     certificate.signature = BitString::from_bytes(&signature).unwrap();
     let certificate = certificate.to_pem(pkcs8::LineEnding::LF).unwrap();
-    Issued { certificate, key: issued.key.clone() }
+    IssuedCertificate { certificate, key: issued.key.clone() }
 }
 
 #[test]
-fn certificates_of_version_1_speak_for_their_owner() {
-    let folder = Folder::new();
-    let issue = |term| folder.ca.issue("v1", &["localhost"], term).unwrap();
-    folder.put("v1", &of_version_1(&issue(Term::Open), &folder.ca));
-    folder.put("v1-old", &of_version_1(&issue(Term::Over), &folder.ca));
-    // Signed by another in the name of the authority.
+fn version_1_certificates_authenticate_their_owner() {
+    let fixture = Fixture::new();
+    let issue = |lifetime| fixture.ca.issue("v1", &["localhost"], lifetime).unwrap();
+    fixture.put("v1", &to_version_1(&issue(Lifetime::Unlimited), &fixture.ca));
+    fixture.put("v1-old", &to_version_1(&issue(Lifetime::Expired), &fixture.ca));
+    // Signed by a different CA with the same name.
     let impostor = Authority::new("ca").unwrap();
-    folder.put("v1-forged", &of_version_1(&issue(Term::Open), &impostor));
-    let stolen = Pair { key: folder.path("client.key"), ..folder.pair("v1") };
-    assert!(Acceptor::new(&ServerRules { pair: stolen, ..folder.server() }).is_err());
+    fixture.put("v1-forged", &to_version_1(&issue(Lifetime::Unlimited), &impostor));
+    let stolen = Pair { key: fixture.path("client.key"), ..fixture.pair("v1") };
+    assert!(Acceptor::new(&ServerTlsOptions { pair: stolen, ..fixture.server() }).is_err());
     for protocols in ["TLSv1.2", "TLSv1.3"] {
         for (name, is_good) in [("v1", true), ("v1-old", false), ("v1-forged", false)] {
-            let speech = Speech { protocols: protocols.into(), ..Speech::default() };
-            let server = ServerRules { speech, ..folder.server() };
-            let client = ClientRules { pair: Some(folder.pair(name)), ..folder.client() };
+            let protocol_config =
+                ProtocolConfig { protocols: protocols.into(), ..ProtocolConfig::default() };
+            let server = ServerTlsOptions { protocol_config, ..fixture.server() };
+            let client = ClientTlsOptions { pair: Some(fixture.pair(name)), ..fixture.client() };
             let result = exchange(&server, &client, None, b"PING\r\n");
             assert_eq!(result.is_ok(), is_good, "{name} {protocols}");
-            let server = ServerRules { pair: folder.pair(name), ..server };
-            let result = exchange(&server, &folder.client(), None, b"PING\r\n");
+            let server = ServerTlsOptions { pair: fixture.pair(name), ..server };
+            let result = exchange(&server, &fixture.client(), None, b"PING\r\n");
             assert_eq!(result.is_ok(), is_good, "{name} {protocols}");
         }
     }
 }
 
 #[test]
-fn nodes_need_a_certificate_whatever_clients_need() {
-    let folder = Folder::new();
-    for strangers in [Strangers::Unasked, Strangers::Welcome, Strangers::Refused] {
+fn nodes_need_a_certificate_regardless_of_client_policy() {
+    let fixture = Fixture::new();
+    for client_auth in [ClientAuth::Disabled, ClientAuth::Optional, ClientAuth::Required] {
         for (name, is_accepted) in
-            [(None, false), (Some("stranger"), false), (Some("client"), true)]
+            [(None, false), (Some("untrusted"), false), (Some("client"), true)]
         {
-            let keeper = Keeper::default();
-            let acceptor = Acceptor::new(&ServerRules { strangers, ..folder.server() }).unwrap();
-            keeper.replace(Some(Sides { acceptor, connector: None }));
+            let keeper = SharedTlsConfig::default();
+            let acceptor =
+                Acceptor::new(&ServerTlsOptions { client_auth, ..fixture.server() }).unwrap();
+            keeper.replace(Some(TlsContexts { acceptor, connector: None }));
             let client =
-                ClientRules { pair: name.map(|name| folder.pair(name)), ..folder.client() };
+                ClientTlsOptions { pair: name.map(|name| fixture.pair(name)), ..fixture.client() };
             let (one, other) = sockets();
             let client = Connector::new(&client).unwrap().connect(other, None).unwrap();
             let result = exchange_over(&[keeper.accept_node(one).unwrap(), client], b"PING");
-            assert_eq!(result.is_ok(), is_accepted, "{strangers:?} {name:?}");
+            assert_eq!(result.is_ok(), is_accepted, "{client_auth:?} {name:?}");
             let failures = keeper.handshake_failures().unwrap();
             assert_eq!(failures.count, u64::from(!is_accepted));
             assert_eq!(
@@ -244,9 +264,9 @@ fn nodes_need_a_certificate_whatever_clients_need() {
 
 #[test]
 fn a_name_can_be_sent_without_being_verified() {
-    let folder = Folder::new();
-    let acceptor = Acceptor::new(&folder.server()).unwrap();
-    let connector = Connector::new(&folder.client()).unwrap().without_name_check();
+    let fixture = Fixture::new();
+    let acceptor = Acceptor::new(&fixture.server()).unwrap();
+    let connector = Connector::new(&fixture.client()).unwrap().without_name_check();
     let (one, other) = sockets();
     let client = connector.connect(other, Some("router.example")).unwrap();
     assert_eq!(exchange_over(&[acceptor.accept(one).unwrap(), client], b"PING"), Ok(()));
@@ -258,7 +278,7 @@ fn a_name_can_be_sent_without_being_verified() {
 }
 
 #[test]
-fn a_certificate_tells_whom_it_names() {
+fn certificate_names_are_parsed() {
     use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     let uris = ["urn:user:one", "https://example/two"];
@@ -266,7 +286,7 @@ fn a_certificate_tells_whom_it_names() {
     params.subject_alt_names.extend(names);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "organization");
-    // What a careless reader takes for `app`.
+    // A name that a naive parser would read as `app`.
     params.distinguished_name.push(DnType::CommonName, "app\0.example");
     let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
     let read = Certificate::read(certificate.der()).unwrap();
@@ -275,9 +295,9 @@ fn a_certificate_tells_whom_it_names() {
 }
 
 #[test]
-fn plain_bytes_and_bytes_one_by_one() {
-    let folder = Folder::new();
-    let acceptor = Acceptor::new(&folder.server()).unwrap();
+fn plaintext_is_rejected_and_single_bytes_are_accepted() {
+    let fixture = Fixture::new();
+    let acceptor = Acceptor::new(&fixture.server()).unwrap();
     for text in [&b"PING\r\n"[..], b"GET / HTTP/1.1\r\nHost: h\r\n\r\n", &[0; 100]] {
         let (one, other) = sockets();
         let server = acceptor.accept(one).unwrap();
@@ -287,11 +307,11 @@ fn plain_bytes_and_bytes_one_by_one() {
     let (one, middle) = sockets();
     let (far, other) = sockets();
     let server = acceptor.accept(one).unwrap();
-    let client = Connector::new(&folder.client()).unwrap().connect(other, None).unwrap();
+    let client = Connector::new(&fixture.client()).unwrap().connect(other, None).unwrap();
     assert_eq!(client.write(b"PING\r\n").unwrap(), 6);
     let mut got = Vec::new();
     while got != b"PING\r\n" {
-        // Everything from the client comes byte by byte.
+        // The client's bytes are delivered one at a time.
         for (from, to, piece) in [(&far, &middle, 1), (&middle, &far, 4096)] {
             let mut bytes = Vec::with_capacity(4096);
             if from.read(&mut bytes).unwrap() == Read::Nothing {
@@ -307,26 +327,26 @@ fn plain_bytes_and_bytes_one_by_one() {
 }
 
 #[test]
-fn one_that_waits_is_greeted_before_it_is_used() {
-    let folder = Folder::new();
-    let (ours, theirs) = UnixStream::pair().unwrap();
-    let acceptor = Acceptor::new(&folder.server()).unwrap();
+fn blocking_socket_completes_the_handshake_before_use() {
+    let fixture = Fixture::new();
+    let (local, remote) = UnixStream::pair().unwrap();
+    let acceptor = Acceptor::new(&fixture.server()).unwrap();
     let server = std::thread::spawn(move || {
-        let server = acceptor.accept(OwnedFd::from(theirs).into()).unwrap();
+        let server = acceptor.accept(OwnedFd::from(remote).into()).unwrap();
         let mut got = Vec::new();
         while got.is_empty() {
             server.read(&mut got).unwrap();
         }
         server.write(&got).unwrap();
     });
-    let connector = Connector::new(&folder.client()).unwrap();
-    let client = connector.connect(OwnedFd::from(ours).into(), Some("localhost")).unwrap();
-    assert!(!client.is_greeting());
+    let connector = Connector::new(&fixture.client()).unwrap();
+    let client = connector.connect(OwnedFd::from(local).into(), Some("localhost")).unwrap();
+    assert!(!client.is_handshaking());
     client.write(b"echo").unwrap();
     let mut got = Vec::new();
     assert_eq!(client.read(&mut got).unwrap(), Read::Some(4));
     server.join().unwrap();
-    // The other end has said that nothing follows.
+    // The peer has sent `close_notify`.
     assert!(client.has_ended());
     assert_eq!(client.read(&mut got).unwrap(), Read::End);
     let (plain, mut peer) = UnixStream::pair().unwrap();
@@ -339,38 +359,38 @@ fn one_that_waits_is_greeted_before_it_is_used() {
 
 #[test]
 fn files_that_cannot_be_used_are_named() {
-    let folder = Folder::new();
-    let server = folder.server();
-    let error = |rules: &ServerRules| Acceptor::new(rules).unwrap_err().to_string();
-    let with_key = |key: &str| Pair { key: folder.path(key), ..server.pair.clone() };
-    let of = |pair: Pair| ServerRules { pair, ..server.clone() };
+    let fixture = Fixture::new();
+    let server = fixture.server();
+    let error = |rules: &ServerTlsOptions| Acceptor::new(rules).unwrap_err().to_string();
+    let with_key = |key: &str| Pair { key: fixture.path(key), ..server.pair.clone() };
+    let of = |pair: Pair| ServerTlsOptions { pair, ..server.clone() };
     assert!(error(&of(with_key("client.key"))).ends_with("it is not the key of the certificate"));
     assert!(error(&of(with_key("none"))).ends_with("none: No such file or directory"));
     assert!(error(&of(with_key("ca.crt"))).starts_with("Failed to load private key: "));
-    let empty = Authorities { file: Some(folder.path("server.key")), directory: None };
-    let rules = ServerRules { authorities: empty, ..server.clone() };
+    let empty = Authorities { file: Some(fixture.path("server.key")), directory: None };
+    let rules = ServerTlsOptions { authorities: empty, ..server.clone() };
     assert!(error(&rules).starts_with("Failed to configure CA certificate(s) file/directory: "));
-    let directory = Authorities { file: None, directory: Some(folder.path("")) };
-    assert!(Acceptor::new(&ServerRules { authorities: directory, ..server }).is_ok());
+    let directory = Authorities { file: None, directory: Some(fixture.path("")) };
+    assert!(Acceptor::new(&ServerTlsOptions { authorities: directory, ..server }).is_ok());
 }
 
 #[test]
 fn encrypted_keys_are_read_with_their_password() {
-    let folder = Folder::new();
-    let key = fs::read_to_string(folder.path("server.key")).unwrap();
+    let fixture = Fixture::new();
+    let key = fs::read_to_string(fixture.path("server.key")).unwrap();
     let (_, key) = pkcs8::SecretDocument::from_pem(&key).unwrap();
     let key = pkcs8::PrivateKeyInfo::try_from(key.as_bytes()).unwrap();
     let parameters =
         pkcs8::pkcs5::pbes2::Parameters::pbkdf2_sha256_aes256cbc(2048, b"salt", &[7; 16]);
     let sealed = key.encrypt_with_params(parameters.unwrap(), "secret").unwrap();
     let sealed = sealed.to_pem("ENCRYPTED PRIVATE KEY", pkcs8::LineEnding::LF).unwrap();
-    let path = folder.path("sealed.key");
+    let path = fixture.path("sealed.key");
     fs::write(&path, sealed.as_bytes()).unwrap();
     for (password, expected) in
         [("secret", ""), ("wrong", "decrypted"), ("", "no password is given")]
     {
-        let pair = Pair { key: path.clone(), password: password.into(), ..folder.pair("server") };
-        let result = Acceptor::new(&ServerRules { pair, ..folder.server() });
+        let pair = Pair { key: path.clone(), password: password.into(), ..fixture.pair("server") };
+        let result = Acceptor::new(&ServerTlsOptions { pair, ..fixture.server() });
         let told = result.err().map(|error| error.to_string()).unwrap_or_default();
         assert!(told.contains(expected) && told.is_empty() == expected.is_empty(), "{told}");
     }

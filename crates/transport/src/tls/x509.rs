@@ -30,7 +30,7 @@ const WITHOUT_EFFECT: [ObjectIdentifier; 6] = [
     OCSP_NO_CHECK,
 ];
 
-/// The most characters of a subject in a message.
+/// Maximum number of characters of a subject in a message.
 const LABEL_LEN_MAX: usize = 200;
 
 /// A parsed certificate.

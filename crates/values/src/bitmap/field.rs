@@ -1,29 +1,29 @@
-//! BITFIELD: integers of 1 to 64 bits at any bit of a string.
+//! BITFIELD: integers of 1 to 64 bits at any bit offset of a string.
 
-/// The width and the sign of a field. Unsigned fields have at most 63 bits, so that a reply holds them.
+/// The width and signedness of a field. Unsigned fields have at most 63 bits, so that they fit in an integer reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Form {
     signed: bool,
     bits: u32,
 }
 
-/// What becomes of a result that its field cannot hold.
+/// The behavior when a result does not fit in its field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overflow {
-    /// Its lowest bits.
+    /// Store the low bits of the result.
     #[default]
     Wrap,
-    /// The nearest number that the field holds.
+    /// Store the nearest representable value.
     Saturate,
     /// Nothing is written.
     Fail,
 }
 
-/// The bits that hold a field of up to 64 bits at any bit of a byte: nine bytes.
+/// The number of bytes that a field of up to 64 bits can span.
 const WINDOW_BYTES: usize = 9;
 
 impl Form {
-    /// The form written like `i16` or `u8`.
+    /// Parses a field type such as `i16` or `u8`.
     pub fn parse(text: &[u8]) -> Option<Form> {
         let (sign, bits) = text.split_first()?;
         let signed = match sign {
@@ -35,7 +35,7 @@ impl Form {
         (1..=if signed { 64 } else { 63 }).contains(&bits).then_some(Form { signed, bits })
     }
 
-    /// How many bits it has.
+    /// Returns the width in bits.
     pub const fn bits(self) -> u32 {
         self.bits
     }
@@ -44,7 +44,7 @@ impl Form {
         (1 << self.bits) - 1
     }
 
-    /// The number at bit `offset` of `bytes`; bits behind their end are zero. O(1).
+    /// Reads the field at bit `offset` of `bytes`. Bits past the end read as zero. O(1).
     pub fn read(self, bytes: &[u8], offset: usize) -> i64 {
         let mut window = 0_u128;
         for at in 0..WINDOW_BYTES {
@@ -54,7 +54,7 @@ impl Form {
         self.number((window >> self.shift(offset)) & self.mask())
     }
 
-    /// Writes the lowest bits of `number` at bit `offset` of `bytes`, which are long enough. O(1).
+    /// Writes the low bits of `number` at bit `offset` of `bytes`, which must be long enough. O(1).
     #[allow(clippy::cast_sign_loss, reason = "two's complement is the format")]
     pub fn write(self, bytes: &mut [u8], offset: usize, number: i64) {
         let shift = self.shift(offset);
@@ -84,9 +84,9 @@ impl Form {
         if self.signed { raw << free >> free } else { raw }
     }
 
-    /// `value + increment` as the field holds it; `None` if it does not and `overflow` is to fail.
+    /// Returns `value + increment` after applying `overflow`, or `None` if it overflows and the mode is `Fail`.
     ///
-    /// `value` is a number given by a client or read from this field.
+    /// `value` is either supplied by a client or read from this field.
     #[allow(clippy::cast_sign_loss, reason = "an unsigned field takes the bits of a number")]
     pub fn add(self, value: i64, increment: i64, overflow: Overflow) -> Option<i64> {
         let (low, high) = if self.signed {
@@ -153,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn written_fields_are_read(
+        fn fields_round_trip(
             mut bytes in prop::collection::vec(any::<u8>(), 20..30),
             signed: bool, bits in 1_u32..64, offset in 0_usize..96, number: i64,
         ) {

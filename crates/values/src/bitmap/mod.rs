@@ -1,19 +1,19 @@
 //! Strings as arrays of bits.
 //!
-//! Bit 0 is the highest of the first byte, as in stock; what lies behind the end of a string reads as
-//! zero. Ranges of bits are inclusive at both ends. [`field`] reads and writes integers of any width.
+//! As in Redis, bit 0 is the most significant bit of the first byte, and bits past the end of a string read as zero.
+//! Bit ranges are inclusive at both ends. [`field`] reads and writes integers of any width.
 
 pub mod field;
 mod operation;
 
 pub use operation::{Combination, Operation};
 
-/// Bit `offset` of `bytes`. O(1).
+/// Returns bit `offset` of `bytes`. O(1).
 pub fn bit(bytes: &[u8], offset: usize) -> bool {
     bytes.get(offset / 8).is_some_and(|byte| byte & mask(offset) != 0)
 }
 
-/// Sets bit `offset` of `bytes`, which must be long enough; gives what it was. O(1).
+/// Sets bit `offset` of `bytes`, which must be long enough, and returns its previous value. O(1).
 pub fn set_bit(bytes: &mut [u8], offset: usize, on: bool) -> bool {
     let Some(byte) = bytes.get_mut(offset / 8) else { return false };
     let before = *byte & mask(offset) != 0;
@@ -29,7 +29,7 @@ const fn mask(offset: usize) -> u8 {
     0x80 >> (offset % 8)
 }
 
-/// The ones among all bits of `bytes`. O(N), eight bytes at a time.
+/// Counts the set bits in `bytes`, 8 bytes at a time. O(N).
 pub fn ones(bytes: &[u8]) -> u64 {
     let (words, tail) = bytes.as_chunks::<8>();
     let words: u64 =
@@ -37,7 +37,7 @@ pub fn ones(bytes: &[u8]) -> u64 {
     words + tail.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
-/// The ones among the bits `first..=last`, both inside of `bytes`. O(N).
+/// Counts the set bits in `first..=last`, which must be within `bytes`. O(N).
 pub fn ones_between(bytes: &[u8], first: usize, last: usize) -> u64 {
     let Some(covered) = bytes.get(first / 8..=last / 8) else { return 0 };
     let (before, behind) = (u8::MAX >> (first % 8), u8::MAX >> (last % 8) >> 1);
@@ -52,7 +52,7 @@ pub fn ones_between(bytes: &[u8], first: usize, last: usize) -> u64 {
     }
 }
 
-/// The first bit that is `wanted` among `first..=last`, both inside of `bytes`. O(N).
+/// Returns the position of the first bit equal to `wanted` in `first..=last`, which must be within `bytes`. O(N).
 pub fn position(bytes: &[u8], wanted: bool, first: usize, last: usize) -> Option<usize> {
     let plain = if wanted { 0 } else { u8::MAX };
     let covered = bytes.get(first / 8..=last / 8)?;

@@ -1,28 +1,28 @@
-//! BITOP: a bitmap out of several, the shorter ones continued with zeros.
+//! BITOP: combines several bitmaps into one. Shorter bitmaps are padded with zeros.
 
-/// What becomes of the bits at one place.
+/// A bitwise operation. Each variant describes when a bit of the result is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Set in all.
+    /// The bit is set in all sources.
     And,
-    /// Set in at least one.
+    /// The bit is set in at least one source.
     Or,
-    /// Set in an odd number.
+    /// The bit is set in an odd number of sources.
     Xor,
-    /// Not set in the one.
+    /// The bit is clear in the single source.
     Not,
-    /// Set in the first, and in none of the others.
+    /// The bit is set in the first source and in no other.
     Diff,
-    /// Set in one of the others, and not in the first.
+    /// The bit is clear in the first source and set in at least one other.
     Diff1,
-    /// Set in the first, and in at least one of the others.
+    /// The bit is set in the first source and in at least one other.
     AndOr,
-    /// Set in exactly one.
+    /// The bit is set in exactly one source.
     One,
 }
 
 impl Operation {
-    /// The operation of that name, in any case.
+    /// Looks up an operation by name, ignoring case.
     pub fn named(name: &[u8]) -> Option<Operation> {
         [
             ("AND", Operation::And),
@@ -40,26 +40,27 @@ impl Operation {
     }
 }
 
-/// A bitmap out of several, which come one after the other: however many there are, what is held is as long
-/// as the longest of them, or twice as long.
+/// Combines bitmaps that are added one at a time. Uses at most twice the length of the longest source, regardless of
+/// the number of sources.
 #[derive(Clone, Debug)]
 pub struct Combination {
     operation: Operation,
-    /// Whether the first has come.
+    /// Whether the first source has been added.
     has_first: bool,
-    /// The result so far; of operations that tell the first from the others, the first.
+    /// The result so far, or the first source for operations that treat it specially.
     result: Vec<u8>,
-    /// What is set in one of the others, or for `One` in more than one of all; of the rest nothing.
+    /// For `Diff1` and `AndOr`, the union of the other sources. For `One`, the bits set in more than one source.
+    /// Otherwise empty.
     others: Vec<u8>,
 }
 
 impl Combination {
-    /// One of no bitmap yet.
+    /// Creates a combination with no sources.
     pub fn new(operation: Operation) -> Combination {
         Combination { operation, has_first: false, result: Vec::new(), others: Vec::new() }
     }
 
-    /// Takes the next one. O(its bytes).
+    /// Adds the next source. O(length of the source).
     pub fn add(&mut self, source: &[u8]) {
         lengthen(&mut self.result, source.len());
         if !self.has_first {
@@ -90,7 +91,7 @@ impl Combination {
         }
     }
 
-    /// The result, as long as the longest.
+    /// Returns the result, which is as long as the longest source.
     pub fn finish(self) -> Vec<u8> {
         let Combination { operation, mut result, mut others, .. } = self;
         match operation {
@@ -111,7 +112,7 @@ impl Combination {
     }
 }
 
-/// Adds zeros up to `len`, and takes no more room than that.
+/// Pads `bytes` with zeros to `len`, without allocating spare capacity.
 fn lengthen(bytes: &mut Vec<u8>, len: usize) {
     if let Some(missing) = len.checked_sub(bytes.len()) {
         bytes.reserve_exact(missing);

@@ -1,13 +1,12 @@
-//! Places on the earth, kept as the scores of a sorted set.
+//! Geographic positions, stored as the scores of a sorted set.
 //!
-//! A score is a geohash of 52 bits: the longitude's and the latitude's place between their limits, 26
-//! bits each, interleaved, the longitude in the odd bits. So places that are near to each other mostly
-//! have scores near to each other, and a search looks at a few ranges of scores ([`Search::ranges`])
-//! and measures what it finds there. Everything is computed as stock computes it, to the last bit:
-//! results, their order and stored distances are the same.
+//! A score is a 52-bit geohash: longitude and latitude are each scaled to 26 bits and interleaved, with the longitude
+//! in the odd bits. Nearby positions therefore mostly have similar scores, and a search reads a few score ranges
+//! ([`Search::ranges`]) and filters the members by distance. All computations match Redis bit for bit, so results,
+//! their order and stored distances are identical.
 //!
-//! Source: Redis documentation, "Geospatial"; G. Niemeyer's geohash; haversine formula; behaviour
-//! observed with stock 7.0.15.
+//! Source: Redis documentation, "Geospatial"; G. Niemeyer's geohash; haversine formula; behavior observed with Redis
+//! 7.0.15.
 
 mod position;
 mod search;

@@ -1,29 +1,29 @@
-//! A place, its geohash and its distance to another.
+//! Geographic positions, their geohashes and the distances between them.
 
 use std::f64::consts::PI;
 
-/// Longitudes reach from minus this to this, in degrees.
+/// The maximum absolute longitude, in degrees.
 pub const LONGITUDE_MAX: f64 = 180.0;
-/// Latitudes reach from minus this to this, in degrees: the limit of Mercator's square map.
+/// The maximum absolute latitude, in degrees: the limit of the square Mercator projection.
 pub const LATITUDE_MAX: f64 = 85.051_128_78;
-/// The latitudes of a geohash that other systems read.
+/// The maximum absolute latitude of a standard geohash, as used by other systems.
 const STANDARD_LATITUDE_MAX: f64 = 90.0;
 
-/// Metres.
+/// The radius of the Earth, in meters.
 pub(super) const EARTH_RADIUS: f64 = 6_372_797.560_856;
-/// Bits of each coordinate in a score.
+/// The number of bits per coordinate in a score.
 pub(super) const STEPS_MAX: u32 = 26;
 
-/// The characters of a geohash in text.
+/// The alphabet of a geohash string.
 const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
-/// The characters that a geohash in text has, the last of which is always the first of the alphabet.
+/// The length of a geohash string. Its last character is always `0`.
 const TEXT_LEN: u32 = 11;
-/// The bits of a character.
+/// The number of bits per character.
 const CHARACTER_BITS: u32 = 5;
-/// The first number that does not fit an unsigned integer of 64 bits.
+/// The smallest positive integer that does not fit in a `u64`.
 const TWO_TO_64: f64 = 18_446_744_073_709_551_616.0;
 
-/// A place, in degrees.
+/// A geographic position, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Position {
     /// East of Greenwich.
@@ -40,13 +40,12 @@ pub(super) fn degrees(radians: f64) -> f64 {
     radians / (PI / 180.0)
 }
 
-/// The metres between two latitudes.
+/// Returns the distance between two latitudes, in meters.
 pub(super) fn latitude_distance(one: f64, other: f64) -> f64 {
     EARTH_RADIUS * (radians(other) - radians(one)).abs()
 }
 
-/// A cell of the grid whose squares are numbered by `steps` bits of each coordinate. At the limits a
-/// coordinate may have one bit more.
+/// A cell of the grid that uses `steps` bits per coordinate. At the upper limits, a coordinate may need one more bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) longitude: u32,
@@ -64,7 +63,7 @@ pub(super) struct Borders {
 }
 
 impl Cell {
-    /// The geohash: the bits of both coordinates by turns.
+    /// Returns the geohash: the interleaved bits of both coordinates.
     pub(super) fn hash(self) -> u64 {
         spread(self.latitude) | spread(self.longitude) << 1
     }
@@ -115,7 +114,7 @@ fn gathered(bits: u64) -> u32 {
     u32::try_from(bits).unwrap_or(u32::MAX)
 }
 
-/// The number of the square in which `at` lies, of `2^steps` between minus `max` and `max`.
+/// Divides the range from `-max` to `max` into `2^steps` cells and returns the index of the one that contains `at`.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -126,7 +125,7 @@ fn square(at: f64, max: f64, steps: u32) -> u32 {
 }
 
 impl Position {
-    /// A place, unless it lies outside of the limits.
+    /// Creates a position. Returns `None` if a coordinate is out of range.
     pub fn new(longitude: f64, latitude: f64) -> Option<Position> {
         let longitudes = -LONGITUDE_MAX..=LONGITUDE_MAX;
         let latitudes = -LATITUDE_MAX..=LATITUDE_MAX;
@@ -142,7 +141,7 @@ impl Position {
         }
     }
 
-    /// The score that keeps it.
+    /// Returns the score that encodes the position.
     #[allow(
         clippy::cast_precision_loss,
         reason = "at most 54 bits, of which only high ones are set"
@@ -151,12 +150,12 @@ impl Position {
         self.hash() as f64
     }
 
-    /// The score that keeps it, as an integer.
+    /// Returns the score that encodes the position, as an integer.
     pub fn hash(self) -> u64 {
         self.cell(STEPS_MAX).hash()
     }
 
-    /// The middle of the square that a score stands for. Other scores than ours give some place too.
+    /// Returns the center of the cell that a score encodes. Scores that are not geohashes also yield a valid position.
     pub fn of_score(score: f64) -> Position {
         let borders = Cell::of_hash(bits_of(score), STEPS_MAX).borders();
         let middle = |low: f64, high: f64, max: f64| f64::midpoint(low, high).clamp(-max, max);
@@ -166,7 +165,7 @@ impl Position {
         }
     }
 
-    /// The metres to another place, on a sphere.
+    /// Returns the great-circle distance to `other`, in meters.
     pub fn distance(self, other: Position) -> f64 {
         let v = ((radians(other.longitude) - radians(self.longitude)) / 2.0).sin();
         if v == 0.0 {
@@ -178,7 +177,7 @@ impl Position {
         2.0 * EARTH_RADIUS * a.sqrt().asin()
     }
 
-    /// The geohash in text, with the latitude limits that other systems use.
+    /// Returns the geohash string, using the standard latitude range.
     pub fn text(self) -> String {
         let cell = Cell {
             longitude: square(self.longitude, LONGITUDE_MAX, STEPS_MAX),
@@ -195,11 +194,11 @@ impl Position {
     }
 }
 
-/// The bits of a score, whatever it is: as conversions wrap where stock runs.
+/// Converts any score to bits, wrapping out-of-range values as the conversion in Redis does.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "what does not fit is meant to wrap"
+    reason = "out-of-range values wrap intentionally"
 )]
 fn bits_of(score: f64) -> u64 {
     if score >= TWO_TO_64 {

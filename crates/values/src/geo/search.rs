@@ -1,29 +1,29 @@
-//! Searches: which ranges of scores to look at, and what of them lies within.
+//! Geospatial searches: the score ranges to read, and the test for whether a position is within the shape.
 //!
-//! The grid's squares are chosen so large that the one around the centre and its eight neighbours
-//! cover what is searched; those that the box around it does not reach are left out.
+//! The cell size is chosen so that the center cell and its 8 neighbors cover the search area. Neighbors outside the
+//! area's bounding box are skipped.
 
 use super::position::{
     Borders, Cell, EARTH_RADIUS, Position, STEPS_MAX, degrees, latitude_distance, radians,
 };
 use std::ops::Range;
 
-/// Half the length of the equator on Mercator's map, in metres.
+/// Half the length of the equator in the Mercator projection, in meters.
 const MERCATOR_MAX: f64 = 20_037_726.37;
 
-/// What is searched, in units of the search.
+/// The search area, in the unit of the search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Shape {
-    /// All within a distance of the centre.
+    /// A circle around the center.
     Circle {
-        /// The distance.
+        /// The radius of the circle.
         radius: f64,
     },
-    /// All within a box around the centre, along meridians and parallels.
+    /// A box around the center, aligned with meridians and parallels.
     Box {
-        /// East to west.
+        /// The extent from east to west.
         width: f64,
-        /// North to south.
+        /// The extent from north to south.
         height: f64,
     },
 }
@@ -31,35 +31,35 @@ pub enum Shape {
 /// A search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Search {
-    /// Around here.
+    /// The center of the search area.
     pub center: Position,
-    /// Within this.
+    /// The shape of the search area.
     pub shape: Shape,
-    /// Metres in a unit of the shape.
+    /// The length of the shape's unit, in meters.
     pub unit: f64,
 }
 
 impl Search {
-    /// The distance to `place` in metres, if it lies within.
-    pub fn reach(&self, place: Position) -> Option<f64> {
+    /// Returns the distance to `position` in meters if it is within the shape.
+    pub fn reach(&self, position: Position) -> Option<f64> {
         match self.shape {
             Shape::Circle { radius } => {
-                let distance = self.center.distance(place);
-                // So written, a distance that is no number counts as within.
+                let distance = self.center.distance(position);
+                // With this comparison, a NaN distance counts as within the shape.
                 let is_beyond = distance > radius * self.unit;
                 (!is_beyond).then_some(distance)
             }
             Shape::Box { width, height } => {
-                let parallel = Position { latitude: place.latitude, ..self.center };
-                let is_beyond = latitude_distance(place.latitude, self.center.latitude)
+                let parallel = Position { latitude: position.latitude, ..self.center };
+                let is_beyond = latitude_distance(position.latitude, self.center.latitude)
                     > height * self.unit / 2.0
-                    || place.distance(parallel) > width * self.unit / 2.0;
-                (!is_beyond).then(|| self.center.distance(place))
+                    || position.distance(parallel) > width * self.unit / 2.0;
+                (!is_beyond).then(|| self.center.distance(position))
             }
         }
     }
 
-    /// The box around what is searched.
+    /// Returns the bounding box of the search area.
     fn bounds(&self) -> Borders {
         let (width, height) = match self.shape {
             Shape::Circle { radius } => (radius * self.unit, radius * self.unit),
@@ -67,7 +67,7 @@ impl Search {
         };
         let Position { longitude, latitude } = self.center;
         let latitudes = degrees(height / EARTH_RADIUS);
-        // Meridians are nearest to each other on the side of the pole.
+        // Meridians are closest together on the edge that is nearer to the pole.
         let nearest = if latitude < 0.0 { latitude - latitudes } else { latitude + latitudes };
         let longitudes = degrees(width / EARTH_RADIUS / radians(nearest).cos());
         Borders {
@@ -78,7 +78,7 @@ impl Search {
         }
     }
 
-    /// The bits of the grid's coordinates, as far as the size of the shape tells.
+    /// Estimates the number of bits per coordinate of the grid from the size of the shape.
     fn estimated_steps(&self) -> u32 {
         let mut range = self.unit
             * match self.shape {
@@ -96,13 +96,13 @@ impl Search {
             range *= 2.0;
             steps += 1;
         }
-        // Two less, so that the range is covered in most cases, and less still near the poles.
+        // Subtract 2 so that the range is covered in most cases, and more near the poles.
         let latitude = self.center.latitude.abs();
         let less = 2 + u32::from(latitude > 66.0) + u32::from(latitude > 80.0);
         steps.saturating_sub(less).clamp(1, STEPS_MAX)
     }
 
-    /// The square around the centre, so large that it and its neighbours cover the box.
+    /// Returns the center cell, sized so that it and its neighbors cover the bounding box.
     fn square(&self, bounds: &Borders) -> Cell {
         let steps = self.estimated_steps();
         let cell = self.center.cell(steps);
@@ -113,12 +113,12 @@ impl Search {
         if steps > 1 && is_too_small { self.center.cell(steps - 1) } else { cell }
     }
 
-    /// The ranges of scores to be looked at, in the order in which results are answered.
+    /// Returns the score ranges to read, in the order in which results are returned.
     pub fn ranges(&self) -> Vec<Range<u64>> {
         let bounds = self.bounds();
         let cell = self.square(&bounds);
         let borders = cell.borders();
-        // With one bit a coordinate all squares are neighbours on both sides.
+        // With 1 bit per coordinate, a cell has the same neighbor on both sides.
         let leaves_out = cell.steps >= 2;
         let no_south = leaves_out && borders.south < bounds.south;
         let no_north = leaves_out && borders.north > bounds.north;
@@ -132,7 +132,7 @@ impl Search {
                 || (east < 0 && no_west)
                 || (east > 0 && no_east);
             let neighbour = cell.moved(east, north);
-            // Where squares are large, the same one may lie on both sides.
+            // With large cells, the same neighbor can occur on both sides.
             if is_out || last.is_some_and(|last| last.hash() == neighbour.hash()) {
                 continue;
             }
@@ -143,12 +143,12 @@ impl Search {
     }
 }
 
-/// Squares by how far they lie to the east and to the north, in the order of stock's results.
+/// The (east, north) offsets of the cells, in the order in which Redis returns results.
 const ORDER: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
 impl Cell {
-    /// The cell that lies so many cells to the east and to the north, around the earth.
+    /// Returns the cell at the given offset to the east and north, wrapping around the grid.
     fn moved(self, east: i32, north: i32) -> Cell {
         let mask = (1 << self.steps) - 1;
         let moved = |at: u32, by: i32| if by == 0 { at } else { at.wrapping_add_signed(by) & mask };
@@ -159,7 +159,7 @@ impl Cell {
         }
     }
 
-    /// The scores of the places in it.
+    /// Returns the range of scores that the cell covers.
     fn scores(self) -> Range<u64> {
         let shift = 2 * (STEPS_MAX - self.steps);
         self.hash() << shift..(self.hash() + 1) << shift

@@ -1,30 +1,30 @@
-//! Hashes: fields with values, each field with an expiry of its own if it was given one.
+//! Hashes: fields with values and optional per-field expiries.
 //!
-//! A small hash is a listpack of fields and values in turn. One that outgrows the limits, or has a
-//! field that expires, becomes a table and stays one (as Valkey 9 has it).
+//! A small hash is a listpack of alternating fields and values. A hash that exceeds the limits, or has a field with an
+//! expiry, is permanently converted to a table (as in Valkey 9).
 
-use crate::fields::{Field, Fields, has_ended, value_of};
+use crate::fields::{Field, Fields, has_expired, value_of};
 use crate::fragment::Fragmented;
-use crate::{Collection, Kind, Value, foreign};
+use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
 use structures::Mover;
 use structures::listpack::{self, Item, Listpack, ListpackBuf};
 
-/// Bytes of a listpack above which nothing is added to it.
+/// The size, in bytes, at which a listpack accepts no more elements.
 const LISTPACK_BYTES_MAX: usize = 1 << 30;
 
-/// How large a packed hash may be.
+/// The size limits of a packed hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashLimits {
-    /// Fields.
+    /// The maximum number of fields.
     pub entries: usize,
-    /// Bytes of a field or value.
+    /// The maximum length of a field or value, in bytes.
     pub value: usize,
 }
 
 impl Default for HashLimits {
-    /// The settings' defaults.
+    /// Returns the default values of the settings.
     fn default() -> HashLimits {
         HashLimits { entries: 512, value: 64 }
     }
@@ -40,11 +40,10 @@ enum Form {
     Large(Box<Fields>),
 }
 
-/// A view of a hash. Where a method takes `now`, fields that have ended by then are not found; pass
-/// zero to find them all.
+/// A view of a hash. Methods that take `now` ignore fields that have expired by then; pass zero to include all fields.
 #[derive(Clone, Copy, Debug)]
 pub enum HashRef<'a> {
-    /// Packed pairs.
+    /// A listpack of field-value pairs.
     Packed(Listpack<'a>),
     /// A table of fields.
     Large(&'a Fields),
@@ -57,26 +56,30 @@ impl Default for Hash {
 }
 
 impl From<ListpackBuf> for Hash {
-    /// A hash of a pack of pairs whose fields differ.
+    /// Wraps a listpack of field-value pairs with distinct fields.
     fn from(pack: ListpackBuf) -> Hash {
         Hash(Form::Packed(pack))
     }
 }
 
 impl Hash {
-    /// The hash of a sound pack of pairs that somebody else made. O(n log n).
+    /// Creates a hash from a validated listpack of pairs from an external source. O(n log n).
     ///
     /// # Errors
-    /// The pack, if it cannot be kept as it is.
+    /// Returns the listpack if it cannot be stored unchanged.
     pub fn of_pack(bytes: Vec<u8>, limits: HashLimits) -> Result<Hash, Vec<u8>> {
         let pack = Listpack::of(&bytes);
-        let is_ours = bytes.len() < LISTPACK_BYTES_MAX
+        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
             && pack.len() / 2 <= limits.entries
-            && foreign::is_kept_alike(pack, 2, limits.value, limits.value);
-        if is_ours { Ok(Hash(Form::Packed(ListpackBuf::from_trusted(bytes)))) } else { Err(bytes) }
+            && import::is_reusable(pack, 2, limits.value, limits.value);
+        if is_reusable {
+            Ok(Hash(Form::Packed(ListpackBuf::from_trusted(bytes))))
+        } else {
+            Err(bytes)
+        }
     }
 
-    /// Sets a field, with `expire_at` as its expiry; true if there was no such field.
+    /// Sets the value and expiry of a field. Returns whether the field is new.
     pub fn set(
         &mut self,
         field: &[u8],
@@ -102,7 +105,7 @@ impl Hash {
         self.enlarge().insert(field, value, expire_at)
     }
 
-    /// Takes a field out; true if it was there.
+    /// Removes a field and returns whether it was present.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
             Form::Packed(pack) => match pack.view().find(None, field, 1) {
@@ -113,7 +116,7 @@ impl Hash {
         }
     }
 
-    /// Sets or removes a field's expiry; false if there is no such field.
+    /// Sets or removes the expiry of a field. Returns false if the field does not exist.
     pub fn set_expire_at(&mut self, field: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
             Form::Packed(pack) if at.is_none() => pack.view().find(None, field, 1).is_some(),
@@ -132,18 +135,18 @@ impl Hash {
         }
         match &mut self.0 {
             Form::Large(fields) => fields,
-            Form::Packed(_) => unreachable!("it was just made large"),
+            Form::Packed(_) => unreachable!("the hash was just converted"),
         }
     }
 }
 
-/// Where the value of `field` stands.
+/// Returns the offset of the value of `field`.
 fn value_at(pack: Listpack<'_>, field: &[u8]) -> Option<usize> {
     pack.find(None, field, 1).and_then(|at| pack.next(at))
 }
 
 impl<'a> HashRef<'a> {
-    /// The number of fields, those included that have ended and are still held.
+    /// Returns the number of fields, including expired fields that have not been removed yet.
     #[inline]
     pub fn len(self) -> usize {
         match self {
@@ -152,12 +155,12 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Whether there are no fields.
+    /// Returns whether there are no fields.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub const fn encoding(self) -> &'static str {
         match self {
             HashRef::Packed(_) => "listpack",
@@ -165,7 +168,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// A time before which no field ends; `None` if none ever does.
+    /// Returns a lower bound on the next expiry, or `None` if no field expires.
     pub fn soonest(self) -> Option<Millis> {
         match self {
             HashRef::Packed(_) => None,
@@ -173,47 +176,47 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Whether some field may have ended by `now`.
-    pub fn may_have_ended(self, now: Millis) -> bool {
+    /// Returns whether any field may have expired by `now`.
+    pub fn may_have_expired(self, now: Millis) -> bool {
         self.soonest().is_some_and(|at| at <= now)
     }
 
-    /// The value of a field.
+    /// Returns the value of a field.
     #[inline]
     pub fn get(self, field: &[u8], now: Millis) -> Option<Item<'a>> {
         match self {
             HashRef::Packed(pack) => value_at(pack, field).map(|at| pack.get(at)),
             HashRef::Large(fields) => {
-                let found = fields.get(field).filter(|found| !has_ended(found, now));
+                let found = fields.get(field).filter(|found| !has_expired(found, now));
                 found.map(|found| Item::Bytes(value_of(found)))
             }
         }
     }
 
-    /// When a field expires: `None` without such a field, `Some(None)` if it does not.
-    #[allow(clippy::option_option, reason = "absence and permanence are two answers")]
+    /// Returns the expiry of a field: `None` if the field does not exist, and `Some(None)` if it does not expire.
+    #[allow(clippy::option_option, reason = "distinguishes no field from no expiry")]
     pub fn expire_at(self, field: &[u8], now: Millis) -> Option<Option<Millis>> {
         match self {
             HashRef::Packed(pack) => pack.find(None, field, 1).map(|_| None),
             HashRef::Large(fields) => {
-                let found = fields.get(field).filter(|found| !has_ended(found, now));
+                let found = fields.get(field).filter(|found| !has_expired(found, now));
                 found.map(Field::expire_at)
             }
         }
     }
 
-    /// Whether a field has ended by `now` and is still held.
-    pub fn has_ended(self, field: &[u8], now: Millis) -> bool {
+    /// Returns whether a field has expired by `now` but has not been removed yet.
+    pub fn has_expired(self, field: &[u8], now: Millis) -> bool {
         match self {
             HashRef::Packed(_) => false,
             HashRef::Large(fields) => {
-                self.may_have_ended(now)
-                    && fields.get(field).is_some_and(|found| has_ended(found, now))
+                self.may_have_expired(now)
+                    && fields.get(field).is_some_and(|found| has_expired(found, now))
             }
         }
     }
 
-    /// The fields and their values.
+    /// Iterates over the fields and their values.
     pub fn iter(self, now: Millis) -> Pairs<'a> {
         match self {
             HashRef::Packed(pack) => Pairs::Packed(pack.iter()),
@@ -221,7 +224,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// The fields, their values and expiries, ended ones included: for snapshots and copies.
+    /// Visits every field with its value and expiry, including expired fields. Used for snapshots and copies.
     pub fn each(self, mut visit: impl FnMut(Item<'a>, Item<'a>, Option<Millis>)) {
         match self {
             HashRef::Packed(_) => {
@@ -234,7 +237,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Visits some fields, as SCAN does: a packed hash at once.
+    /// Visits some fields, as SCAN does. A packed hash is visited in a single call.
     pub fn scan(self, cursor: u64, now: Millis, mut visit: impl FnMut(Item<'a>, Item<'a>)) -> u64 {
         match self {
             HashRef::Packed(_) => {
@@ -242,14 +245,14 @@ impl<'a> HashRef<'a> {
                 0
             }
             HashRef::Large(fields) => fields.scan(cursor, |field| {
-                if !has_ended(field, now) {
+                if !has_expired(field, now) {
                     visit(Item::Bytes(field.key()), Item::Bytes(value_of(field)));
                 }
             }),
         }
     }
 
-    /// A random field and its value; it may have ended.
+    /// Returns a random field and its value. The field may have expired.
     pub fn random(self, random: &mut Random) -> Option<(Item<'a>, Item<'a>)> {
         match self {
             HashRef::Packed(pack) => {
@@ -264,12 +267,12 @@ impl<'a> HashRef<'a> {
     }
 }
 
-/// The fields of a hash and their values. Made by [`HashRef::iter`].
-#[allow(missing_debug_implementations, reason = "a table's iterator shows nothing")]
+/// An iterator over the fields and values of a hash, created by [`HashRef::iter`].
+#[allow(missing_debug_implementations, reason = "the table iterator does not implement Debug")]
 pub enum Pairs<'a> {
-    /// Of a listpack.
+    /// Iterates over a listpack.
     Packed(listpack::Iter<'a>),
-    /// Of a table, with the time.
+    /// Iterates over a table, skipping fields that have expired by the given time.
     Large(structures::Iter<'a, std::convert::Infallible>, Millis),
 }
 
@@ -280,7 +283,7 @@ impl<'a> Iterator for Pairs<'a> {
         match self {
             Pairs::Packed(iter) => Some((iter.next()?, iter.next()?)),
             Pairs::Large(iter, now) => iter
-                .find(|field| !has_ended(field, *now))
+                .find(|field| !has_expired(field, *now))
                 .map(|field| (Item::Bytes(field.key()), Item::Bytes(value_of(field)))),
         }
     }
@@ -389,7 +392,7 @@ mod tests {
         for (field, (value, at)) in model {
             let found = view.get(field, NOW).map(Item::to_vec);
             assert_eq!(found, alive(*at).then(|| value.clone()));
-            assert_eq!(view.has_ended(field, NOW), !alive(*at));
+            assert_eq!(view.has_expired(field, NOW), !alive(*at));
             assert_eq!(view.expire_at(field, Millis(0)), Some(*at));
             assert!(at.is_none_or(|at| view.soonest().is_some_and(|soonest| soonest <= at)));
         }
@@ -434,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_follow_the_limits() {
+    fn encodings_follow_the_limits() {
         let mut hash = Hash::default();
         for field in [b"a", b"b", b"c", b"d"] {
             hash.set(field, b"1", None, SMALL);

@@ -1,28 +1,28 @@
 //! Dense registers: six bits each, the first in the lowest bits of the first byte.
 
-use super::{REGISTERS, Sighting};
+use super::{Observation, REGISTERS};
 
 const BITS: usize = 6;
 const MASK: u16 = (1 << BITS) - 1;
 
-/// The bytes of all registers.
+/// The total size of the registers, in bytes.
 pub(super) const BYTES: usize = REGISTERS * BITS / 8;
 
-/// The two bytes that register `at` lies in, and how far up.
+/// Returns the 2 bytes that contain register `at`, and its bit offset in them.
 fn window(registers: &[u8], at: usize) -> (u16, usize) {
     let (byte, shift) = (at * BITS / 8, at * BITS % 8);
     let of = |at: usize| u16::from(registers.get(at).copied().unwrap_or(0));
     (of(byte) | of(byte + 1) << 8, shift)
 }
 
-/// Register `at`.
+/// Returns the value of register `at`.
 pub(super) fn get(registers: &[u8], at: usize) -> u8 {
     let (window, shift) = window(registers, at);
     (window >> shift & MASK).to_le_bytes()[0]
 }
 
-/// Raises a register to what was seen; false if it was as high.
-pub(super) fn raise(registers: &mut [u8], seen: Sighting) -> bool {
+/// Raises a register to the observed value. Returns false if it was already at least that high.
+pub(super) fn raise(registers: &mut [u8], seen: Observation) -> bool {
     let (at, run) = (seen.register, seen.run);
     if get(registers, at) >= run {
         return false;
@@ -35,7 +35,7 @@ pub(super) fn raise(registers: &mut [u8], seen: Sighting) -> bool {
     true
 }
 
-/// All registers, from the first on.
+/// Iterates over all registers in order.
 pub(super) fn runs(registers: &[u8]) -> impl Iterator<Item = u8> {
     let (groups, _) = registers.as_chunks::<3>();
     groups

@@ -1,4 +1,4 @@
-//! Ertl's estimator: the cardinality from how many registers hold what.
+//! Ertl's estimator, which computes the cardinality from a histogram of register values.
 
 use super::{REGISTERS, RUN_BITS};
 
@@ -7,7 +7,7 @@ const ALPHA: f64 = 0.721_347_520_444_481_7;
 #[allow(clippy::cast_precision_loss, reason = "a power of two")]
 const M: f64 = REGISTERS as f64;
 
-/// How many registers hold what.
+/// The number of registers with each value.
 #[derive(Clone, Debug)]
 pub(super) struct Histogram([u32; 64]);
 
@@ -29,7 +29,7 @@ impl Histogram {
         self.0.get(run as usize).copied().map_or(0.0, f64::from)
     }
 
-    /// The cardinality. Rounded as stock does, to the nearest, halves away from zero.
+    /// Returns the estimated cardinality, rounded half away from zero as in Redis.
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -46,7 +46,7 @@ impl Histogram {
     }
 }
 
-/// Repeats a step until it changes nothing any more.
+/// Adds terms to `z` until it no longer changes.
 #[allow(clippy::float_cmp, reason = "the series ends when a term no longer counts")]
 fn converge(mut z: f64, mut step: impl FnMut() -> f64) -> f64 {
     loop {

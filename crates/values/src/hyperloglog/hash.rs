@@ -1,4 +1,4 @@
-//! `MurmurHash64A` with the seed of stock, read as little-endian on every machine.
+//! `MurmurHash64A` with the seed that Redis uses. Input is read as little-endian on every platform.
 //!
 //! Source: Austin Appleby's `MurmurHash2`, 64-bit version, in the public domain.
 
@@ -6,7 +6,7 @@ const SEED: u64 = 0xadc8_3b19;
 const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
 const SHIFT: u32 = 47;
 
-/// The hash of `bytes`. O(N).
+/// Returns the hash of `bytes`. O(N).
 pub(super) fn murmur(bytes: &[u8]) -> u64 {
     let mut hash = SEED ^ (bytes.len() as u64).wrapping_mul(FACTOR);
     let (words, tail) = bytes.as_chunks::<8>();

@@ -1,16 +1,15 @@
-//! `HyperLogLog`: estimates how many different elements were added, in at most 12 KB.
+//! `HyperLogLog`: estimates the number of distinct elements in at most 12 KB.
 //!
-//! Each element is hashed; the low 14 bits choose one of 16384 registers, which keeps the longest run
-//! of zeros seen in the other 50 bits, plus one. The bytes are stock's, so that dumps and snapshots
-//! are exchanged, and since clients may write any string there, they are foreign to every reader.
+//! The low 14 bits of an element's hash select one of 16384 registers, which stores the longest run of zeros seen in
+//! the other 50 bits, plus 1. The format matches Redis, so dumps and snapshots are interchangeable. Clients can write
+//! any string to the key, so every function treats the bytes as untrusted.
 //!
 //! ```text
 //! | "HYLL" | encoding | 0 0 0 | cardinality, 8 bytes little-endian | registers
-//!          0 dense, 1 sparse   its highest bit says that it is out of date
+//!          0 dense, 1 sparse   the highest bit marks the cached value as stale
 //! ```
-//! Source: Flajolet et al., "`HyperLogLog`: the analysis of a near-optimal cardinality estimation
-//! algorithm"; Ertl, "New cardinality estimation algorithms for `HyperLogLog` sketches"; bytes
-//! observed with stock 7.0.15.
+//! Source: Flajolet et al., "`HyperLogLog`: the analysis of a near-optimal cardinality estimation algorithm"; Ertl,
+//! "New cardinality estimation algorithms for `HyperLogLog` sketches"; bytes observed with Redis 7.0.15.
 
 mod check;
 mod dense;
@@ -20,7 +19,7 @@ mod sparse;
 
 pub use check::self_test;
 
-/// How many registers there are.
+/// The number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 
 const INDEX_BITS: u32 = 14;
@@ -33,60 +32,60 @@ const STALE_AT: usize = 15;
 const STALE: u8 = 0x80;
 const DENSE_BYTES: usize = HEADER_BYTES + dense::BYTES;
 
-/// Why bytes are not worked with. The texts are stock's.
+/// An invalid `HyperLogLog` value. The messages match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HyperLogLogError {
-    /// The header is of something else.
+    /// The value does not have a valid `HyperLogLog` header.
     #[error("WRONGTYPE Key is not a valid HyperLogLog string value.")]
-    Foreign,
-    /// The registers are not as they must be.
+    InvalidHeader,
+    /// The registers are corrupt.
     #[error("INVALIDOBJ Corrupted HLL object detected")]
     Corrupted,
 }
 
-/// How registers are kept.
+/// The encoding of the registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Six bits for each.
+    /// 6 bits per register.
     Dense,
-    /// Runs of equal ones.
+    /// Run-length encoded registers.
     Sparse,
 }
 
-/// The register that an element belongs to, and the run of zeros it shows.
+/// The register that an element maps to, and the length of the run of zeros in its hash, plus 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sighting {
+pub struct Observation {
     register: usize,
     run: u8,
 }
 
-impl Sighting {
-    /// What `element` shows.
-    pub fn of(element: &[u8]) -> Sighting {
+impl Observation {
+    /// Hashes `element` and returns its register and run length.
+    pub fn of(element: &[u8]) -> Observation {
         let hash = hash::murmur(element);
         let register = usize::from(hash.to_le_bytes()[0]) | usize::from(hash.to_le_bytes()[1]) << 8;
         let run = (hash >> INDEX_BITS | 1 << RUN_BITS).trailing_zeros() + 1;
-        Sighting { register: register % REGISTERS, run: run.to_le_bytes()[0] }
+        Observation { register: register % REGISTERS, run: run.to_le_bytes()[0] }
     }
 }
 
-/// A `HyperLogLog` that has seen nothing.
+/// Returns an empty `HyperLogLog`.
 pub fn empty() -> Vec<u8> {
     let mut bytes = [MAGIC, &[1, 0, 0, 0], &[0; 8]].concat();
     sparse::push_zeros(&mut bytes, REGISTERS);
     bytes
 }
 
-/// Looks at the header of `bytes`.
+/// Validates the header of `bytes` and returns the encoding.
 ///
 /// # Errors
-/// `Foreign` if they are none of ours.
+/// Returns `InvalidHeader` if the bytes are not a `HyperLogLog`.
 pub fn encoding(bytes: &[u8]) -> Result<Encoding, HyperLogLogError> {
     let known = bytes.len() >= HEADER_BYTES && bytes.starts_with(MAGIC);
     match bytes.get(MAGIC.len()) {
         Some(0) if known && bytes.len() == DENSE_BYTES => Ok(Encoding::Dense),
         Some(1) if known => Ok(Encoding::Sparse),
-        _ => Err(HyperLogLogError::Foreign),
+        _ => Err(HyperLogLogError::InvalidHeader),
     }
 }
 
@@ -94,11 +93,11 @@ fn registers(bytes: &[u8]) -> &[u8] {
     bytes.get(HEADER_BYTES..).unwrap_or_default()
 }
 
-/// Whether adding what was seen would change anything.
+/// Returns whether adding `seen` would change a register.
 ///
 /// # Errors
-/// If the bytes are not a sound `HyperLogLog`, as far as they are looked at.
-pub fn is_news(bytes: &[u8], seen: Sighting) -> Result<bool, HyperLogLogError> {
+/// Returns an error if the bytes that are read are not a valid `HyperLogLog`.
+pub fn would_change(bytes: &[u8], seen: Observation) -> Result<bool, HyperLogLogError> {
     let held = match encoding(bytes)? {
         Encoding::Dense => dense::get(registers(bytes), seen.register),
         Encoding::Sparse => sparse::get(registers(bytes), seen.register)?,
@@ -106,25 +105,25 @@ pub fn is_news(bytes: &[u8], seen: Sighting) -> Result<bool, HyperLogLogError> {
     Ok(seen.run > held)
 }
 
-/// Adds what was seen; true if it changed something. Becomes dense when it would grow beyond
-/// `sparse_bytes_max`, header included.
+/// Adds `seen` and returns whether a register changed. Converts to the dense encoding if the value would exceed
+/// `sparse_bytes_max`, including the header.
 ///
 /// # Errors
-/// If the bytes are not a sound `HyperLogLog`, as far as they are looked at.
+/// Returns an error if the bytes that are read are not a valid `HyperLogLog`.
 pub fn add(
     bytes: &mut Vec<u8>,
-    seen: Sighting,
+    seen: Observation,
     sparse_bytes_max: usize,
 ) -> Result<bool, HyperLogLogError> {
     if encoding(bytes)? == Encoding::Sparse {
         match sparse::raise(bytes, seen, sparse_bytes_max)? {
-            sparse::Raised::Done(changed) => {
+            sparse::RaiseOutcome::Done(changed) => {
                 if changed {
                     set_stale(bytes);
                 }
                 return Ok(changed);
             }
-            sparse::Raised::DoesNotFit => become_dense(bytes)?,
+            sparse::RaiseOutcome::DoesNotFit => become_dense(bytes)?,
         };
     }
     let changed = dense::raise(bytes.get_mut(HEADER_BYTES..).unwrap_or_default(), seen);
@@ -134,10 +133,10 @@ pub fn add(
     Ok(changed)
 }
 
-/// Makes a sparse one dense; false if it was.
+/// Converts to the dense encoding. Returns false if the value was already dense.
 ///
 /// # Errors
-/// If the bytes are not a sound `HyperLogLog`.
+/// Returns an error if the bytes are not a valid `HyperLogLog`.
 pub fn become_dense(bytes: &mut Vec<u8>) -> Result<bool, HyperLogLogError> {
     if encoding(bytes)? == Encoding::Dense {
         return Ok(false);
@@ -151,36 +150,36 @@ pub fn become_dense(bytes: &mut Vec<u8>) -> Result<bool, HyperLogLogError> {
     fresh.resize(DENSE_BYTES, 0);
     for (register, run) in union.runs() {
         let registers = fresh.get_mut(HEADER_BYTES..).unwrap_or_default();
-        dense::raise(registers, Sighting { register, run });
+        dense::raise(registers, Observation { register, run });
     }
     *bytes = fresh;
     Ok(true)
 }
 
-/// The cardinality that the header remembers, if it is not out of date.
-pub fn remembered(bytes: &[u8]) -> Option<u64> {
+/// Returns the cardinality cached in the header, unless it is stale.
+pub fn cached_cardinality(bytes: &[u8]) -> Option<u64> {
     let field = bytes.get(HEADER_BYTES - 8..)?.first_chunk::<8>()?;
     (bytes.get(STALE_AT)? & STALE == 0).then(|| u64::from_le_bytes(*field))
 }
 
-/// Remembers the cardinality in the header.
-pub fn remember(bytes: &mut [u8], cardinality: u64) {
+/// Caches the cardinality in the header.
+pub fn cache_cardinality(bytes: &mut [u8], cardinality: u64) {
     if let Some(field) = bytes.get_mut(HEADER_BYTES - 8..HEADER_BYTES) {
         field.copy_from_slice(&cardinality.to_le_bytes());
     }
 }
 
-/// Says that what the header remembers is out of date.
+/// Marks the cached cardinality as stale.
 pub fn set_stale(bytes: &mut [u8]) {
     if let Some(byte) = bytes.get_mut(STALE_AT) {
         *byte |= STALE;
     }
 }
 
-/// The cardinality, estimated from the registers.
+/// Estimates the cardinality from the registers.
 ///
 /// # Errors
-/// If the bytes are not a sound `HyperLogLog`.
+/// Returns an error if the bytes are not a valid `HyperLogLog`.
 pub fn estimate(bytes: &[u8]) -> Result<u64, HyperLogLogError> {
     let mut histogram = estimate::Histogram::default();
     match encoding(bytes)? {
@@ -197,16 +196,16 @@ pub fn estimate(bytes: &[u8]) -> Result<u64, HyperLogLogError> {
     Ok(histogram.cardinality())
 }
 
-/// The operations of a sparse one, as PFDEBUG DECODE shows them; `None` if it is dense.
+/// Formats the opcodes of a sparse value for PFDEBUG DECODE. Returns `None` for a dense value.
 ///
 /// # Errors
-/// If the bytes are not a `HyperLogLog`.
+/// Returns an error if the bytes are not a `HyperLogLog`.
 pub fn decoded(bytes: &[u8]) -> Result<Option<String>, HyperLogLogError> {
     let sparse = encoding(bytes)? == Encoding::Sparse;
     Ok(sparse.then(|| sparse::decoded(registers(bytes))))
 }
 
-/// The registers of several, each at its greatest.
+/// The union of several `HyperLogLog` values: the maximum of each register.
 #[derive(Clone, Debug)]
 pub struct Union {
     runs: Box<[u8]>,
@@ -219,10 +218,10 @@ impl Default for Union {
 }
 
 impl Union {
-    /// Adds all that another has seen.
+    /// Merges another `HyperLogLog` into the union.
     ///
     /// # Errors
-    /// If the bytes are not a sound `HyperLogLog`.
+    /// Returns an error if the bytes are not a valid `HyperLogLog`.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), HyperLogLogError> {
         match encoding(bytes)? {
             Encoding::Dense => {
@@ -241,7 +240,7 @@ impl Union {
         Ok(())
     }
 
-    /// The registers, from the first on.
+    /// Returns the registers in order.
     pub fn registers(&self) -> &[u8] {
         &self.runs
     }
@@ -250,12 +249,12 @@ impl Union {
         self.runs.iter().copied().enumerate().filter(|(_, run)| *run > 0)
     }
 
-    /// What must be added to another for it to have seen as much.
-    pub fn sightings(&self) -> impl Iterator<Item = Sighting> {
-        self.runs().map(|(register, run)| Sighting { register, run })
+    /// Returns the observations that merge this union into another `HyperLogLog`.
+    pub fn observations(&self) -> impl Iterator<Item = Observation> {
+        self.runs().map(|(register, run)| Observation { register, run })
     }
 
-    /// The cardinality, estimated.
+    /// Estimates the cardinality.
     pub fn estimate(&self) -> u64 {
         let mut histogram = estimate::Histogram::default();
         self.runs.iter().for_each(|run| histogram.count(*run, 1));

@@ -1,4 +1,4 @@
-//! Sparse registers: runs of equal ones.
+//! The sparse encoding: run-length encoded registers.
 //!
 //! ```text
 //! ZERO   00llllll            1 to 64 registers of zero (length - 1 is stored)
@@ -6,23 +6,23 @@
 //! VAL    1vvvvvll            1 to 4 registers of 1 to 32 (both - 1 are stored)
 //! ```
 
-use super::{HEADER_BYTES, HyperLogLogError, REGISTERS, Sighting};
+use super::{HEADER_BYTES, HyperLogLogError, Observation, REGISTERS};
 use std::fmt::Write;
 
 const ZERO_LEN_MAX: usize = 64;
 const VAL_RUN_MAX: u8 = 32;
 const VAL_LEN_MAX: usize = 4;
-/// How many operations are looked at for neighbours to be joined, after a change.
+/// The number of opcodes that are checked for mergeable neighbors after a change.
 const JOIN_SCAN_MAX: usize = 5;
 
-/// One operation.
+/// A decoded opcode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Operation {
-    /// What the registers hold.
+    /// The value of the registers.
     run: u8,
-    /// How many there are.
+    /// The number of registers.
     len: usize,
-    /// The bytes it takes.
+    /// The encoded size, in bytes.
     bytes: usize,
 }
 
@@ -61,7 +61,7 @@ fn push_runs(out: &mut Vec<u8>, run: u8, len: usize) {
     }
 }
 
-/// The runs, each with its length, all registers in the end; otherwise an error at last.
+/// Iterates over (value, length) runs. The last item is an error if the runs do not cover exactly all registers.
 pub(super) fn runs(
     registers: &[u8],
 ) -> impl Iterator<Item = Result<(u8, usize), HyperLogLogError>> {
@@ -81,21 +81,20 @@ pub(super) fn runs(
     })
 }
 
-/// The operation that covers a register, where it stands and its first register; and where the one
-/// before it stands.
-struct Place {
+/// The opcode that covers a register, with its offset, its first register and the offset of the previous opcode.
+struct OpcodeLocation {
     operation: Operation,
     at: usize,
     first: usize,
     before: Option<usize>,
 }
 
-fn find(registers: &[u8], register: usize) -> Result<Place, HyperLogLogError> {
+fn find(registers: &[u8], register: usize) -> Result<OpcodeLocation, HyperLogLogError> {
     let (mut at, mut first, mut before) = (0, 0, None);
     loop {
         let operation = Operation::at(registers, at).ok_or(HyperLogLogError::Corrupted)?;
         if register < first + operation.len {
-            return Ok(Place { operation, at, first, before });
+            return Ok(OpcodeLocation { operation, at, first, before });
         }
         before = Some(at);
         at += operation.bytes;
@@ -103,32 +102,32 @@ fn find(registers: &[u8], register: usize) -> Result<Place, HyperLogLogError> {
     }
 }
 
-/// One register.
+/// Returns the value of one register.
 pub(super) fn get(registers: &[u8], register: usize) -> Result<u8, HyperLogLogError> {
-    find(registers, register).map(|place| place.operation.run)
+    find(registers, register).map(|location| location.operation.run)
 }
 
-/// What came of raising a register.
-pub(super) enum Raised {
-    /// It is as high; true if it was not before.
+/// The outcome of raising a register.
+pub(super) enum RaiseOutcome {
+    /// The register now has at least the value. The flag is true if it changed.
     Done(bool),
-    /// It cannot be, in this form.
+    /// The value requires the dense encoding.
     DoesNotFit,
 }
 
-/// Raises a register of `bytes`, a whole `HyperLogLog`, to what was seen.
+/// Raises a register to the observed value. `bytes` is the entire `HyperLogLog`, including the header.
 pub(super) fn raise(
     bytes: &mut Vec<u8>,
-    seen: Sighting,
+    seen: Observation,
     bytes_max: usize,
-) -> Result<Raised, HyperLogLogError> {
+) -> Result<RaiseOutcome, HyperLogLogError> {
     if seen.run > VAL_RUN_MAX {
-        return Ok(Raised::DoesNotFit);
+        return Ok(RaiseOutcome::DoesNotFit);
     }
     let registers = bytes.get(HEADER_BYTES..).unwrap_or_default();
-    let Place { operation, at, first, before } = find(registers, seen.register)?;
+    let OpcodeLocation { operation, at, first, before } = find(registers, seen.register)?;
     if operation.run >= seen.run {
-        return Ok(Raised::Done(false));
+        return Ok(RaiseOutcome::Done(false));
     }
     let mut fresh = Vec::with_capacity(5);
     push_runs(&mut fresh, operation.run, seen.register - first);
@@ -136,15 +135,15 @@ pub(super) fn raise(
     push_runs(&mut fresh, operation.run, first + operation.len - 1 - seen.register);
     let grows = fresh.len() > operation.bytes;
     if grows && bytes.len() + fresh.len() - operation.bytes > bytes_max {
-        return Ok(Raised::DoesNotFit);
+        return Ok(RaiseOutcome::DoesNotFit);
     }
     let start = HEADER_BYTES + at;
     bytes.splice(start..start + operation.bytes, fresh);
     join(bytes, HEADER_BYTES + before.unwrap_or(0));
-    Ok(Raised::Done(true))
+    Ok(RaiseOutcome::Done(true))
 }
 
-/// Joins neighbours of one value, as far as one operation holds them, from the operation at `at` on.
+/// Merges adjacent runs of the same value that fit in one opcode, starting at offset `at`.
 fn join(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOIN_SCAN_MAX {
         let Some(this) = Operation::at(bytes, at) else { return };
@@ -161,7 +160,7 @@ fn join(bytes: &mut Vec<u8>, mut at: usize) {
     }
 }
 
-/// The operations as text: `z:` and `Z:` with a length, `v:` with value and length.
+/// Formats the opcodes: `z:` and `Z:` with a length, and `v:` with a value and a length.
 pub(super) fn decoded(registers: &[u8]) -> String {
     let (mut at, mut out) = (0, String::new());
     while let Some(found) = Operation::at(registers, at) {

@@ -1,4 +1,4 @@
-//! Forms, estimates and foreign bytes.
+//! Tests encodings, estimates and untrusted input.
 
 use super::*;
 use proptest::prelude::*;
@@ -8,30 +8,30 @@ const SPARSE_MAX: usize = 3000;
 fn added(count: u32, sparse_max: usize) -> Vec<u8> {
     let mut bytes = empty();
     for number in 0..count {
-        let seen = Sighting::of(number.to_string().as_bytes());
-        let news = is_news(&bytes, seen).unwrap();
+        let seen = Observation::of(number.to_string().as_bytes());
+        let news = would_change(&bytes, seen).unwrap();
         assert_eq!(add(&mut bytes, seen, sparse_max), Ok(news));
-        assert_eq!(is_news(&bytes, seen), Ok(false));
+        assert_eq!(would_change(&bytes, seen), Ok(false));
     }
     bytes
 }
 
-/// From stock: PFADD of "a", "b" and "c" one after the other, then GET.
+/// The expected bytes come from Redis: PFADD of "a", "b" and "c" in that order, then GET.
 #[test]
-fn bytes_are_stocks() {
+fn bytes_match_redis() {
     assert_eq!(empty(), b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff");
     let mut bytes = empty();
     for element in [b"a", b"b", b"c"] {
-        add(&mut bytes, Sighting::of(element), SPARSE_MAX).unwrap();
+        add(&mut bytes, Observation::of(element), SPARSE_MAX).unwrap();
     }
-    assert_eq!(bytes, STOCK_ABC);
+    assert_eq!(bytes, REDIS_ABC);
     assert_eq!(estimate(&bytes), Ok(3));
 }
 
-const STOCK_ABC: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80`\xf3\x80P\xb1\x84K\xfb\x80BZ";
+const REDIS_ABC: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80`\xf3\x80P\xb1\x84K\xfb\x80BZ";
 
 #[test]
-fn estimates_are_near_and_alike_in_both_forms() {
+fn estimates_are_accurate_and_equal_in_both_encodings() {
     for count in [0, 1, 2, 10, 100, 1000, 5000, 20_000] {
         let (sparse, dense) = (added(count, SPARSE_MAX), added(count, 0));
         assert_eq!(encoding(&sparse) == Ok(Encoding::Sparse), count <= 1000, "{count}");
@@ -51,12 +51,12 @@ fn estimates_are_near_and_alike_in_both_forms() {
 }
 
 #[test]
-fn unions_hold_both() {
+fn unions_contain_both_inputs() {
     let (mut union, mut all) = (Union::default(), empty());
     for bytes in [added(700, 0), added(300, SPARSE_MAX)] {
         union.add(&bytes).unwrap();
     }
-    for seen in union.sightings() {
+    for seen in union.observations() {
         add(&mut all, seen, SPARSE_MAX).unwrap();
     }
     assert_eq!(estimate(&all), Ok(union.estimate()));
@@ -64,17 +64,17 @@ fn unions_hold_both() {
 }
 
 #[test]
-fn the_header_remembers() {
+fn the_header_caches_the_cardinality() {
     let mut bytes = added(3, SPARSE_MAX);
-    assert_eq!(remembered(&bytes), None);
-    remember(&mut bytes, 3);
-    assert_eq!(remembered(&bytes), Some(3));
+    assert_eq!(cached_cardinality(&bytes), None);
+    cache_cardinality(&mut bytes, 3);
+    assert_eq!(cached_cardinality(&bytes), Some(3));
     set_stale(&mut bytes);
-    assert_eq!(remembered(&bytes), None);
+    assert_eq!(cached_cardinality(&bytes), None);
 }
 
 #[test]
-fn foreign_bytes() {
+fn invalid_values_are_rejected() {
     let sound = added(3, SPARSE_MAX);
     let changed = |at: usize, byte: u8| {
         let mut bytes = sound.clone();
@@ -82,7 +82,7 @@ fn foreign_bytes() {
         bytes
     };
     for bytes in [b"".to_vec(), b"HYLL".to_vec(), changed(0, b'X'), changed(4, 0), changed(4, 2)] {
-        assert_eq!(encoding(&bytes), Err(HyperLogLogError::Foreign));
+        assert_eq!(encoding(&bytes), Err(HyperLogLogError::InvalidHeader));
     }
     let longer = [&sound[..], b"hello"].concat();
     for bytes in [&longer[..], &sound[..sound.len() - 1], &sound[..HEADER_BYTES]] {
@@ -94,20 +94,20 @@ fn foreign_bytes() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic(tail in prop::collection::vec(any::<u8>(), 0..200), element: [u8; 4]) {
+    fn untrusted_bytes_never_panic(tail in prop::collection::vec(any::<u8>(), 0..200), element: [u8; 4]) {
         let mut bytes = [&b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0"[..], &tail].concat();
         let _ = decoded(&bytes);
         let _ = estimate(&bytes);
-        let _ = add(&mut bytes, Sighting::of(&element), SPARSE_MAX);
+        let _ = add(&mut bytes, Observation::of(&element), SPARSE_MAX);
         let _ = become_dense(&mut bytes);
     }
 
     #[test]
-    fn registers_are_kept(seen in prop::collection::vec((0..REGISTERS, 1_u8..=51), 0..300)) {
+    fn registers_match_the_model(seen in prop::collection::vec((0..REGISTERS, 1_u8..=51), 0..300)) {
         let (mut model, mut bytes) = (vec![0; REGISTERS], empty());
         for (register, run) in seen {
             let expected = run > model[register];
-            let news = add(&mut bytes, Sighting { register, run }, SPARSE_MAX);
+            let news = add(&mut bytes, Observation { register, run }, SPARSE_MAX);
             prop_assert_eq!(news, Ok(expected));
             model[register] = run.max(model[register]);
         }

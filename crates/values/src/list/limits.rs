@@ -1,34 +1,34 @@
-//! How large the parts of a list may be: what the settings and their sizes mean.
+//! The size limits of list nodes, derived from the settings.
 
-/// Bytes of a node that `list-max-listpack-size` means by -1 to -5; what is beneath means the last.
+/// The node sizes, in bytes, for `list-max-listpack-size` values -1 to -5. Lower values use the last size.
 const SIZES: [usize; 5] = [4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10];
 
-/// Bytes up to which nodes grow that are limited by their elements.
+/// The maximum size, in bytes, of nodes that are limited by element count.
 const COUNTED_BYTES_MAX: usize = 8 << 10;
 
-/// What an element is taken to need beside its bytes.
+/// The assumed encoding overhead of an element, in bytes.
 const OVERHEAD: usize = 8;
 
-/// How large the parts of a list may be.
+/// The size limits of list nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListLimits {
-    /// Elements of a node, or -1 to -5 for 4 to 64 KB.
+    /// The maximum number of elements per node, or -1 to -5 for a size limit of 4 to 64 KB.
     pub size: i64,
-    /// Nodes at either end that are never compressed; 0 compresses none.
+    /// The number of nodes at each end that are never compressed. 0 disables compression.
     pub compress_depth: usize,
-    /// Bytes from which an element has a node to itself; 0 if that follows from `size`.
+    /// The length, in bytes, at which an element gets its own node. If 0, the length is derived from `size`.
     pub long_bytes_min: usize,
 }
 
 impl Default for ListLimits {
-    /// The settings' defaults.
+    /// Returns the default values of the settings.
     fn default() -> ListLimits {
         ListLimits { size: -2, compress_depth: 0, long_bytes_min: 0 }
     }
 }
 
 impl ListLimits {
-    /// The most bytes and elements of a node; one of them is unlimited.
+    /// Returns the maximum bytes and elements of a node. One of the two is unlimited.
     fn bounds(self) -> (usize, usize) {
         if let Ok(count) = usize::try_from(self.size) {
             return (usize::MAX, count.max(1));
@@ -37,7 +37,7 @@ impl ListLimits {
         (SIZES[class.min(SIZES.len()) - 1], usize::MAX)
     }
 
-    /// Whether a node of `bytes` bytes and `count` elements is too large.
+    /// Returns whether a node of `bytes` bytes and `count` elements is too large.
     pub(super) fn exceeds(self, bytes: usize, count: usize) -> bool {
         match self.bounds() {
             (usize::MAX, count_max) => bytes > COUNTED_BYTES_MAX || count > count_max,
@@ -45,19 +45,19 @@ impl ListLimits {
         }
     }
 
-    /// Whether a node of `bytes` bytes and `count` elements is too large with another one of `len`
+    /// Returns whether a node of `bytes` bytes and `count` elements would be too large after adding an element of `len`
     /// bytes.
     pub(super) fn exceeds_with(self, bytes: usize, count: usize, len: usize) -> bool {
         self.exceeds(bytes.saturating_add(len).saturating_add(OVERHEAD), count + 1)
     }
 
-    /// Whether a node is so small that a list with no other becomes a listpack again.
+    /// Returns whether a node is small enough for a single-node list to be converted back to a listpack.
     pub(super) fn is_half(self, bytes: usize, count: usize) -> bool {
         let (bytes_max, count_max) = self.bounds();
         bytes <= bytes_max / 2 && count <= count_max / 2
     }
 
-    /// Whether an element of `len` bytes has a node to itself.
+    /// Returns whether an element of `len` bytes gets its own node.
     pub(super) fn is_long(self, len: usize) -> bool {
         if self.long_bytes_min > 0 {
             return len >= self.long_bytes_min;

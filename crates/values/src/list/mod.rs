@@ -1,17 +1,17 @@
-//! Lists: elements in the order in which they were put in, reached from both ends.
+//! Lists: elements in insertion order, accessible from both ends.
 //!
-//! A short list is a listpack, whose bytes are stock's. One that outgrows a node becomes a ring of
-//! nodes ([`Quick`]), and a listpack again when it has only one node left that is half full.
+//! A short list is a listpack in the format of Redis. A list that outgrows one node becomes a deque of nodes
+//! ([`Quicklist`]). It is converted back when a single node remains that is at most 50% full.
 
 mod limits;
 mod node;
-mod quick;
+mod quicklist;
 
 pub use limits::ListLimits;
 pub use node::Part;
-pub use quick::{LentNodes, Quick};
+pub use quicklist::{Quicklist, SharedNodes};
 
-use crate::{Collection, Kind, Value, foreign};
+use crate::{Collection, Kind, Value, import};
 use std::borrow::Cow;
 use std::ops::Range;
 use structures::Mover;
@@ -20,9 +20,9 @@ use structures::listpack::{Item, Listpack, ListpackBuf};
 /// One end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The beginning.
+    /// The head.
     Left,
-    /// The end.
+    /// The tail.
     Right,
 }
 
@@ -33,7 +33,7 @@ pub struct List(Form);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
     Packed(ListpackBuf),
-    Large(Box<Quick>),
+    Large(Box<Quicklist>),
 }
 
 /// A view of a list.
@@ -41,8 +41,8 @@ enum Form {
 pub enum ListRef<'a> {
     /// A listpack.
     Packed(Listpack<'a>),
-    /// Nodes.
-    Large(&'a Quick),
+    /// A quicklist.
+    Large(&'a Quicklist),
 }
 
 impl Default for List {
@@ -52,14 +52,14 @@ impl Default for List {
 }
 
 impl List {
-    /// Adds the elements of a sound pack that somebody else made at the end, as a node of its own if
-    /// that may be. O(bytes).
+    /// Appends the elements of a validated listpack from an external source, reusing it as a node if possible.
+    /// O(bytes).
     pub fn push_pack(&mut self, bytes: Vec<u8>, limits: ListLimits) {
         let pack = Listpack::of(&bytes);
         let len = pack.len();
         let whole = !pack.is_empty()
             && !limits.exceeds(bytes.len(), len)
-            && pack.iter().all(foreign::is_alike);
+            && pack.iter().all(import::is_canonical);
         if !whole {
             let mut digits = itoa::Buffer::new();
             pack.iter().for_each(|item| self.push(End::Right, item.bytes(&mut digits), limits));
@@ -81,13 +81,13 @@ impl List {
         }
     }
 
-    /// Prepares for `count` more elements of `bytes` bytes in all: a listpack that would be too large
-    /// with them becomes a ring of nodes.
+    /// Prepares for `count` more elements with a total of `bytes` bytes. Converts a listpack that would become too
+    /// large to a quicklist.
     pub fn grow(&mut self, bytes: usize, count: usize, limits: ListLimits) {
         if let Form::Packed(pack) = &mut self.0
             && limits.exceeds(pack.as_bytes().len().saturating_add(bytes), pack.len() + count)
         {
-            self.0 = Form::Large(Box::new(Quick::of_pack(std::mem::take(pack))));
+            self.0 = Form::Large(Box::new(Quicklist::of_pack(std::mem::take(pack))));
         }
     }
 
@@ -95,44 +95,44 @@ impl List {
     pub fn push(&mut self, end: End, element: &[u8], limits: ListLimits) {
         self.grow(element.len(), 1, limits);
         match &mut self.0 {
-            Form::Packed(pack) => quick::push(pack, end, element),
+            Form::Packed(pack) => quicklist::push(pack, end, element),
             Form::Large(list) => list.push(end, element, limits),
         }
     }
 
-    /// Adds an element as number `index`, at the end if there are fewer.
+    /// Inserts an element at `index`, or appends it if `index` is out of range.
     pub fn insert(&mut self, index: usize, element: &[u8], limits: ListLimits) {
         self.grow(element.len(), 1, limits);
         match &mut self.0 {
-            Form::Packed(pack) => quick::insert(pack, index, element),
+            Form::Packed(pack) => quicklist::insert(pack, index, element),
             Form::Large(list) => list.insert(index, element, limits),
         }
     }
 
-    /// Makes element number `index` another; false if there is no such.
+    /// Replaces the element at `index`. Returns false if `index` is out of range.
     pub fn set(&mut self, index: usize, element: &[u8], limits: ListLimits) -> bool {
         if index >= self.as_ref().len() {
             return false;
         }
         self.grow(element.len(), 1, limits);
         match &mut self.0 {
-            Form::Packed(pack) => quick::replace(pack, index, element),
+            Form::Packed(pack) => quicklist::replace(pack, index, element),
             Form::Large(list) => list.set(index, element, limits),
         }
         self.shrink(limits);
         true
     }
 
-    /// Takes the elements of these numbers out.
+    /// Removes the elements in a range of indexes.
     pub fn remove(&mut self, range: Range<usize>, limits: ListLimits) {
         match &mut self.0 {
-            Form::Packed(pack) => quick::cut(pack, range.start, range.len()),
+            Form::Packed(pack) => quicklist::cut(pack, range.start, range.len()),
             Form::Large(list) => list.remove(range, limits),
         }
         self.shrink(limits);
     }
 
-    /// Takes `count` elements at an end out, all if there are fewer.
+    /// Removes up to `count` elements from one end.
     pub fn remove_at(&mut self, end: End, count: usize, limits: ListLimits) {
         let len = self.as_ref().len();
         let count = count.min(len);
@@ -140,8 +140,8 @@ impl List {
         self.remove(from..from + count, limits);
     }
 
-    /// Takes at most `count_max` elements that are `wanted` out, the first or (`backwards`) the last
-    /// ones. Gives how many.
+    /// Removes up to `count_max` elements equal to `wanted`, starting from the head, or from the tail if `backwards` is
+    /// set. Returns the number removed.
     pub fn remove_equal(
         &mut self,
         wanted: &[u8],
@@ -157,7 +157,7 @@ impl List {
         removed
     }
 
-    /// Makes a ring of nodes that has become small a listpack.
+    /// Converts a quicklist that has become small to a listpack.
     fn shrink(&mut self, limits: ListLimits) {
         if let Form::Large(list) = &mut self.0
             && let Some(pack) = list.take_small(limits)
@@ -166,17 +166,17 @@ impl List {
         }
     }
 
-    /// References to the nodes of a long list. O(nodes).
-    pub fn lend(&mut self) -> Option<LentNodes> {
+    /// Returns copy-on-write references to the nodes, or `None` if the list is a listpack. O(nodes).
+    pub fn share(&mut self) -> Option<SharedNodes> {
         match &mut self.0 {
             Form::Packed(_) => None,
-            Form::Large(list) => Some(list.lend()),
+            Form::Large(list) => Some(list.share()),
         }
     }
 }
 
 impl<'a> ListRef<'a> {
-    /// The number of elements.
+    /// Returns the number of elements.
     #[inline]
     pub fn len(self) -> usize {
         match self {
@@ -185,12 +185,12 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// Whether there are no elements.
+    /// Returns whether there are no elements.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub const fn encoding(self) -> &'static str {
         match self {
             ListRef::Packed(_) => "listpack",
@@ -198,12 +198,12 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// Visits the elements from number `from` on, until `visit` says false.
+    /// Visits the elements from index `from` towards the tail, until `visit` returns false.
     pub fn walk(self, from: usize, visit: impl FnMut(Item<'_>) -> bool) {
         self.walk_either(from, false, visit);
     }
 
-    /// Visits the elements from number `from` to the first, until `visit` says false.
+    /// Visits the elements from index `from` towards the head, until `visit` returns false.
     pub fn walk_back(self, from: usize, visit: impl FnMut(Item<'_>) -> bool) {
         self.walk_either(from, true, visit);
     }
@@ -217,7 +217,7 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// Element number `index`.
+    /// Returns the element at `index`.
     pub fn get(self, index: usize) -> Option<Vec<u8>> {
         let mut found = None;
         self.walk(index, |item| {
@@ -227,7 +227,7 @@ impl<'a> ListRef<'a> {
         found
     }
 
-    /// Its parts: those of nodes, or one listpack.
+    /// Returns the contents of each node, or the single listpack.
     pub fn parts(self) -> Vec<Part<'a>> {
         match self {
             ListRef::Packed(pack) => vec![Part::Pack(Cow::Borrowed(pack.as_bytes()))],
@@ -248,7 +248,7 @@ impl Value for List {
     fn heap_bytes(&self) -> usize {
         match &self.0 {
             Form::Packed(pack) => pack.as_bytes().len(),
-            Form::Large(list) => size_of::<Quick>() + list.heap_bytes(),
+            Form::Large(list) => size_of::<Quicklist>() + list.heap_bytes(),
         }
     }
 

@@ -1,7 +1,7 @@
-//! A node of a long list: a listpack, or one long element; either may be compressed.
+//! A quicklist node: a listpack or one long element, either of which may be compressed.
 //!
-//! A compressed node is unpacked into bytes of its own to be read, and in place to be changed. Whether
-//! it is to be compressed is its list's business.
+//! A compressed node is decompressed into a temporary buffer for reading, and in place for modification. The list
+//! decides which nodes to compress.
 
 use super::ListLimits;
 use crate::Shared;
@@ -12,10 +12,10 @@ use structures::Mover;
 use structures::listpack::{Item, Listpack, ListpackBuf};
 use structures::lzf::{self, Compressor};
 
-/// Bytes below which compressing is not tried.
+/// The minimum size, in bytes, at which compression is attempted.
 const COMPRESSED_BYTES_MIN: usize = 48;
 
-/// Bytes that compressing has to save.
+/// The minimum number of bytes that compression must save.
 const SAVED_BYTES_MIN: usize = 8;
 
 thread_local! {
@@ -26,12 +26,12 @@ thread_local! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     count: usize,
-    /// Compressing it as it is has failed.
-    is_dense: bool,
+    /// Whether an attempt to compress the current contents has failed.
+    is_incompressible: bool,
     body: Shared<Body>,
 }
 
-/// What a node consists of.
+/// The contents of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Body {
     Pack(ListpackBuf),
@@ -46,20 +46,20 @@ impl Default for Body {
 }
 
 impl Body {
-    /// Its bytes. O(1), or O(bytes) if they are compressed.
+    /// Returns the uncompressed bytes. O(1), or O(bytes) if they are compressed.
     pub(super) fn open(&self) -> Part<'_> {
         match self {
             Body::Pack(pack) => Part::Pack(Cow::Borrowed(pack.as_bytes())),
             Body::Long(bytes) => Part::Long(Cow::Borrowed(bytes)),
             Body::Compressed { bytes, len, is_long } => {
-                let bytes = Cow::Owned(unpacked(bytes, *len));
+                let bytes = Cow::Owned(decompressed(bytes, *len));
                 if *is_long { Part::Long(bytes) } else { Part::Pack(bytes) }
             }
         }
     }
 }
 
-/// A node's bytes, to be read.
+/// The uncompressed bytes of a node, for reading.
 #[derive(Clone, Debug)]
 pub enum Part<'a> {
     /// A listpack.
@@ -69,7 +69,7 @@ pub enum Part<'a> {
 }
 
 impl Node {
-    /// A node of one element.
+    /// Creates a node with one element.
     pub(super) fn of(element: &[u8], limits: ListLimits) -> Node {
         let body = if limits.is_long(element.len()) {
             Body::Long(element.to_vec())
@@ -78,19 +78,19 @@ impl Node {
             pack.push_back(element);
             Body::Pack(pack)
         };
-        Node { count: 1, is_dense: false, body: body.into() }
+        Node { count: 1, is_incompressible: false, body: body.into() }
     }
 
-    /// A node of a pack.
+    /// Creates a node from a listpack.
     pub(super) fn of_pack(pack: ListpackBuf) -> Node {
-        Node { count: pack.len(), is_dense: false, body: Body::Pack(pack).into() }
+        Node { count: pack.len(), is_incompressible: false, body: Body::Pack(pack).into() }
     }
 
     pub(super) fn count(&self) -> usize {
         self.count
     }
 
-    /// Bytes of the pack or element, not compressed.
+    /// Returns the uncompressed size of the listpack or element, in bytes.
     pub(super) fn len_bytes(&self) -> usize {
         match &*self.body {
             Body::Pack(pack) => pack.as_bytes().len(),
@@ -115,38 +115,38 @@ impl Node {
         matches!(*self.body, Body::Compressed { .. })
     }
 
-    /// Whether there is no use in compressing it as it is.
+    /// Returns whether the current contents are known to be incompressible.
     #[cfg(test)]
     pub(super) fn is_settled(&self) -> bool {
-        self.is_dense
+        self.is_incompressible
     }
 
-    /// Whether another element of `len` bytes may join it.
+    /// Returns whether an element of `len` bytes can be added to the node.
     pub(super) fn takes(&self, len: usize, limits: ListLimits) -> bool {
         !self.is_long()
             && !limits.is_long(len)
             && !limits.exceeds_with(self.len_bytes(), self.count, len)
     }
 
-    /// Whether it and `other` may be one.
+    /// Returns whether the node can be merged with `other`.
     pub(super) fn may_join(&self, other: &Node, limits: ListLimits) -> bool {
         let bytes = self.len_bytes() + other.len_bytes();
         !self.is_long() && !other.is_long() && !limits.exceeds(bytes, self.count + other.count)
     }
 
-    /// Its bytes. O(1), or O(bytes) if they are compressed.
+    /// Returns the uncompressed bytes. O(1), or O(bytes) if they are compressed.
     pub(super) fn open(&self) -> Part<'_> {
         self.body.open()
     }
 
-    /// A reference to its bytes as they are now.
-    pub(super) fn lend(&mut self) -> Arc<Body> {
-        self.body.lend()
+    /// Returns a copy-on-write reference to the current contents.
+    pub(super) fn share(&mut self) -> Arc<Body> {
+        self.body.share()
     }
 
-    /// Moves its bytes where `mover` wants them, unless a walk has a reference to them.
+    /// Relocates the buffer if `mover` selects it, unless a snapshot scan holds a reference to it.
     pub(super) fn relocate(&mut self, mover: &mut Mover) {
-        match self.body.alone() {
+        match self.body.unique_mut() {
             Some(Body::Pack(pack)) => pack.relocate(mover),
             Some(Body::Long(bytes)) => mover.vec(bytes),
             Some(Body::Compressed { bytes, .. }) => mover.bytes(bytes),
@@ -154,23 +154,23 @@ impl Node {
         }
     }
 
-    /// Its elements as a pack, to be changed by `edit`; nothing happens to a long element.
+    /// Calls `edit` with the node's listpack. Returns `None` without calling it if the node is a long element.
     pub(super) fn edit<T>(&mut self, edit: impl FnOnce(&mut ListpackBuf) -> T) -> Option<T> {
         self.unpack();
-        self.is_dense = false;
-        let Body::Pack(pack) = self.body.own() else { return None };
+        self.is_incompressible = false;
+        let Body::Pack(pack) = self.body.make_mut() else { return None };
         let result = edit(pack);
         self.count = pack.len();
         Some(result)
     }
 
-    /// Makes a long element another one.
+    /// Replaces the contents with a long element.
     pub(super) fn set_long(&mut self, element: &[u8]) {
-        self.is_dense = false;
+        self.is_incompressible = false;
         self.body = Body::Long(element.to_vec()).into();
     }
 
-    /// Takes the elements from number `offset` on out of a pack, as a node of their own.
+    /// Moves the listpack elements starting at index `offset` to a new node.
     pub(super) fn split_off(&mut self, offset: usize) -> Option<Node> {
         self.edit(|pack| {
             let mut tail = pack.clone();
@@ -180,16 +180,16 @@ impl Node {
         })
     }
 
-    /// Adds the elements of `other` behind its own.
+    /// Appends the elements of `other`.
     pub(super) fn join(&mut self, other: &Node) {
         if let Part::Pack(bytes) = other.open() {
             self.edit(|pack| pack.append(Listpack::of(&bytes)));
         }
     }
 
-    /// Compresses it if that is worth it.
+    /// Compresses the node if that saves enough space.
     pub(super) fn compress(&mut self) {
-        if self.is_dense || self.is_compressed() {
+        if self.is_incompressible || self.is_compressed() {
             return;
         }
         let mut packed = Vec::new();
@@ -202,17 +202,17 @@ impl Node {
             });
         }
         if packed.is_empty() {
-            self.is_dense = true;
+            self.is_incompressible = true;
             return;
         }
         let (len, is_long) = (self.len_bytes(), self.is_long());
         self.body = Body::Compressed { bytes: packed.into(), len, is_long }.into();
     }
 
-    /// Undoes `compress`.
+    /// Decompresses the node in place.
     pub(super) fn unpack(&mut self) {
         if let Body::Compressed { bytes, len, is_long } = &*self.body {
-            let bytes = unpacked(bytes, *len);
+            let bytes = decompressed(bytes, *len);
             let body = if *is_long {
                 Body::Long(bytes)
             } else {
@@ -222,23 +222,23 @@ impl Node {
         }
     }
 
-    /// The pack, if that is what it is.
+    /// Returns the listpack, or `None` if the node is a long element.
     pub(super) fn into_pack(mut self) -> Option<ListpackBuf> {
         self.unpack();
-        match self.body.into_own() {
+        match self.body.into_owned() {
             Body::Pack(pack) => Some(pack),
             Body::Long(_) | Body::Compressed { .. } => None,
         }
     }
 }
 
-fn unpacked(bytes: &[u8], len: usize) -> Vec<u8> {
-    lzf::decompress(bytes, len).expect("it was compressed here")
+fn decompressed(bytes: &[u8], len: usize) -> Vec<u8> {
+    lzf::decompress(bytes, len).expect("the node was compressed by this module")
 }
 
 impl Part<'_> {
-    /// Visits the elements from number `from` on, or (`backwards`) from it to the first, until `visit`
-    /// says false. False if it did.
+    /// Visits the elements from index `from` towards the tail, or towards the head if `backwards` is set. Stops and
+    /// returns false if `visit` returns false.
     pub(super) fn walk(
         &self,
         from: usize,
@@ -251,7 +251,7 @@ impl Part<'_> {
         }
     }
 
-    /// Whether an element is `wanted`.
+    /// Returns whether any element equals `wanted`.
     pub(super) fn has(&self, wanted: &[u8]) -> bool {
         match self {
             Part::Pack(bytes) => Listpack::of(bytes).find(None, wanted, 0).is_some(),
@@ -260,14 +260,14 @@ impl Part<'_> {
     }
 }
 
-/// Visits elements of a pack as [`Part::walk`] does.
+/// Visits the elements of a listpack, like [`Part::walk`].
 pub(super) fn walk(
     pack: Listpack<'_>,
     from: usize,
     backwards: bool,
     visit: &mut impl FnMut(Item<'_>) -> bool,
 ) -> bool {
-    let mut at = place(pack, from);
+    let mut at = offset_of_index(pack, from);
     if !backwards {
         return at.is_none_or(|at| pack.iter_from(at).all(visit));
     }
@@ -280,13 +280,13 @@ pub(super) fn walk(
     true
 }
 
-/// Where element number `index` of a pack is.
-pub(super) fn place(pack: Listpack<'_>, index: usize) -> Option<usize> {
+/// Returns the offset of the element at `index` in a listpack.
+pub(super) fn offset_of_index(pack: Listpack<'_>, index: usize) -> Option<usize> {
     pack.index(isize::try_from(index).ok()?)
 }
 
-/// Takes at most `count_max` elements that are `wanted` out of a pack, the first or (`backwards`) the
-/// last ones. Gives how many. O(bytes).
+/// Removes up to `count_max` elements equal to `wanted` from a listpack, starting from the head, or from the tail if
+/// `backwards` is set. Returns the number removed. O(bytes).
 pub(super) fn remove_equal(
     pack: &mut ListpackBuf,
     wanted: &[u8],

@@ -1,4 +1,4 @@
-//! Lists against a plain model, and the forms they take as stock does.
+//! Compares lists with a simple model, and checks that their encodings match Redis.
 
 use super::*;
 use proptest::prelude::*;
@@ -41,20 +41,20 @@ fn compare(list: &List, model: &Model, limits: ListLimits) {
     }
 }
 
-impl Quick {
+impl Quicklist {
     fn check(&self, limits: ListLimits) {
         let counts = self.parts().map(|part| match part {
-            Part::Pack(bytes) => Listpack::validate(&bytes).expect("a sound pack").len(),
+            Part::Pack(bytes) => Listpack::validate(&bytes).expect("a valid listpack").len(),
             Part::Long(_) => 1,
         });
         let counts: Vec<usize> = counts.collect();
         assert!(counts.iter().all(|&count| count > 0));
         assert_eq!(counts.iter().sum::<usize>(), self.len());
-        self.check_sums(limits);
+        self.check_totals(limits);
     }
 }
 
-/// An element that compresses, one that does not, or a number.
+/// Generates a compressible element, an incompressible element or a number.
 fn element() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         (0..5_i64).prop_map(|number| number.to_string().into_bytes()),
@@ -100,7 +100,7 @@ fn end(is_left: bool) -> End {
     if is_left { End::Left } else { End::Right }
 }
 
-fn play(list: &mut List, model: &mut Model, step: Step, limits: ListLimits) {
+fn apply(list: &mut List, model: &mut Model, step: Step, limits: ListLimits) {
     match step {
         Step::Push(left, element) => {
             list.push(end(left), &element, limits);
@@ -155,10 +155,10 @@ fn play(list: &mut List, model: &mut Model, step: Step, limits: ListLimits) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn a_list_is_a_ring(steps in prop::collection::vec(step(), 0..80), limits in limits()) {
+    fn behaves_as_a_deque(steps in prop::collection::vec(step(), 0..80), limits in limits()) {
         let (mut list, mut model) = (List::default(), Model::new());
         for step in steps {
-            play(&mut list, &mut model, step, limits);
+            apply(&mut list, &mut model, step, limits);
             compare(&list, &model, limits);
         }
         prop_assert_eq!(&list.clone(), &list);
@@ -177,22 +177,22 @@ fn check_encoding(list: &List, expected: &str) {
 }
 
 #[test]
-fn encodings_change_where_stock_changes_them() {
+fn encoding_thresholds_match_redis() {
     let counted = |size| ListLimits { size, ..ListLimits::default() };
     check_encoding(&of(4, 1, counted(4)), "listpack");
     let mut list = of(5, 1, counted(4));
     check_encoding(&list, "quicklist");
     list.remove_at(End::Left, 2, counted(4));
     check_encoding(&list, "quicklist");
-    // Two elements would do, but they are in two nodes.
+    // Two elements would fit in a listpack, but they are in separate nodes.
     list.remove_at(End::Left, 1, counted(4));
     check_encoding(&list, "quicklist");
     list.remove_at(End::Left, 1, counted(4));
     check_encoding(&list, "listpack");
-    // A size of 0 is one element; they have to fit into 8 KB.
+    // A size of 0 means 1 element. Nodes limited by count must also fit in 8 KB.
     check_encoding(&of(2, 1, counted(0)), "quicklist");
     check_encoding(&of(2, 5_000, counted(4)), "quicklist");
-    // 7 bytes of the pack and 8,185 of the element are 8 KB.
+    // 7 bytes of listpack overhead plus 8,185 bytes of element are 8 KB.
     check_encoding(&of(1, 8_185, counted(-2)), "listpack");
     check_encoding(&of(1, 8_186, counted(-2)), "quicklist");
     check_encoding(&of(1, 65_529, counted(-9)), "listpack");
@@ -203,7 +203,7 @@ fn encodings_change_where_stock_changes_them() {
 fn nodes_are_filled_and_inner_ones_compressed() {
     let limits = ListLimits { size: 4, compress_depth: 1, long_bytes_min: 0 };
     let list = of(40, 100, limits);
-    let ListRef::Large(quick) = list.as_ref() else { panic!("it is short") };
+    let ListRef::Large(quick) = list.as_ref() else { panic!("expected a quicklist") };
     assert_eq!(quick.node_count(), 10);
     assert!(list.heap_bytes() < 3_000, "{}", list.heap_bytes());
     let open = of(40, 100, ListLimits { compress_depth: 0, ..limits });

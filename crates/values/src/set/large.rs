@@ -1,11 +1,12 @@
-//! The large form of a set: a [`PagedSet`], and when its members end.
+//! The encoding of large sets: a [`PagedSet`] with expiry tracking.
 //!
-//! Nothing here expires by itself: whoever looks says what time it is, and `sweep` takes out what has
-//! ended.
+//! Members do not expire automatically. Callers pass the current time, and `sweep` removes expired members.
 //!
-//! To walks a page is a fragment.
+//! For snapshot scans, each page is one fragment.
 
-use crate::fragment::{Fragment, Fragmented, Outline, Position, Side, Sides};
+use crate::fragment::{
+    CollectionHeader, Fragment, FragmentSink, FragmentSinks, Fragmented, Position,
+};
 use crate::sweep::Sweep;
 use crate::{Kind, relocate};
 use base::Millis;
@@ -14,96 +15,100 @@ use std::fmt;
 use std::mem;
 use structures::{KeyHash, Member, Mover, PageIter, PageWatch, PagedIter, PagedSet};
 
-/// Different members, each with or without an expiry.
+/// A set of distinct members, each with an optional expiry.
 #[derive(Default)]
 pub struct LargeSet {
     members: PagedSet,
     sweep: Sweep,
-    sides: Sides,
+    sinks: FragmentSinks,
 }
 
 /// Saves a page that is about to change.
-struct Saving<'a>(&'a Sides);
+struct PageSaver<'a>(&'a FragmentSinks);
 
-impl PageWatch for Saving<'_> {
+impl PageWatch for PageSaver<'_> {
     #[inline]
     fn before(&mut self, epoch: u32, members: PageIter<'_>) -> u32 {
         if self.0.is_empty() {
             return epoch;
         }
-        self.0.raise(epoch, |side| save_page(side, members.clone()))
+        self.0.raise(epoch, |sink| save_page(sink, members.clone()))
     }
 }
 
 #[cold]
-fn save_page(side: &dyn Side, members: PageIter<'_>) {
-    members.for_each(|member| side.save(Fragment::Member(member.bytes, member.expire_at)));
+fn save_page(sink: &dyn FragmentSink, members: PageIter<'_>) {
+    members.for_each(|member| sink.save(Fragment::Member(member.bytes, member.expire_at)));
 }
 
 impl LargeSet {
-    /// The number of members, ended ones that are still held included.
+    /// Returns the number of members, including expired members that have not been removed yet.
     #[inline]
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// The number of members with an expiry.
+    /// Returns the number of members with an expiry.
     pub fn expiring(&self) -> usize {
         self.members.expiring()
     }
 
-    /// A time before which no member ends.
+    /// Returns a lower bound on the next expiry, or `None` if no member expires.
     #[inline]
     pub fn soonest(&self) -> Option<Millis> {
         (self.expiring() > 0).then_some(self.sweep.soonest())
     }
 
-    /// Bytes on the heap. O(1).
+    /// Returns the heap usage in bytes. O(1).
     pub fn heap_bytes(&self) -> usize {
         self.members.heap_bytes()
     }
 
-    /// Whether `member` is in it, ended or not.
+    /// Returns whether the set contains `member`, even if it has expired.
     #[inline]
     pub fn contains(&self, member: &[u8]) -> bool {
         self.members.contains(KeyHash::of(member), member)
     }
 
-    /// Puts a member in unless it is there; true if it was not.
+    /// Inserts a member if it is absent, and returns whether it was inserted.
     pub fn insert(&mut self, member: &[u8], expire_at: Option<Millis>) -> bool {
         let hash = KeyHash::of(member);
         let is_first = self.expiring() == 0;
         let is_new =
-            self.members.insert(hash, member, expire_at, &KeyHash, &mut Saving(&self.sides));
+            self.members.insert(hash, member, expire_at, &KeyHash, &mut PageSaver(&self.sinks));
         if is_new {
             self.sweep.note(expire_at, is_first);
         }
         is_new
     }
 
-    /// Sets or removes the expiry of `member`; false if there is no such member.
+    /// Sets or removes the expiry of `member`. Returns false if the member does not exist.
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         let is_first = self.expiring() == 0;
-        let found =
-            self.members.set_expire_at(KeyHash::of(member), member, at, &mut Saving(&self.sides));
+        let found = self.members.set_expire_at(
+            KeyHash::of(member),
+            member,
+            at,
+            &mut PageSaver(&self.sinks),
+        );
         if found {
             self.sweep.note(at, is_first);
         }
         found
     }
 
-    /// Takes a member out; true if it was there.
+    /// Removes a member and returns whether it was present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
-        self.members.remove(KeyHash::of(member), member, &mut Saving(&self.sides))
+        self.members.remove(KeyHash::of(member), member, &mut PageSaver(&self.sinks))
     }
 
-    /// All members, in no order.
+    /// Iterates over all members in arbitrary order.
     pub fn iter(&self) -> PagedIter<'_> {
         self.members.iter()
     }
@@ -113,50 +118,55 @@ impl LargeSet {
         self.members.scan(cursor, visit)
     }
 
-    /// A member chosen about evenly.
+    /// Returns a random member, with approximately uniform distribution.
     pub fn random(&self, random: &mut Random) -> Option<&[u8]> {
         self.members.random(random).map(|member| member.bytes)
     }
 
-    /// Takes out what has ended by `now` in at most `pages` pages, going on where the last call stopped.
-    /// True if the pass is over: then `soonest` is exact.
+    /// Removes the members that have expired by `now` from at most `pages` pages, resuming where the last call stopped.
+    /// Returns true if the pass is complete, in which case `soonest` is exact.
     pub fn sweep(&mut self, now: Millis, pages: usize, mut removed: impl FnMut(&[u8])) -> bool {
-        let LargeSet { members, sweep, sides } = self;
-        sweep.run(pages, |cursor, gathered| {
-            let ended = |member: Member<'_>| gathered.has_ended(member.expire_at, now);
-            members.drain_where(cursor, ended, |member| removed(member.bytes), &mut Saving(sides))
+        let LargeSet { members, sweep, sinks } = self;
+        sweep.run(pages, |cursor, tracker| {
+            let expired = |member: Member<'_>| tracker.has_expired(member.expire_at, now);
+            members.drain_where(
+                cursor,
+                expired,
+                |member| removed(member.bytes),
+                &mut PageSaver(sinks),
+            )
         })
     }
 
-    /// Moves what it owns where `mover` wants it, as [`crate::Object::relocate`].
+    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`].
     pub(crate) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         relocate::through(reached, elements, |cursor| self.members.relocate_some(cursor, mover))
     }
 }
 
 impl Fragmented for LargeSet {
-    fn sides(&self) -> &Sides {
-        &self.sides
+    fn sinks(&self) -> &FragmentSinks {
+        &self.sinks
     }
 
-    fn sides_mut(&mut self) -> &mut Sides {
-        &mut self.sides
+    fn sinks_mut(&mut self) -> &mut FragmentSinks {
+        &mut self.sinks
     }
 
-    fn outline(&self) -> Outline {
-        Outline { kind: Kind::Set, len: self.len(), soonest: self.soonest() }
+    fn outline(&self) -> CollectionHeader {
+        CollectionHeader { kind: Kind::Set, len: self.len(), soonest: self.soonest() }
     }
 
     fn heap_bytes(&self) -> usize {
         LargeSet::heap_bytes(self)
     }
 
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool {
-        let LargeSet { members, sides, .. } = self;
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
+        let LargeSet { members, sinks, .. } = self;
         position.advance(|cursor, step| {
             members.scan_page(cursor, |epoch, page| {
                 page.clone().for_each(|member| step.count(member.bytes.len()));
-                sides.raise_to(epoch, cut, |side| save_page(side, page.clone()))
+                sinks.raise_to(epoch, scan_epoch, |sink| save_page(sink, page.clone()))
             })
         })
     }
@@ -164,11 +174,11 @@ impl Fragmented for LargeSet {
 
 impl Drop for LargeSet {
     fn drop(&mut self) {
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             let members = mem::take(&mut self.members);
-            self.sides.hand_over(|sides| {
+            self.sinks.transfer(|sinks| {
                 let mut rest = LargeSet::default();
-                (rest.members, rest.sides) = (members, sides);
+                (rest.members, rest.sinks) = (members, sinks);
                 Box::new(rest)
             });
         }

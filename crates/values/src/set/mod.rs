@@ -1,37 +1,37 @@
-//! Sets: members, each once.
+//! Sets of distinct members.
 //!
-//! Small sets are packed: integers in an intset, anything else in a listpack. What outgrows the limits
-//! becomes a [`LargeSet`] and stays one. The forms are chosen as stock 7.2 and later choose them. Members
-//! that expire (`KeyDB`) stand in such a one; one that has ended is a member until it is swept out.
+//! Small sets are packed: in an intset if all members are integers, and otherwise in a listpack. A set that exceeds the
+//! limits is permanently converted to a [`LargeSet`]. Encodings are chosen as in Redis 7.2 and later. Member expiry (a
+//! `KeyDB` feature) requires the large encoding. An expired member stays in the set until a sweep removes it.
 
 mod large;
 
 pub use large::LargeSet;
 
 use crate::fragment::Fragmented;
-use crate::{Collection, Kind, Value, foreign};
+use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
 use structures::intset::{Intset, IntsetBuf};
 use structures::listpack::{self, Item, Listpack, ListpackBuf};
 use structures::{Mover, PagedIter};
 
-/// Bytes of a listpack above which nothing is added to it.
+/// The size, in bytes, at which a listpack accepts no more elements.
 const LISTPACK_BYTES_MAX: usize = 1 << 30;
 
-/// How large packed sets may be.
+/// The size limits of packed sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SetLimits {
-    /// Members of an intset.
+    /// The maximum number of members in an intset.
     pub intset_entries: usize,
-    /// Members of a listpack.
+    /// The maximum number of members in a listpack.
     pub listpack_entries: usize,
-    /// Bytes of a member of a listpack.
+    /// The maximum length of a member in a listpack, in bytes.
     pub listpack_value: usize,
 }
 
 impl Default for SetLimits {
-    /// The settings' defaults.
+    /// Returns the default values of the settings.
     fn default() -> SetLimits {
         SetLimits { intset_entries: 512, listpack_entries: 128, listpack_value: 64 }
     }
@@ -51,16 +51,16 @@ enum Form {
 /// A view of a set.
 #[derive(Clone, Copy, Debug)]
 pub enum SetRef<'a> {
-    /// Packed integers.
+    /// An intset.
     Ints(Intset<'a>),
-    /// Packed members.
+    /// A listpack of members.
     Packed(Listpack<'a>),
     /// A table of members.
     Large(&'a LargeSet),
 }
 
 impl Default for Set {
-    /// An empty set, in the form of integers until something else is added.
+    /// Creates an empty set, which is an intset until a non-integer is added.
     fn default() -> Set {
         Set(Form::Ints(IntsetBuf::new()))
     }
@@ -73,30 +73,34 @@ impl From<IntsetBuf> for Set {
 }
 
 impl From<ListpackBuf> for Set {
-    /// A set of a pack whose elements differ.
+    /// Wraps a listpack of distinct elements.
     fn from(pack: ListpackBuf) -> Set {
         Set(Form::Packed(pack))
     }
 }
 
 impl Set {
-    /// The set of a sound pack that somebody else made. O(n log n).
+    /// Creates a set from a validated listpack from an external source. O(n log n).
     ///
     /// # Errors
-    /// The pack, if it cannot be kept as it is.
+    /// Returns the listpack if it cannot be stored unchanged.
     pub fn of_pack(bytes: Vec<u8>, limits: SetLimits) -> Result<Set, Vec<u8>> {
         let pack = Listpack::of(&bytes);
-        let is_ours = bytes.len() < LISTPACK_BYTES_MAX
+        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
             && pack.len() <= limits.listpack_entries
             && pack.iter().any(|item| matches!(item, Item::Bytes(_)))
-            && foreign::is_kept_alike(pack, 1, limits.listpack_value, 0);
-        if is_ours { Ok(Set(Form::Packed(ListpackBuf::from_trusted(bytes)))) } else { Err(bytes) }
+            && import::is_reusable(pack, 1, limits.listpack_value, 0);
+        if is_reusable {
+            Ok(Set(Form::Packed(ListpackBuf::from_trusted(bytes))))
+        } else {
+            Err(bytes)
+        }
     }
 
-    /// The set of a sound intset that somebody else made. O(1).
+    /// Creates a set from a validated intset from an external source. O(1).
     ///
     /// # Errors
-    /// The intset, if it is too large to be kept as it is.
+    /// Returns the intset if it exceeds the size limit.
     pub fn of_intset(bytes: Vec<u8>, limits: SetLimits) -> Result<Set, Vec<u8>> {
         if Intset::of(&bytes).len() <= limits.intset_entries {
             Ok(Set(Form::Ints(IntsetBuf::from_trusted(bytes))))
@@ -105,7 +109,7 @@ impl Set {
         }
     }
 
-    /// A set of `members` in its smallest form.
+    /// Creates a set of `members` in the most compact encoding.
     pub fn of_members<'a>(members: impl IntoIterator<Item = &'a [u8]>, limits: SetLimits) -> Set {
         let mut set = Set::default();
         for member in members {
@@ -114,7 +118,7 @@ impl Set {
         set
     }
 
-    /// Adds a member; true if it is new.
+    /// Adds a member and returns whether it is new.
     pub fn add(&mut self, member: &[u8], limits: SetLimits) -> bool {
         match &mut self.0 {
             Form::Large(large) => return large.insert(member, None),
@@ -154,7 +158,7 @@ impl Set {
         self.enlarge().insert(member, None)
     }
 
-    /// Takes a member out; true if it was there.
+    /// Removes a member and returns whether it was present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Form::Ints(ints) => listpack::integer(member).is_some_and(|value| ints.remove(value)),
@@ -166,14 +170,14 @@ impl Set {
         }
     }
 
-    /// Takes a random member out.
+    /// Removes and returns a random member.
     pub fn pop(&mut self, random: &mut Random) -> Option<Vec<u8>> {
         let member = self.as_ref().random(random)?.to_vec();
         self.remove(&member);
         Some(member)
     }
 
-    /// Sets or removes a member's expiry; false if there is no such member.
+    /// Sets or removes the expiry of a member. Returns false if the member does not exist.
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
             Form::Ints(_) | Form::Packed(_) if at.is_none() => self.as_ref().contains(member),
@@ -181,7 +185,7 @@ impl Set {
         }
     }
 
-    /// Becomes a table at once if `more` members to come would not fit the packed form it has.
+    /// Converts the set to a table in advance if `more` members would not fit in its packed encoding.
     pub fn reserve(&mut self, more: usize, limits: SetLimits) {
         let fits = match &self.0 {
             Form::Ints(_) => more <= limits.intset_entries,
@@ -204,7 +208,7 @@ impl Set {
         }
         match &mut self.0 {
             Form::Large(large) => large,
-            Form::Ints(_) | Form::Packed(_) => unreachable!("it was just made large"),
+            Form::Ints(_) | Form::Packed(_) => unreachable!("the set was just converted"),
         }
     }
 }
@@ -214,7 +218,7 @@ fn digits(value: i64) -> usize {
 }
 
 impl<'a> SetRef<'a> {
-    /// The number of members.
+    /// Returns the number of members.
     #[inline]
     pub fn len(self) -> usize {
         match self {
@@ -224,12 +228,12 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// Whether there are no members.
+    /// Returns whether there are no members.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub const fn encoding(self) -> &'static str {
         match self {
             SetRef::Ints(_) => "intset",
@@ -238,7 +242,7 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// Whether `member` is in it.
+    /// Returns whether the set contains `member`.
     #[inline]
     pub fn contains(self, member: &[u8]) -> bool {
         match self {
@@ -250,7 +254,7 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// A time before which no member ends; `None` if none ever does.
+    /// Returns a lower bound on the next expiry, or `None` if no member expires.
     pub fn soonest(self) -> Option<Millis> {
         match self {
             SetRef::Ints(_) | SetRef::Packed(_) => None,
@@ -258,7 +262,7 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// The members that expire, and when. O(members), if there are any.
+    /// Iterates over the members that have an expiry, with their expiries. O(members) if there are any.
     pub fn expiring(self) -> impl Iterator<Item = (&'a [u8], Millis)> {
         let large = match self {
             SetRef::Large(large) if large.expiring() > 0 => Some(large),
@@ -268,7 +272,7 @@ impl<'a> SetRef<'a> {
         members.filter_map(|member| Some((member.bytes, member.expire_at?)))
     }
 
-    /// The members: of integers in ascending order, else in none that is promised.
+    /// Iterates over the members: in ascending order for an intset, and otherwise in unspecified order.
     pub fn iter(self) -> Members<'a> {
         match self {
             SetRef::Ints(ints) => Members::Ints(ints, 0),
@@ -277,7 +281,7 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// Visits some members, as SCAN does: a packed set at once.
+    /// Visits some members, as SCAN does. A packed set is visited in a single call.
     pub fn scan(self, cursor: u64, mut visit: impl FnMut(Item<'a>)) -> u64 {
         if let SetRef::Large(large) = self {
             return large.scan(cursor, |member| visit(Item::Bytes(member.bytes)));
@@ -286,7 +290,7 @@ impl<'a> SetRef<'a> {
         0
     }
 
-    /// A random member.
+    /// Returns a random member.
     pub fn random(self, random: &mut Random) -> Option<Item<'a>> {
         let index = |len: usize, random: &mut Random| {
             usize::try_from(random.below(u64::try_from(len).unwrap_or(u64::MAX))).unwrap_or(0)
@@ -302,14 +306,14 @@ impl<'a> SetRef<'a> {
     }
 }
 
-/// The members of a set. Made by [`SetRef::iter`].
-#[allow(missing_debug_implementations, reason = "a table's iterator shows nothing")]
+/// An iterator over the members of a set, created by [`SetRef::iter`].
+#[allow(missing_debug_implementations, reason = "the table iterator does not implement Debug")]
 pub enum Members<'a> {
-    /// Of integers, with the index of the next.
+    /// Iterates over an intset. Holds the index of the next member.
     Ints(Intset<'a>, usize),
-    /// Of a listpack.
+    /// Iterates over a listpack.
     Packed(listpack::Iter<'a>),
-    /// Of a table.
+    /// Iterates over a table.
     Large(PagedIter<'a>),
 }
 
@@ -432,7 +436,7 @@ mod tests {
         SetLimits { intset_entries: 4, listpack_entries: 6, listpack_value: 5 };
 
     #[test]
-    fn forms_follow_the_limits() {
+    fn encodings_follow_the_limits() {
         for (members, expected) in [
             ("1 2 3 4", "intset"),
             ("1 2 3 4 5", "hashtable"),
@@ -453,7 +457,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_set_is_a_set(steps in prop::collection::vec(
+        fn behaves_as_a_set(steps in prop::collection::vec(
             (0..3u8, prop_oneof!["[a-c]{0,2}", "-?[0-9]{1,3}", "[0-9a-z]{6}"]), 0..60)) {
             let (mut set, mut model) = (Set::default(), BTreeSet::new());
             let mut random = Random::from_seed(7);
@@ -486,7 +490,7 @@ mod tests {
         }
 
         #[test]
-        fn members_end(steps in prop::collection::vec((0..5u8, 0..99u32, 0..50u64), 0..200)) {
+        fn members_expire(steps in prop::collection::vec((0..5u8, 0..99u32, 0..50u64), 0..200)) {
             let (mut set, mut model) = (Set::default(), BTreeMap::new());
             for (step, number, at) in steps {
                 let (member, at) = (format!("m{number}").into_bytes(), Millis(at));
@@ -498,16 +502,16 @@ mod tests {
                         prop_assert_eq!(set.set_expire_at(&member, at), model.contains_key(&member));
                     }
                     _ => {
-                        let has_ended = |end: &Option<Millis>| end.is_some_and(|end| end <= at);
+                        let has_expired = |end: &Option<Millis>| end.is_some_and(|end| end <= at);
                         let mut gone = BTreeSet::new();
                         let mut note = |member: &[u8]| _ = gone.insert(member.to_vec());
                         while !set.sweep(at, 2, &mut note) {}
-                        let ended: BTreeSet<Vec<u8>> = model
-                            .extract_if(.., |_, end| has_ended(end))
+                        let expired: BTreeSet<Vec<u8>> = model
+                            .extract_if(.., |_, end| has_expired(end))
                             .map(|(member, _)| member)
                             .collect();
-                        prop_assert_eq!(gone, ended);
-                        // A whole pass makes the bound exact.
+                        prop_assert_eq!(gone, expired);
+                        // A complete pass makes the bound exact.
                         while !set.sweep(at, 2, &mut |_| ()) {}
                         prop_assert_eq!(set.as_ref().soonest(), model.values().flatten().min().copied());
                     }

@@ -1,13 +1,13 @@
-//! The members of some ranks, from both ends.
+//! A double-ended iterator over a range of ranks.
 
 use super::{SortedSetRef, packed_score};
 use std::ops::Range;
 use structures::SortedIter;
 use structures::listpack::{self, Item};
 
-/// Members with their scores, in order. Made by [`SortedSetRef::iter`].
+/// An iterator over members and their scores in order, created by [`SortedSetRef::iter`].
 #[derive(Clone, Debug)]
-pub struct Scored<'a>(Form<'a>);
+pub struct ScoredMembers<'a>(Form<'a>);
 
 #[derive(Clone, Debug)]
 enum Form<'a> {
@@ -15,8 +15,8 @@ enum Form<'a> {
     Large(SortedIter<'a>),
 }
 
-impl<'a> Scored<'a> {
-    pub(super) fn new(set: SortedSetRef<'a>, ranks: Range<usize>) -> Scored<'a> {
+impl<'a> ScoredMembers<'a> {
+    pub(super) fn new(set: SortedSetRef<'a>, ranks: Range<usize>) -> ScoredMembers<'a> {
         let (len, end) = (set.len(), ranks.end.min(set.len()));
         let start = ranks.start.min(end);
         match set {
@@ -28,14 +28,16 @@ impl<'a> Scored<'a> {
                 if end < len {
                     elements.nth_back(2 * (len - end) - 1);
                 }
-                Scored(Form::Packed { elements, left: end - start })
+                ScoredMembers(Form::Packed { elements, left: end - start })
             }
-            SortedSetRef::Large(large) => Scored(Form::Large(large.sorted().iter(start..end))),
+            SortedSetRef::Large(large) => {
+                ScoredMembers(Form::Large(large.sorted().iter(start..end)))
+            }
         }
     }
 }
 
-impl<'a> Iterator for Scored<'a> {
+impl<'a> Iterator for ScoredMembers<'a> {
     type Item = (Item<'a>, f64);
 
     fn next(&mut self) -> Option<(Item<'a>, f64)> {
@@ -57,7 +59,7 @@ impl<'a> Iterator for Scored<'a> {
     }
 }
 
-impl DoubleEndedIterator for Scored<'_> {
+impl DoubleEndedIterator for ScoredMembers<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Form::Packed { elements, left } => {
@@ -72,4 +74,4 @@ impl DoubleEndedIterator for Scored<'_> {
     }
 }
 
-impl ExactSizeIterator for Scored<'_> {}
+impl ExactSizeIterator for ScoredMembers<'_> {}

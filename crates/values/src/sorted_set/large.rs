@@ -1,16 +1,15 @@
-//! The large form of a sorted set: a [`Sorted`], when its members end, and the walks that save it fragment
-//! by fragment.
+//! The encoding of large sorted sets: a [`SortedIndex`] with expiry tracking and support for fragmented snapshots.
 //!
-//! Nothing here expires by itself: whoever looks says what time it is, and `sweep` takes out what has
-//! ended.
+//! Members do not expire automatically. Callers pass the current time, and `sweep` removes expired members.
 //!
-//! A fragment is a member; its epoch is in the header of the entry that holds it. A walk goes from the
-//! greatest member down, the order in which sorted sets load fastest: a member that keeps its score is met
-//! on the way, and one that is given another has been saved before.
+//! Each member is one fragment, and its epoch is in the header of its entry. A snapshot scan visits members in
+//! descending order, in which sorted sets load fastest. The scan reaches every member whose score does not change, and
+//! a member whose score changes is saved before the change.
 
 use crate::Kind;
 use crate::fragment::{
-    Fragment, Fragmented, Outline, Position, STEP_BYTES, STEP_MEMBERS, Side, Sides,
+    CollectionHeader, Fragment, FragmentSink, FragmentSinks, Fragmented, Position, STEP_BYTES,
+    STEP_MEMBERS,
 };
 use crate::relocate::{self, NODE_ELEMENTS};
 use crate::sweep::Sweep;
@@ -18,42 +17,42 @@ use base::Millis;
 use std::fmt;
 use std::mem;
 use std::ops::Range;
-use structures::{Entry, KeyHash, Mover, Sorted};
+use structures::{Entry, KeyHash, Mover, SortedIndex};
 
-/// Marks how far a relocation has come: the table is done.
+/// The flag in a relocation cursor that indicates that the table is finished.
 const IN_TREE: u128 = 1 << 127;
 
-/// A table and a tree, each member with or without an expiry.
+/// A sorted set stored as a table and a tree. Each member has an optional expiry.
 pub struct LargeSortedSet {
-    sorted: Sorted,
+    sorted: SortedIndex,
     sweep: Sweep,
-    sides: Sides,
+    sinks: FragmentSinks,
 }
 
 impl Default for LargeSortedSet {
     fn default() -> LargeSortedSet {
-        let (sweep, sides) = (Sweep::default(), Sides::default());
-        LargeSortedSet { sorted: Sorted::new(KeyHash::of), sweep, sides }
+        let (sweep, sinks) = (Sweep::default(), FragmentSinks::default());
+        LargeSortedSet { sorted: SortedIndex::new(KeyHash::of), sweep, sinks }
     }
 }
 
 impl LargeSortedSet {
-    /// The members, ended ones that are still held included.
+    /// Returns the members, including expired members that have not been removed yet.
     #[inline]
-    pub fn sorted(&self) -> &Sorted {
+    pub fn sorted(&self) -> &SortedIndex {
         &self.sorted
     }
 
-    /// A time before which no member ends.
+    /// Returns a lower bound on the next expiry, or `None` if no member expires.
     #[inline]
     pub fn soonest(&self) -> Option<Millis> {
         (self.sorted.expiring() > 0).then_some(self.sweep.soonest())
     }
 
-    /// As [`Sorted::insert`].
+    /// See [`SortedIndex::insert`].
     #[inline]
     pub(super) fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
-        if self.sides.is_empty() {
+        if self.sinks.is_empty() {
             return self.sorted.insert(member, score);
         }
         self.save(member);
@@ -61,30 +60,30 @@ impl LargeSortedSet {
         if before.is_none()
             && let Some(entry) = self.sorted.entry(member)
         {
-            entry.set_epoch(self.sides.epoch());
+            entry.set_epoch(self.sinks.epoch());
         }
         before
     }
 
-    /// As [`Sorted::remove`].
+    /// See [`SortedIndex::remove`].
     #[inline]
     pub(super) fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             self.save(member);
         }
         self.sorted.remove(member)
     }
 
-    /// As [`Sorted::remove_ranks`].
+    /// See [`SortedIndex::remove_ranks`].
     pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
-        if !self.sides.is_empty() {
-            self.sorted.entries(ranks.clone()).for_each(|entry| save(&self.sides, entry));
+        if !self.sinks.is_empty() {
+            self.sorted.entries(ranks.clone()).for_each(|entry| save(&self.sinks, entry));
         }
         self.sorted.remove_ranks(ranks);
     }
 
-    /// Moves what it owns where `mover` wants it, as [`crate::Object::relocate`]: the table, then the
-    /// tree, of which `reached` is a rank with [`IN_TREE`].
+    /// Relocates the allocations that `mover` selects; see [`crate::Object::relocate`]. Processes the table first and
+    /// then the tree, for which `reached` is a rank combined with [`IN_TREE`].
     pub(super) fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         if reached & IN_TREE == 0 {
             let next = relocate::through(reached, elements, |cursor| {
@@ -101,9 +100,9 @@ impl LargeSortedSet {
         if next == 0 { 0 } else { next | IN_TREE }
     }
 
-    /// As [`Sorted::set_expire_at`].
+    /// See [`SortedIndex::set_expire_at`].
     pub(super) fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             self.save(member);
         }
         let is_first = self.sorted.expiring() == 0;
@@ -114,24 +113,24 @@ impl LargeSortedSet {
         found
     }
 
-    /// Takes out what has ended by `now` in at most `buckets` buckets, going on where the last call
-    /// stopped. True if the pass is over: then `soonest` is exact.
+    /// Removes the members that have expired by `now` from at most `buckets` buckets, resuming where the last call
+    /// stopped. Returns true if the pass is complete, in which case `soonest` is exact.
     pub(super) fn sweep(
         &mut self,
         now: Millis,
         buckets: usize,
         mut removed: impl FnMut(&[u8]),
     ) -> bool {
-        let LargeSortedSet { sorted, sweep, sides } = self;
-        sweep.run(buckets, |cursor, gathered| {
-            let ended = |entry: &Entry<()>| {
-                let ended = gathered.has_ended(entry.expire_at(), now);
-                if ended && !sides.is_empty() {
-                    save(sides, entry);
+        let LargeSortedSet { sorted, sweep, sinks } = self;
+        sweep.run(buckets, |cursor, tracker| {
+            let expired = |entry: &Entry<()>| {
+                let expired = tracker.has_expired(entry.expire_at(), now);
+                if expired && !sinks.is_empty() {
+                    save(sinks, entry);
                 }
-                ended
+                expired
             };
-            sorted.drain_where(cursor, ended, &mut removed)
+            sorted.drain_where(cursor, expired, &mut removed)
         })
     }
 
@@ -139,38 +138,38 @@ impl LargeSortedSet {
     #[cold]
     fn save(&self, member: &[u8]) {
         if let Some(entry) = self.sorted.entry(member) {
-            save(&self.sides, entry);
+            save(&self.sinks, entry);
         }
     }
 }
 
 /// Saves a member that is about to change.
-fn save(sides: &Sides, entry: &Entry<()>) {
-    entry.set_epoch(sides.raise(entry.epoch(), |side| side.save(fragment(entry))));
+fn save(sinks: &FragmentSinks, entry: &Entry<()>) {
+    entry.set_epoch(sinks.raise(entry.epoch(), |sink| sink.save(fragment(entry))));
 }
 
 fn fragment(entry: &Entry<()>) -> Fragment<'_> {
-    Fragment::Scored(entry.key(), Sorted::score_of(entry), entry.expire_at())
+    Fragment::Scored(entry.key(), SortedIndex::score_of(entry), entry.expire_at())
 }
 
 impl Fragmented for LargeSortedSet {
-    fn sides(&self) -> &Sides {
-        &self.sides
+    fn sinks(&self) -> &FragmentSinks {
+        &self.sinks
     }
 
-    fn sides_mut(&mut self) -> &mut Sides {
-        &mut self.sides
+    fn sinks_mut(&mut self) -> &mut FragmentSinks {
+        &mut self.sinks
     }
 
-    fn outline(&self) -> Outline {
-        Outline { kind: Kind::SortedSet, len: self.sorted.len(), soonest: self.soonest() }
+    fn outline(&self) -> CollectionHeader {
+        CollectionHeader { kind: Kind::SortedSet, len: self.sorted.len(), soonest: self.soonest() }
     }
 
     fn heap_bytes(&self) -> usize {
         self.sorted.memory_bytes()
     }
 
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool {
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
         let end = match &*position {
             Position::Above(score, member) => self
                 .sorted
@@ -183,8 +182,8 @@ impl Fragmented for LargeSortedSet {
         let ranks = end.saturating_sub(STEP_MEMBERS)..end;
         self.sorted.prefetch(ranks.clone());
         for entry in self.sorted.entries(ranks).rev() {
-            let save = |side: &dyn Side| side.save(fragment(entry));
-            let raised = self.sides.raise_to(entry.epoch(), cut, save);
+            let save = |sink: &dyn FragmentSink| sink.save(fragment(entry));
+            let raised = self.sinks.raise_to(entry.epoch(), scan_epoch, save);
             entry.set_epoch(raised);
             (visited, last, bytes) = (visited + 1, Some(entry), bytes + entry.key().len());
             if bytes > STEP_BYTES {
@@ -192,7 +191,7 @@ impl Fragmented for LargeSortedSet {
             }
         }
         let Some(last) = last.filter(|_| visited < end) else { return false };
-        *position = Position::Above(Sorted::score_of(last), last.key().into());
+        *position = Position::Above(SortedIndex::score_of(last), last.key().into());
         true
     }
 }
@@ -208,11 +207,11 @@ impl Clone for LargeSortedSet {
 
 impl Drop for LargeSortedSet {
     fn drop(&mut self) {
-        if !self.sides.is_empty() {
-            let sorted = mem::replace(&mut self.sorted, Sorted::new(KeyHash::of));
-            self.sides.hand_over(|sides| {
+        if !self.sinks.is_empty() {
+            let sorted = mem::replace(&mut self.sorted, SortedIndex::new(KeyHash::of));
+            self.sinks.transfer(|sinks| {
                 let mut rest = LargeSortedSet::default();
-                (rest.sorted, rest.sides) = (sorted, sides);
+                (rest.sorted, rest.sinks) = (sorted, sinks);
                 Box::new(rest)
             });
         }

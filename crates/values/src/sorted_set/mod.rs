@@ -1,40 +1,40 @@
-//! Sorted sets: members, each once, in the order of (score, member).
+//! Sorted sets: distinct members ordered by (score, member).
 //!
-//! Small sorted sets are packed: a listpack of members and scores by turns, in order, as stock has it.
-//! What outgrows the limits becomes a table with a counted tree ([`structures::Sorted`]) and stays one. Scores are
-//! never NaN. A score that is whole is packed as an integer, any other as C's `%.17g`. Members that expire
-//! (`KeyDB`) stand in a table; one that has ended is a member until it is swept out.
+//! As in Redis, a small sorted set is an ordered listpack of alternating members and scores. A set that exceeds the
+//! limits is permanently converted to a table with a counted tree ([`structures::Sorted`]). Scores are never NaN. An
+//! integral score is packed as an integer, and any other in C's `%.17g` format. Member expiry (a `KeyDB` feature)
+//! requires the large encoding. An expired member stays in the set until a sweep removes it.
 
 mod iter;
 mod large;
 
-pub use iter::Scored;
+pub use iter::ScoredMembers;
 pub use large::LargeSortedSet;
 
 use crate::fragment::Fragmented;
-use crate::{Collection, Kind, Value, foreign};
+use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use std::cmp::Ordering;
 use std::ops::Range;
 use structures::Mover;
 use structures::listpack::{Item, Listpack, ListpackBuf};
 
-/// Bytes of a listpack above which nothing is added to it.
+/// The size, in bytes, at which a listpack accepts no more elements.
 const LISTPACK_BYTES_MAX: usize = 1 << 30;
-/// Scores below this, and above its negative, are packed as integers if they are whole: 2^62.
+/// Integral scores with an absolute value below this limit (2^62) are packed as integers.
 const INTEGER_SCORE_LIMIT: f64 = 4_611_686_018_427_387_904.0;
 
-/// How large packed sorted sets may be.
+/// The size limits of packed sorted sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SortedSetLimits {
-    /// Members.
+    /// The maximum number of members.
     pub entries: usize,
-    /// Bytes of a member.
+    /// The maximum length of a member, in bytes.
     pub value: usize,
 }
 
 impl Default for SortedSetLimits {
-    /// The settings' defaults.
+    /// Returns the default values of the settings.
     fn default() -> SortedSetLimits {
         SortedSetLimits { entries: 128, value: 64 }
     }
@@ -76,35 +76,35 @@ impl PartialEq for SortedSet {
 
 impl Eq for SortedSet {}
 
-/// The integer that a score is, if it is packed as one.
+/// Returns the score as an integer if it is packed as one.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
     clippy::float_cmp,
-    reason = "whether it is whole is what is asked"
+    reason = "the round trip tests whether the score is integral"
 )]
-fn whole(score: f64) -> Option<i64> {
+fn integral(score: f64) -> Option<i64> {
     let integer = score as i64;
     (score.abs() < INTEGER_SCORE_LIMIT && integer as f64 == score).then_some(integer)
 }
 
-/// The score of a packed element.
-#[allow(clippy::cast_precision_loss, reason = "what was packed as an integer was a double before")]
+/// Returns the score of a packed element.
+#[allow(clippy::cast_precision_loss, reason = "a packed integer score came from a double")]
 fn packed_score(item: Item<'_>) -> f64 {
     match item {
-        Item::Int(whole) => whole as f64,
+        Item::Int(integral) => integral as f64,
         Item::Bytes(text) => {
             std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0)
         }
     }
 }
 
-/// The order of two members by their scores, then by their bytes.
+/// Compares two members by score, and then by their bytes.
 fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> Ordering {
     score.partial_cmp(&other_score).unwrap_or(Ordering::Equal).then_with(|| member.cmp(other))
 }
 
-/// Whether members and scores of a foreign pack are in order and the scores are numbers.
+/// Returns whether an untrusted listpack is in order and all of its scores are numbers.
 fn is_ordered(pack: Listpack<'_>) -> bool {
     let (mut elements, mut digits) = (pack.iter(), itoa::Buffer::new());
     let mut before: Option<(f64, Item<'_>)> = None;
@@ -131,26 +131,26 @@ fn is_ordered(pack: Listpack<'_>) -> bool {
 }
 
 impl SortedSet {
-    /// The sorted set of a sound pack of members and scores that somebody else made. O(n log n).
+    /// Creates a sorted set from a validated listpack of members and scores from an external source. O(n log n).
     ///
     /// # Errors
-    /// The pack, if it cannot be kept as it is.
+    /// Returns the listpack if it cannot be stored unchanged.
     pub fn of_pack(bytes: Vec<u8>, limits: SortedSetLimits) -> Result<SortedSet, Vec<u8>> {
-        /// Bytes of the longest score.
+        /// The maximum length of a score, in bytes.
         const SCORE_LEN_MAX: usize = 32;
         let pack = Listpack::of(&bytes);
-        let is_ours = bytes.len() < LISTPACK_BYTES_MAX
+        let is_reusable = bytes.len() < LISTPACK_BYTES_MAX
             && pack.len() / 2 <= limits.entries
-            && foreign::is_kept_alike(pack, 2, limits.value, SCORE_LEN_MAX)
+            && import::is_reusable(pack, 2, limits.value, SCORE_LEN_MAX)
             && is_ordered(pack);
-        if is_ours {
+        if is_reusable {
             Ok(SortedSet(Form::Packed(ListpackBuf::from_trusted(bytes))))
         } else {
             Err(bytes)
         }
     }
 
-    /// A sorted set of members, each once, in its smallest form.
+    /// Creates a sorted set from distinct members, in the most compact encoding.
     pub fn of_members<'a, M>(members: M, limits: SortedSetLimits) -> SortedSet
     where
         M: IntoIterator<Item = (&'a [u8], f64)>,
@@ -158,7 +158,7 @@ impl SortedSet {
     {
         let (mut set, members) = (SortedSet::default(), members.into_iter());
         let mut sizes = members.clone().map(|(member, _)| member.len());
-        // Large from the beginning if it will be in the end: packing forgets the sign of a zero.
+        // Start with the large encoding if the result needs it, because packing loses the sign of zero.
         if sizes.clone().count() > limits.entries || sizes.any(|size| size > limits.value) {
             set.enlarge();
         }
@@ -168,7 +168,7 @@ impl SortedSet {
         set
     }
 
-    /// Puts a member in, or gives it another score; its expiry stays. Gives its score before.
+    /// Inserts a member, or updates its score and preserves its expiry. Returns the previous score.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: SortedSetLimits) -> Option<f64> {
         if let Form::Packed(pack) = &mut self.0 {
             let before = pack_find(pack.view(), member);
@@ -194,7 +194,7 @@ impl SortedSet {
         }
     }
 
-    /// Takes a member out and gives its score.
+    /// Removes a member and returns its score.
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         match &mut self.0 {
             Form::Packed(pack) => {
@@ -206,7 +206,7 @@ impl SortedSet {
         }
     }
 
-    /// Takes the members of these ranks out.
+    /// Removes the members in a range of ranks.
     pub fn remove_ranks(&mut self, ranks: Range<usize>) {
         match &mut self.0 {
             Form::Packed(pack) => {
@@ -220,7 +220,7 @@ impl SortedSet {
         }
     }
 
-    /// Sets or removes a member's expiry; false if there is no such member.
+    /// Sets or removes the expiry of a member. Returns false if the member does not exist.
     pub fn set_expire_at(&mut self, member: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
             Form::Packed(pack) if at.is_none() => pack_find(pack.view(), member).is_some(),
@@ -228,7 +228,7 @@ impl SortedSet {
         }
     }
 
-    /// Becomes large at once if `more` members to come would not fit the packed form.
+    /// Converts to the large encoding in advance if `more` members would not fit in a listpack.
     pub fn reserve(&mut self, more: usize, limits: SortedSetLimits) {
         if more > limits.entries {
             self.enlarge();
@@ -247,18 +247,18 @@ impl SortedSet {
         }
         match &mut self.0 {
             Form::Large(large) => large,
-            Form::Packed(_) => unreachable!("it was just made large"),
+            Form::Packed(_) => unreachable!("the sorted set was just converted"),
         }
     }
 }
 
-/// Where a packed member stands, and its score.
+/// Returns the offset and the score of a member in a listpack.
 fn pack_find(pack: Listpack<'_>, member: &[u8]) -> Option<(usize, f64)> {
     let at = pack.find(None, member, 1)?;
     Some((at, packed_score(pack.get(pack.next(at)?))))
 }
 
-/// Puts a member that is not there in its place.
+/// Inserts a new member at its sorted position.
 fn pack_insert(pack: &mut ListpackBuf, member: &[u8], score: f64) {
     let mut digits = itoa::Buffer::new();
     let view = pack.view();
@@ -273,12 +273,12 @@ fn pack_insert(pack: &mut ListpackBuf, member: &[u8], score: f64) {
         place = view.next(score_at);
     }
     let mut text = Vec::with_capacity(24);
-    match whole(score) {
-        Some(whole) => text.extend_from_slice(digits.format(whole).as_bytes()),
+    match integral(score) {
+        Some(integral) => text.extend_from_slice(digits.format(integral).as_bytes()),
         None => base::double::write(&mut text, score),
     }
     if let Some(at) = place {
-        // The score first: the member's place is then the same.
+        // Insert the score first, so that the member can be inserted at the same offset.
         pack.insert_before(at, &text);
         pack.insert_before(at, member);
     } else {
@@ -288,7 +288,7 @@ fn pack_insert(pack: &mut ListpackBuf, member: &[u8], score: f64) {
 }
 
 impl<'a> SortedSetRef<'a> {
-    /// How many members there are.
+    /// Returns the number of members.
     #[inline]
     pub fn len(self) -> usize {
         match self {
@@ -297,12 +297,12 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// Whether there is none.
+    /// Returns whether the sorted set is empty.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub const fn encoding(self) -> &'static str {
         match self {
             SortedSetRef::Packed(_) => "listpack",
@@ -310,7 +310,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// A time before which no member ends; `None` if none ever does.
+    /// Returns a lower bound on the next expiry, or `None` if no member expires.
     pub fn soonest(self) -> Option<Millis> {
         match self {
             SortedSetRef::Packed(_) => None,
@@ -318,7 +318,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The members that expire, in order, and when. O(members), if there are any.
+    /// Iterates in order over the members that have an expiry, with their expiries. O(members) if there are any.
     pub fn expiring(self) -> impl Iterator<Item = (&'a [u8], Millis)> {
         let sorted = match self {
             SortedSetRef::Large(large) => Some(large.sorted()),
@@ -329,7 +329,7 @@ impl<'a> SortedSetRef<'a> {
         entries.filter_map(|entry| Some((entry.key(), entry.expire_at()?)))
     }
 
-    /// The score of a member.
+    /// Returns the score of a member.
     pub fn score(self, member: &[u8]) -> Option<f64> {
         match self {
             SortedSetRef::Packed(pack) => pack_find(pack, member).map(|(_, score)| score),
@@ -337,7 +337,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The rank of a member and its score.
+    /// Returns the rank of a member and its score.
     pub fn rank(self, member: &[u8]) -> Option<(usize, f64)> {
         match self {
             SortedSetRef::Packed(_) => {
@@ -352,13 +352,13 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The members of these ranks with their scores, from both ends.
-    pub fn iter(self, ranks: Range<usize>) -> Scored<'a> {
-        Scored::new(self, ranks)
+    /// Returns a double-ended iterator over the members and scores in a range of ranks.
+    pub fn iter(self, ranks: Range<usize>) -> ScoredMembers<'a> {
+        ScoredMembers::new(self, ranks)
     }
 
-    /// How many members `is_before` holds for; it must hold for a first part of the order.
-    /// O(log n) of a large one.
+    /// Returns the number of members that satisfy `is_before`, which must be true for exactly a prefix of the order.
+    /// O(log n) for the large encoding.
     pub fn partition(self, mut is_before: impl FnMut(&[u8], f64) -> bool) -> usize {
         match self {
             SortedSetRef::Packed(_) => {
@@ -371,7 +371,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// Visits some members, as SCAN does: a packed one at once.
+    /// Visits some members, as SCAN does. A packed sorted set is visited in a single call.
     pub fn scan(self, cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         if let SortedSetRef::Large(large) = self {
             return large.sorted().scan(cursor, visit);

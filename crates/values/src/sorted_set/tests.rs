@@ -1,4 +1,4 @@
-//! Both forms against a plain model.
+//! Compares both encodings with a simple model.
 
 use super::*;
 use proptest::prelude::*;
@@ -79,7 +79,7 @@ fn check(set: SortedSetRef<'_>, model: &Model) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn both_forms_are_a_sorted_map(steps in steps(), entries in prop_oneof![Just(0usize), Just(10), Just(1000)]) {
+    fn both_encodings_behave_as_a_sorted_map(steps in steps(), entries in prop_oneof![Just(0usize), Just(10), Just(1000)]) {
         let limits = SortedSetLimits { entries, value: 64 };
         let (mut set, mut model) = (SortedSet::default(), Model::default());
         for step in steps {
@@ -108,23 +108,23 @@ proptest! {
     }
 }
 
-/// From stock: DUMP of the same sorted set, without its wrapping.
+/// The expected bytes are the payload of a Redis DUMP of the same sorted set.
 #[test]
-fn packed_bytes_are_stocks() {
+fn packed_bytes_match_redis() {
     let mut set = SortedSet::default();
     for (member, score) in [("b", 1.5), ("a", 1.5), ("c", -3.0), ("10", f64::INFINITY), ("d", 0.1)]
     {
         set.insert(member.as_bytes(), score, SortedSetLimits::default());
     }
-    let (_, bytes) = set.packed().expect("a small one");
-    assert_eq!(bytes, STOCK);
+    let (_, bytes) = set.packed().expect("the set is packed");
+    assert_eq!(bytes, REDIS_DUMP);
 }
 
-const STOCK: &[u8] = b"<\x00\x00\x00\x0a\x00\x81c\x02\xdf\xfd\x02\x81d\x02\x930.10000000000000001\x14\x81a\x02\x831.5\x04\x81b\x02\x831.5\x04\x0a\x01\x83inf\x04\xff";
+const REDIS_DUMP: &[u8] = b"<\x00\x00\x00\x0a\x00\x81c\x02\xdf\xfd\x02\x81d\x02\x930.10000000000000001\x14\x81a\x02\x831.5\x04\x81b\x02\x831.5\x04\x0a\x01\x83inf\x04\xff";
 
 proptest! {
     #[test]
-    fn members_end(steps in prop::collection::vec((0..6u8, 0..99u16, 0..50u64), 0..200)) {
+    fn members_expire(steps in prop::collection::vec((0..6u8, 0..99u16, 0..50u64), 0..200)) {
         let limits = SortedSetLimits::default();
         let (mut set, mut model) = (SortedSet::default(), BTreeMap::new());
         let mut scores = Model::default();
@@ -152,12 +152,12 @@ proptest! {
                     let mut gone = BTreeSet::new();
                     let mut note = |member: &[u8]| _ = gone.insert(member.to_vec());
                     while !set.sweep(at, 2, &mut note) {}
-                    let has_ended = |end: &Option<Millis>| end.is_some_and(|end| end <= at);
-                    let ended: BTreeSet<Vec<u8>> =
-                        model.extract_if(.., |_, end| has_ended(end)).map(|(member, _)| member).collect();
-                    prop_assert_eq!(&gone, &ended);
+                    let has_expired = |end: &Option<Millis>| end.is_some_and(|end| end <= at);
+                    let expired: BTreeSet<Vec<u8>> =
+                        model.extract_if(.., |_, end| has_expired(end)).map(|(member, _)| member).collect();
+                    prop_assert_eq!(&gone, &expired);
                     scores.0.retain(|(_, member)| !gone.contains(member));
-                    // A whole pass makes the bound exact.
+                    // A complete pass makes the bound exact.
                     while !set.sweep(at, 2, &mut |_| ()) {}
                     prop_assert_eq!(set.as_ref().soonest(), model.values().flatten().min().copied());
                 }

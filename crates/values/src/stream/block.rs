@@ -1,4 +1,4 @@
-//! A block: the entries of a short run of ids in one listpack, laid out as stock does.
+//! A stream block: a listpack of entries with consecutive IDs, in the layout of Redis.
 //!
 //! ```text
 //! block   count deleted fields field* 0 entry*      the fields are those of the first entry
@@ -6,11 +6,11 @@
 //!         flags ms seq fields (field value)* size   otherwise
 //! ```
 //!
-//! `ms` and `seq` are differences to the block's first id. `size` is the number of elements of the
-//! entry before it, so that a block is walked backwards; the 0 behind the block's fields ends that.
-//! A deleted entry stays with its flag set until the block goes, which it does with its last entry.
+//! `ms` and `seq` are deltas from the block's first ID. `size` is the number of preceding elements of the entry, which
+//! allows reverse traversal; the 0 after the block's fields terminates it. A deleted entry remains as a tombstone, with
+//! its flag set. The block is freed when its last live entry is deleted.
 //!
-//! Source: blocks that stock 7.0.15 dumps.
+//! Source: blocks dumped by Redis 7.0.15.
 
 use super::StreamId;
 use structures::listpack::{Item, Listpack, ListpackBuf};
@@ -18,10 +18,10 @@ use structures::listpack::{Item, Listpack, ListpackBuf};
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 
-/// Elements of an entry beside fields and values: flags, ms, seq.
+/// The number of elements of an entry in addition to its fields and values: flags, ms and seq.
 const ENTRY_ELEMENTS: i64 = 3;
 
-/// Where the reading of a pack stands.
+/// A read position in a listpack.
 #[derive(Clone, Copy, Debug)]
 struct Cursor<'a> {
     pack: Listpack<'a>,
@@ -59,9 +59,9 @@ impl<'a> Cursor<'a> {
 pub struct Block<'a> {
     first: StreamId,
     pack: Listpack<'a>,
-    /// Entries that are not deleted.
+    /// The number of live entries.
     pub count: usize,
-    /// Entries that are.
+    /// The number of tombstones.
     pub deleted: usize,
     fields: usize,
     fields_at: Option<usize>,
@@ -69,7 +69,7 @@ pub struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Views a pack as a block; `None` if it is none.
+    /// Creates a view of a listpack as a block. Returns `None` if the block header is invalid.
     pub fn of(first: StreamId, pack: Listpack<'a>) -> Option<Block<'a>> {
         let mut cursor = Cursor { pack, at: pack.first() };
         let (count, deleted, fields) = (cursor.count()?, cursor.count()?, cursor.count()?);
@@ -79,31 +79,31 @@ impl<'a> Block<'a> {
         Some(Block { first, pack, count, deleted, fields, fields_at, entries_at: cursor.at })
     }
 
-    /// The entries in order, deleted ones too.
+    /// Iterates over the entries in order, including tombstones.
     pub fn entries(self) -> Entries<'a> {
         Entries { block: self, next: self.entries_at }
     }
 
-    /// The entries backwards, deleted ones too.
+    /// Iterates over the entries in reverse order, including tombstones.
     pub fn backwards(self) -> Backwards<'a> {
         Backwards { block: self, end: self.pack.last() }
     }
 
-    /// The id of the last entry, deleted or not.
+    /// Returns the ID of the last entry, even if it is deleted.
     pub fn last_id(self) -> Option<StreamId> {
         self.backwards().next().map(|entry| entry.id)
     }
 
-    /// Whether foreign bytes, already known to be a pack, are a block: each entry whole and sized
-    /// right, ids rising, as many as it says.
-    pub fn is_sound(self) -> bool {
+    /// Returns whether an untrusted listpack is a valid block: every entry is complete and has the correct size, IDs
+    /// increase, and the counts match the header.
+    pub fn is_valid(self) -> bool {
         let (mut count, mut deleted, mut last) = (0, 0, None);
         let mut at = self.entries_at;
         while let Some(from) = at {
             let Some(entry) = self.entry(from).filter(|entry| Some(entry.id) > last) else {
                 return false;
             };
-            if entry.size() != entry.said_size() || entry.id < self.first {
+            if entry.size() != entry.stored_size() || entry.id < self.first {
                 return false;
             }
             if entry.deleted {
@@ -117,9 +117,9 @@ impl<'a> Block<'a> {
         count == self.count && deleted == self.deleted
     }
 
-    /// The entries of a foreign pack, whatever it says of their number, sizes and order, without deleted
-    /// ones. `None` if one is not whole.
-    pub(crate) fn whole_entries(self) -> Option<Vec<Entry<'a>>> {
+    /// Returns the live entries of an untrusted block, ignoring its stored counts, sizes and order. Returns `None` if
+    /// an entry is incomplete.
+    pub(crate) fn live_entries(self) -> Option<Vec<Entry<'a>>> {
         let (mut entries, mut at) = (Vec::new(), self.entries_at);
         while let Some(from) = at {
             let entry = self.entry(from)?;
@@ -153,12 +153,12 @@ impl<'a> Block<'a> {
     }
 }
 
-/// An entry, seen in its block.
+/// A view of an entry in a block.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// Its id.
+    /// The ID of the entry.
     pub id: StreamId,
-    /// Whether it is deleted.
+    /// Whether the entry is a tombstone.
     pub(super) deleted: bool,
     pack: Listpack<'a>,
     at: usize,
@@ -167,22 +167,22 @@ pub struct Entry<'a> {
     names: Option<usize>,
     shared: bool,
     body: Option<usize>,
-    /// Where its size stands.
+    /// The offset of the entry's size element.
     end: Option<usize>,
 }
 
 impl<'a> Entry<'a> {
-    /// The number of its fields.
+    /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.fields
     }
 
-    /// Whether it has no field.
+    /// Returns whether the entry has no fields.
     pub fn is_empty(&self) -> bool {
         self.fields == 0
     }
 
-    /// Its fields and their values.
+    /// Iterates over the fields and their values.
     pub fn fields(&self) -> Fields<'a> {
         let cursor = |at| Cursor { pack: self.pack, at };
         let names = self.shared.then(|| cursor(self.names));
@@ -194,7 +194,7 @@ impl<'a> Entry<'a> {
         entry_size(fields, self.shared)
     }
 
-    fn said_size(&self) -> i64 {
+    fn stored_size(&self) -> i64 {
         match self.end.map(|end| self.pack.get(end)) {
             Some(Item::Int(size)) => size,
             _ => -1,
@@ -244,7 +244,7 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// The entries of a block, the last first.
+/// The entries of a block in reverse order.
 #[derive(Clone, Debug)]
 pub struct Backwards<'a> {
     block: Block<'a>,
@@ -269,23 +269,23 @@ impl<'a> Iterator for Backwards<'a> {
     }
 }
 
-/// A new block with its first entry and room for `bytes` bytes.
-pub(super) fn begin(words: &[&[u8]], bytes: usize) -> ListpackBuf {
+/// Creates a block with its first entry and a capacity of `bytes` bytes.
+pub(super) fn begin(pairs: &[&[u8]], bytes: usize) -> ListpackBuf {
     let mut pack = ListpackBuf::with_capacity(bytes);
-    let head = [1, 0, to_int(words.len() / 2)].map(Item::Int);
-    let names = words.iter().step_by(2).map(|name| Item::of(name));
+    let head = [1, 0, to_int(pairs.len() / 2)].map(Item::Int);
+    let names = pairs.iter().step_by(2).map(|name| Item::of(name));
     pack.extend(head.into_iter().chain(names).chain([Item::Int(0)]));
-    push_entry(&mut pack, StreamId::MIN, StreamId::MIN, words, true);
+    push_entry(&mut pack, StreamId::MIN, StreamId::MIN, pairs, true);
     pack
 }
 
-/// Adds an entry to a block, `first` being the block's id, if it `has_room` with as many entries as it
-/// has, deleted ones too. True if it was added.
+/// Appends an entry to the block with ID `first` if `has_room` returns true for the current number of entries,
+/// including tombstones. Returns whether the entry was added.
 pub(super) fn add(
     pack: &mut ListpackBuf,
     first: StreamId,
     id: StreamId,
-    words: &[&[u8]],
+    pairs: &[&[u8]],
     has_room: impl FnOnce(usize) -> bool,
 ) -> bool {
     let Some(block) = Block::of(first, pack.view()) else { return false };
@@ -297,11 +297,11 @@ pub(super) fn add(
         body: Cursor { pack: pack.view(), at: block.fields_at },
         left: block.fields,
     };
-    let mut own = words.iter().step_by(2);
+    let mut own = pairs.iter().step_by(2);
     let shared =
-        block.fields == words.len() / 2 && names.zip(&mut own).all(|((name, _), own)| name.is(own));
+        block.fields == pairs.len() / 2 && names.zip(&mut own).all(|((name, _), own)| name.is(own));
     let count = to_int(block.count) + 1;
-    push_entry(pack, first, id, words, shared);
+    push_entry(pack, first, id, pairs, shared);
     set_counts(pack, Some(count), None);
     true
 }
@@ -310,41 +310,45 @@ fn push_entry(
     pack: &mut ListpackBuf,
     first: StreamId,
     id: StreamId,
-    words: &[&[u8]],
+    pairs: &[&[u8]],
     shared: bool,
 ) {
-    let fields = to_int(words.len() / 2);
+    let fields = to_int(pairs.len() / 2);
     let flags = if shared { SAME_FIELDS } else { 0 };
     let (ms, seq) = (id.ms.wrapping_sub(first.ms), id.seq.wrapping_sub(first.seq));
     let head = [flags, ms.cast_signed(), seq.cast_signed()].map(Item::Int);
     let count = (!shared).then_some(Item::Int(fields));
-    let body = words.iter().skip(usize::from(shared)).step_by(1 + usize::from(shared));
+    let body = pairs.iter().skip(usize::from(shared)).step_by(1 + usize::from(shared));
     let size = Item::Int(entry_size(fields, shared));
     pack.extend(head.into_iter().chain(count).chain(body.map(|word| Item::of(word))).chain([size]));
 }
 
-/// Marks entries as deleted, which are given in their order; `counts` are the block's so far: entries that
-/// are left, and marked ones.
-pub(super) fn mark_all_deleted(pack: &mut ListpackBuf, places: &[Place], counts: (usize, usize)) {
-    // A foreign flag may take more bytes than it needs, and fewer once it is marked, which moves what
-    // is behind it: so the last place comes first.
-    for place in places.iter().rev() {
-        pack.replace_int(place.at, place.flags | DELETED);
+/// Marks entries as deleted. `locations` must be in ascending order. `counts` are the block's current numbers of live
+/// entries and tombstones.
+pub(super) fn mark_all_deleted(
+    pack: &mut ListpackBuf,
+    locations: &[EntryLocation],
+    counts: (usize, usize),
+) {
+    // A flag from an external source may have an oversized encoding. Rewriting it then shifts the following bytes, so
+    // process the entries in reverse order.
+    for location in locations.iter().rev() {
+        pack.replace_int(location.at, location.flags | DELETED);
     }
-    let (count, deleted) = (counts.0 - places.len(), counts.1 + places.len());
+    let (count, deleted) = (counts.0 - locations.len(), counts.1 + locations.len());
     set_counts(pack, Some(to_int(count)), Some(to_int(deleted)));
 }
 
-/// Takes off the end of a block, `first` being its id, what is marked as deleted and has an id above `last`,
-/// so that entries with lower ids may be added.
-pub(super) fn drop_marks_above(pack: &mut ListpackBuf, first: StreamId, last: StreamId) {
+/// Removes trailing tombstones with IDs above `last` from the block with ID `first`, so that entries with lower IDs can
+/// be added.
+pub(super) fn drop_tombstones_above(pack: &mut ListpackBuf, first: StreamId, last: StreamId) {
     let Some(block) = Block::of(first, pack.view()) else { return };
     let is_above = |entry: &Entry<'_>| entry.deleted && entry.id > last;
     let above = block.backwards().take_while(is_above);
     let (mut marks, mut elements) = (0, 0);
     for entry in above {
         marks += 1;
-        // And the size itself.
+        // Include the size element.
         elements += usize::try_from(entry.size()).unwrap_or(0) + 1;
     }
     if marks > 0 {
@@ -354,16 +358,16 @@ pub(super) fn drop_marks_above(pack: &mut ListpackBuf, first: StreamId, last: St
     }
 }
 
-/// Where an entry stands and its flags.
+/// The offset and flags of an entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct EntryLocation {
     at: usize,
     flags: i64,
 }
 
 impl Entry<'_> {
-    pub(super) fn place(&self) -> Place {
-        Place { at: self.at, flags: self.flags }
+    pub(super) fn location(&self) -> EntryLocation {
+        EntryLocation { at: self.at, flags: self.flags }
     }
 }
 

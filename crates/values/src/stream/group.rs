@@ -1,35 +1,35 @@
-//! Groups of consumers: who was given which entries and has not acknowledged them yet.
+//! Consumer groups, which track the entries that were delivered but not yet acknowledged.
 //!
-//! An entry that is pending in a group is held by exactly one consumer: the group's list names it,
-//! and the consumer's own list has the id.
+//! A pending entry of a group is owned by exactly one consumer: the group's pending entries list names the consumer,
+//! and the consumer's list contains the ID.
 
 use super::StreamId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The highest count: the log and replies tell counts as signed numbers.
+/// The maximum value of a counter. The replication log and replies encode counters as signed integers.
 pub(super) const COUNT_MAX: u64 = i64::MAX.unsigned_abs();
 
-/// A group.
+/// A consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// The last entry that was given to anybody.
+    /// The ID of the last entry delivered to any consumer.
     pub last_id: StreamId,
-    /// How many entries were read up to `last_id`, if that is known, as far as a signed number counts.
+    /// The number of entries read up to `last_id`, if known. Saturates at `i64::MAX`.
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
 }
 
-/// An entry that is not acknowledged.
+/// An entry that was delivered but not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// Who holds it.
+    /// The consumer that owns the entry.
     pub consumer: Arc<[u8]>,
-    /// Unix time in milliseconds of its last delivery.
+    /// The time of the last delivery, as Unix time in milliseconds.
     pub delivered_at_ms: u64,
-    /// How often it was delivered, as far as a signed number counts.
+    /// The number of deliveries. Saturates at `i64::MAX`.
     pub deliveries: u64,
 }
 
@@ -37,7 +37,7 @@ pub struct Pending {
 #[derive(Debug)]
 pub struct Consumer {
     seen_at_ms: AtomicU64,
-    /// When it last got an entry; `None` if never.
+    /// The time at which the consumer last received an entry, or `None` if it never has.
     pub active_at_ms: Option<u64>,
     pending: BTreeSet<StreamId>,
 }
@@ -68,45 +68,45 @@ impl Consumer {
         Consumer { seen_at_ms, active_at_ms: None, pending: BTreeSet::new() }
     }
 
-    /// When it last asked for anything, Unix time in milliseconds.
+    /// Returns the time of the consumer's last request, as Unix time in milliseconds.
     pub fn seen_at_ms(&self) -> u64 {
         self.seen_at_ms.load(Ordering::Relaxed)
     }
 
-    /// Notes that it asked. No change of the value: whoever watches the key sees none.
-    pub fn saw(&self, now_ms: u64) {
+    /// Records a request from the consumer. This does not count as a modification, so watchers are not notified.
+    pub fn set_seen_at(&self, now_ms: u64) {
         self.seen_at_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// What it holds, in order.
+    /// Returns the IDs of the consumer's pending entries, in order.
     pub fn pending(&self) -> &BTreeSet<StreamId> {
         &self.pending
     }
 }
 
 impl Group {
-    /// A group that has read up to `last_id`.
+    /// Creates a group that has read up to `last_id`.
     pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Group {
         let entries_read = entries_read.map(|read| read.min(COUNT_MAX));
         Group { last_id, entries_read, ..Group::default() }
     }
 
-    /// What is not acknowledged, in order.
+    /// Returns the pending entries, in order.
     pub fn pending(&self) -> &BTreeMap<StreamId, Pending> {
         &self.pending
     }
 
-    /// The consumers by name.
+    /// Returns the consumers by name.
     pub fn consumers(&self) -> &BTreeMap<Arc<[u8]>, Consumer> {
         &self.consumers
     }
 
-    /// A consumer.
+    /// Looks up a consumer by name.
     pub fn consumer(&self, name: &[u8]) -> Option<&Consumer> {
         self.consumers.get(name)
     }
 
-    /// Makes a consumer; false if there is one of that name.
+    /// Creates a consumer. Returns false if the name is already in use.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: u64) -> bool {
         let absent = !self.consumers.contains_key(name);
         if absent {
@@ -115,7 +115,7 @@ impl Group {
         absent
     }
 
-    /// Removes a consumer and what it holds. Gives how many entries that were.
+    /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.consumers.remove(name)?;
         for id in &consumer.pending {
@@ -124,14 +124,14 @@ impl Group {
         Some(consumer.pending.len())
     }
 
-    /// Notes when a consumer last got an entry.
+    /// Sets the time at which a consumer last received an entry.
     pub fn set_active(&mut self, name: &[u8], at_ms: Option<u64>) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.active_at_ms = at_ms;
         }
     }
 
-    /// Gives an entry to a consumer, whoever held it. The consumer must be there.
+    /// Assigns an entry to a consumer, replacing any previous owner. The consumer must exist.
     pub fn assign(&mut self, id: StreamId, consumer: &[u8], delivered_at_ms: u64, deliveries: u64) {
         let Some((name, _)) = self.consumers.get_key_value(consumer) else { return };
         let deliveries = deliveries.min(COUNT_MAX);
@@ -146,7 +146,7 @@ impl Group {
         }
     }
 
-    /// Takes an entry from whoever holds it; false if nobody does.
+    /// Removes an entry from the pending lists. Returns false if it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
@@ -155,7 +155,7 @@ impl Group {
         true
     }
 
-    /// A rough number of heap bytes.
+    /// Returns the approximate heap usage in bytes.
     pub fn heap_bytes(&self) -> usize {
         let names: usize = self.consumers.keys().map(|name| name.len() + 16).sum();
         names

@@ -1,16 +1,16 @@
-//! The id of an entry: a time in milliseconds and a number within it, written `ms-seq`.
+//! Stream entry IDs: a time in milliseconds and a sequence number, written as `ms-seq`.
 
 use std::fmt;
 
-/// Bytes of the longest id that is read at all.
+/// The maximum length, in bytes, of an ID that is parsed.
 const ID_BYTES_MAX: usize = 127;
 
 /// An entry's id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
-    /// Unix time in milliseconds, as whoever added the entry saw it.
+    /// The Unix time in milliseconds, according to the server or client that added the entry.
     pub ms: u64,
-    /// Its number within the millisecond.
+    /// The sequence number within the millisecond.
     pub seq: u64,
 }
 
@@ -20,23 +20,23 @@ impl StreamId {
     /// The highest id.
     pub const MAX: StreamId = StreamId { ms: u64::MAX, seq: u64::MAX };
 
-    /// An id of these parts.
+    /// Creates an ID from its parts.
     pub const fn new(ms: u64, seq: u64) -> StreamId {
         StreamId { ms, seq }
     }
 
-    /// Both parts in one number, in the same order.
+    /// Packs both parts into one integer, preserving the order of IDs.
     pub(super) fn to_bits(self) -> u128 {
         u128::from(self.ms) << u64::BITS | u128::from(self.seq)
     }
 
-    /// The id of such a number.
+    /// Unpacks the result of `to_bits`.
     pub(super) fn from_bits(bits: u128) -> StreamId {
         let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or(u64::MAX);
         StreamId { ms: half(bits >> u64::BITS), seq: half(bits) }
     }
 
-    /// The id behind this one; `None` behind the highest.
+    /// Returns the next ID, or `None` for the highest.
     pub const fn next(self) -> Option<StreamId> {
         match (self.seq.checked_add(1), self.ms.checked_add(1)) {
             (Some(seq), _) => Some(StreamId { ms: self.ms, seq }),
@@ -45,7 +45,7 @@ impl StreamId {
         }
     }
 
-    /// The id before this one; `None` before the lowest.
+    /// Returns the previous ID, or `None` for the lowest.
     pub const fn previous(self) -> Option<StreamId> {
         match (self.seq.checked_sub(1), self.ms.checked_sub(1)) {
             (Some(seq), _) => Some(StreamId { ms: self.ms, seq }),
@@ -54,7 +54,7 @@ impl StreamId {
         }
     }
 
-    /// Reads `ms` or `ms-seq`; `missing` is the second part where there is none.
+    /// Parses `ms` or `ms-seq`. `missing` is the default sequence number.
     pub fn parse(text: &[u8], missing: u64) -> Option<StreamId> {
         match StreamId::parse_open(text, missing)? {
             (ms, Some(seq)) => Some(StreamId { ms, seq }),
@@ -62,7 +62,7 @@ impl StreamId {
         }
     }
 
-    /// As [`StreamId::parse`], but the second part may be `*`, given as `None`.
+    /// Like [`StreamId::parse`], but also accepts `*` as the sequence number and returns it as `None`.
     pub fn parse_open(text: &[u8], missing: u64) -> Option<(u64, Option<u64>)> {
         if text.len() > ID_BYTES_MAX {
             return None;
@@ -77,19 +77,19 @@ impl StreamId {
         Some((ms, seq))
     }
 
-    /// The id as stock's trees and snapshots have it.
+    /// Returns the big-endian encoding that Redis uses in radix trees and snapshots.
     pub fn to_be_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }
 
-    /// The id as bytes on the wire.
+    /// Formats the ID as `ms-seq` for the protocol.
     pub fn to_bytes(self) -> Vec<u8> {
         let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
         [ms.format(self.ms), "-", seq.format(self.seq)].concat().into_bytes()
     }
 }
 
-/// Reads a number as stock does: leading zeros and one plus are let pass.
+/// Parses a number as Redis does, accepting leading zeros and one plus sign.
 fn number(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }

@@ -1,9 +1,8 @@
-//! Streams: entries by rising id, in blocks of a hundred or so, and groups of consumers.
+//! Streams: entries in ascending ID order, stored in blocks of about 100, and consumer groups.
 //!
-//! A block is a listpack laid out as stock does ([`block`]), kept under its first id, so that
-//! snapshots copy blocks as they are. An entry that is deleted stays in its block as a mark; a block
-//! goes with its last entry. Unlike other collections an empty stream stays: it remembers its last id
-//! and its groups.
+//! A block is a listpack in the layout of Redis ([`block`]), indexed by its first ID, so snapshots copy blocks
+//! unchanged. A deleted entry remains in its block as a tombstone, and a block is freed with its last live entry.
+//! Unlike other collections, an empty stream is not deleted: it retains its last ID and its groups.
 
 pub mod block;
 mod group;
@@ -25,10 +24,10 @@ use structures::Mover;
 use structures::listpack::{Listpack, ListpackBuf};
 use thiserror::Error;
 
-/// Bytes of a block that is limited by nothing else.
+/// The hard limit on the size of a block, in bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 
-/// How large a block may become.
+/// The size limits of a block.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// `stream-node-max-bytes`; 0 is no limit.
@@ -37,13 +36,13 @@ pub struct Limits {
     pub block_entries: usize,
 }
 
-/// Why an entry was not added.
+/// The reason why an entry could not be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum AddError {
-    /// Its id is not above the last one.
-    #[error("the id is not above the last one")]
+    /// The ID is not greater than the last ID of the stream.
+    #[error("the ID is not greater than the last ID of the stream")]
     NotAbove,
-    /// It does not fit into a block.
+    /// The entry does not fit in a block.
     #[error("the entry is too large")]
     TooLarge,
 }
@@ -55,64 +54,66 @@ pub struct Stream {
     block_bytes: usize,
     len: u64,
     first_id: StreamId,
-    /// The highest id that was ever added, or what XSETID said; lowered by [`Stream::set_last_id`] only.
+    /// The highest ID ever added, or the ID set by XSETID. Only [`Stream::set_last_id`] lowers it.
     pub last_id: StreamId,
-    /// The highest id that was deleted by name.
+    /// The highest ID that was explicitly deleted.
     pub max_deleted_id: StreamId,
-    /// How many entries were ever added.
+    /// The number of entries ever added.
     pub entries_added: u64,
     groups: BTreeMap<Box<[u8]>, Group>,
 }
 
-#[allow(clippy::len_without_is_empty, reason = "`Collection::is_empty` says whether the key goes")]
+#[allow(clippy::len_without_is_empty, reason = "`Collection::is_empty` decides key deletion")]
 impl Stream {
-    /// The number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there is no entry. Its key stays nevertheless.
+    /// Returns whether the stream has no entries. Its key continues to exist.
     pub fn has_no_entry(&self) -> bool {
         self.len == 0
     }
 
-    /// The lowest id that is there; the lowest of all if there is no entry.
+    /// Returns the ID of the first entry, or the minimum ID if there are no entries.
     pub fn first_id(&self) -> StreamId {
         self.first_id
     }
 
-    /// The number of blocks.
+    /// Returns the number of blocks.
     pub fn block_count(&self) -> usize {
         self.blocks.len()
     }
 
-    /// The nodes of stock's radix tree over the blocks' first ids, which clients are told.
+    /// Returns the number of nodes that the radix tree of Redis would have for these blocks, which is reported to
+    /// clients.
     pub fn radix_node_count(&self) -> usize {
         let keys: Vec<[u8; 16]> = self.blocks.keys().map(|id| id.to_be_bytes()).collect();
         radix_nodes(&keys, 0).max(1)
     }
 
-    /// The blocks by their first ids.
+    /// Iterates over the blocks with their first IDs.
     pub fn blocks(&self) -> impl ExactSizeIterator<Item = (StreamId, Listpack<'_>)> {
         self.blocks.iter().map(|(&first, pack)| (first, pack.view()))
     }
 
-    /// References to the blocks as they are now, by their first ids. O(blocks).
-    pub fn lend(&mut self) -> Vec<(StreamId, Arc<ListpackBuf>)> {
-        self.blocks.iter_mut().map(|(&first, pack)| (first, pack.lend())).collect()
+    /// Returns copy-on-write references to the current blocks, with their first IDs. O(blocks).
+    pub fn share(&mut self) -> Vec<(StreamId, Arc<ListpackBuf>)> {
+        self.blocks.iter_mut().map(|(&first, pack)| (first, pack.share())).collect()
     }
 
-    /// Takes a block of a snapshot; one of nothing but marks is left out. The counters but `len` are the
-    /// snapshot's to set.
+    /// Appends a block from a snapshot, skipping it if it contains only tombstones. The loader must set all counters
+    /// except `len`.
     ///
     /// # Errors
-    /// The bytes if they are none or do not lie behind the others ([`crate::foreign::reordered`]).
+    /// Returns the bytes if they are not a valid block or do not follow the existing blocks (see
+    /// [`crate::import::reordered`]).
     pub fn push_block(&mut self, first: StreamId, bytes: Vec<u8>) -> Result<(), Vec<u8>> {
         let block = Listpack::validate(&bytes).and_then(|pack| Block::of(first, pack));
         let last = self.blocks.last_key_value();
         let last = last.and_then(|(&at, pack)| Block::of(at, pack.view())?.last_id());
         let is_behind = last.is_none_or(|last| last < first);
-        let Some(block) = block.filter(|block| is_behind && block.is_sound()) else {
+        let Some(block) = block.filter(|block| is_behind && block.is_valid()) else {
             return Err(bytes);
         };
         let first_entry = block.entries().find(|entry| !entry.deleted);
@@ -126,20 +127,20 @@ impl Stream {
         Ok(())
     }
 
-    /// The id an entry gets that is added at `now_ms`; `None` behind the last possible one.
+    /// Returns the ID for an entry added at `now_ms`, or `None` if the IDs are exhausted.
     pub fn next_id(&self, now_ms: u64) -> Option<StreamId> {
         if now_ms > self.last_id.ms { Some(StreamId::new(now_ms, 0)) } else { self.last_id.next() }
     }
 
-    /// Adds an entry; `words` are its fields, each with its value behind it.
+    /// Adds an entry. `pairs` contains alternating fields and values.
     ///
     /// # Errors
     /// See [`AddError`].
-    pub fn add(&mut self, id: StreamId, words: &[&[u8]], limits: Limits) -> Result<(), AddError> {
+    pub fn add(&mut self, id: StreamId, pairs: &[&[u8]], limits: Limits) -> Result<(), AddError> {
         if id <= self.last_id {
             return Err(AddError::NotAbove);
         }
-        let size: usize = words.iter().map(|word| word.len()).sum();
+        let size: usize = pairs.iter().map(|word| word.len()).sum();
         if size > BLOCK_BYTES_MAX {
             return Err(AddError::TooLarge);
         }
@@ -149,9 +150,9 @@ impl Stream {
         };
         let (mut is_added, mut last_bytes) = (false, 0);
         if let Some(mut last) = self.blocks.last_entry() {
-            let (first, pack) = (*last.key(), last.get_mut().own());
+            let (first, pack) = (*last.key(), last.get_mut().make_mut());
             last_bytes = pack.as_bytes().len();
-            is_added = block::add(pack, first, id, words, |entries| {
+            is_added = block::add(pack, first, id, pairs, |entries| {
                 last_bytes + size < bytes_max
                     && (limits.block_entries == 0 || entries < limits.block_entries)
             });
@@ -162,8 +163,8 @@ impl Stream {
             }
         }
         if !is_added {
-            // About as much as the one before it took.
-            let pack = block::begin(words, last_bytes);
+            // Preallocate the size of the previous block.
+            let pack = block::begin(pairs, last_bytes);
             self.block_bytes += pack.as_bytes().len();
             self.blocks.insert(id, pack.into());
         }
@@ -176,8 +177,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Sets the last id, which may be below ids that were deleted but not below any other. What is left of
-    /// those goes, for the next entry will stand in their place. O(entries that go).
+    /// Sets the last ID, which may be lower than deleted IDs but not than live ones. Removes the tombstones above it,
+    /// because new entries will take their place. O(tombstones removed).
     pub fn set_last_id(&mut self, id: StreamId) {
         self.last_id = id;
         let Some(mut last) = self.blocks.last_entry() else { return };
@@ -186,12 +187,12 @@ impl Stream {
         if block.and_then(Block::last_id).is_none_or(|last| last <= id) {
             return;
         }
-        let pack = last.get_mut().own();
-        block::drop_marks_above(pack, first, id);
+        let pack = last.get_mut().make_mut();
+        block::drop_tombstones_above(pack, first, id);
         self.block_bytes = self.block_bytes - before + pack.as_bytes().len();
     }
 
-    /// The entries with ids of `from` to `to`, both included.
+    /// Iterates over the entries with IDs in `from..=to`.
     pub fn range(&self, from: StreamId, to: StreamId) -> impl Iterator<Item = Entry<'_>> {
         let first = self.blocks.range(..=from).next_back().map_or(from, |(&first, _)| first);
         self.blocks
@@ -203,7 +204,7 @@ impl Stream {
             .filter(|entry| !entry.deleted)
     }
 
-    /// The entries with ids of `from` to `to`, both included, the highest first.
+    /// Iterates over the entries with IDs in `from..=to`, in descending order.
     pub fn range_backwards(&self, from: StreamId, to: StreamId) -> impl Iterator<Item = Entry<'_>> {
         self.blocks
             .range(..=to)
@@ -215,17 +216,17 @@ impl Stream {
             .filter(|entry| !entry.deleted)
     }
 
-    /// The entry of that id.
+    /// Returns the entry with `id`.
     pub fn get(&self, id: StreamId) -> Option<Entry<'_>> {
         self.range(id, id).next()
     }
 
-    /// The last entry.
+    /// Returns the last entry.
     pub fn last(&self) -> Option<Entry<'_>> {
         self.range_backwards(StreamId::MIN, StreamId::MAX).next()
     }
 
-    /// Deletes an entry by its id; false if it is not there. O(entries of a block).
+    /// Deletes an entry by ID. Returns false if it does not exist. O(entries of a block).
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some((&first, pack)) = self.blocks.range_mut(..=id).next_back() else { return false };
         let Some(block) = Block::of(first, pack.view()) else { return false };
@@ -238,8 +239,8 @@ impl Stream {
             self.blocks.remove(&first);
             self.block_bytes -= before;
         } else {
-            let (place, counts) = (entry.place(), (block.count, block.deleted));
-            block::mark_all_deleted(pack.own(), &[place], counts);
+            let (location, counts) = (entry.location(), (block.count, block.deleted));
+            block::mark_all_deleted(pack.make_mut(), &[location], counts);
             self.block_bytes = self.block_bytes - before + pack.as_bytes().len();
         }
         self.len -= 1;
@@ -255,33 +256,33 @@ impl Stream {
         self.first_id = first.map_or(StreamId::MIN, |entry| entry.id);
     }
 
-    /// The groups by name.
+    /// Returns the groups by name.
     pub fn groups(&self) -> &BTreeMap<Box<[u8]>, Group> {
         &self.groups
     }
 
-    /// A group.
+    /// Looks up a group by name.
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
         self.groups.get(name)
     }
 
-    /// Takes an entry from whoever holds it in any group. Gives the groups in which somebody did.
+    /// Acknowledges an entry in every group. Returns the names of the groups in which it was pending.
     pub fn acknowledge_everywhere(&mut self, id: StreamId) -> Vec<Box<[u8]>> {
         let groups = self.groups.iter_mut();
         groups.filter_map(|(name, group)| group.acknowledge(id).then(|| name.clone())).collect()
     }
 
-    /// Whether some group has not read an entry yet, or has not acknowledged it.
+    /// Returns whether any group has yet to read or acknowledge an entry.
     pub fn is_referenced(&self, id: StreamId) -> bool {
         self.groups.values().any(|group| group.last_id < id || group.pending().contains_key(&id))
     }
 
-    /// A group, to be changed.
+    /// Looks up a group by name for modification.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
         self.groups.get_mut(name)
     }
 
-    /// Adds a group; false if there is one of that name.
+    /// Adds a group. Returns false if the name is already in use.
     pub fn add_group(&mut self, name: &[u8], group: Group) -> bool {
         let absent = !self.groups.contains_key(name);
         if absent {
@@ -290,18 +291,18 @@ impl Stream {
         absent
     }
 
-    /// Removes a group; false if there is none.
+    /// Removes a group. Returns false if it does not exist.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
         self.groups.remove(name).is_some()
     }
 
-    /// Whether an entry of that id or a later one was deleted by name.
+    /// Returns whether an entry with ID `from` or higher was explicitly deleted.
     pub fn was_deleted_from(&self, from: StreamId) -> bool {
         let is_past = self.max_deleted_id < self.first_id || self.max_deleted_id == StreamId::MIN;
         self.len > 0 && !is_past && from <= self.max_deleted_id
     }
 
-    /// How many entries were added up to `id`, if that can be told.
+    /// Returns the number of entries added up to `id`, if it can be determined.
     pub fn added_up_to(&self, id: StreamId) -> Option<u64> {
         if self.entries_added == 0 {
             return Some(0);
@@ -315,12 +316,12 @@ impl Stream {
         Some(self.entries_added.saturating_sub(self.len) + u64::from(id == self.first_id))
     }
 
-    /// Whether nothing is missing between the first entry and the last: what has gone stood before them.
+    /// Returns whether there are no gaps between the first and the last entry: all deleted entries preceded the first.
     fn is_unbroken(&self) -> bool {
         self.max_deleted_id == StreamId::MIN || self.max_deleted_id < self.first_id
     }
 
-    /// How many entries a group has not read yet, if that can be told.
+    /// Returns the number of entries that a group has not read yet, if it can be determined.
     pub fn lag(&self, group: &Group) -> Option<u64> {
         if self.len == 0 {
             return Some(0);
@@ -333,10 +334,10 @@ impl Stream {
         Some(self.entries_added.saturating_sub(read))
     }
 
-    /// Notes that a group was given the entry `id`.
+    /// Records that entry `id` was delivered to a group.
     pub fn advance(&mut self, name: &[u8], id: StreamId) {
         let Some(group) = self.groups.get(name).filter(|group| group.last_id < id) else { return };
-        // Unless something has gone that it did not read.
+        // The counter is valid only if no entry that the group had not read was removed.
         let counts = group.last_id >= self.first_id && !self.was_deleted_from(group.last_id);
         let counted = group.entries_read.filter(|_| counts).map(|read| read.saturating_add(1));
         let read = counted.or_else(|| self.added_up_to(id)).map(|read| read.min(COUNT_MAX));
@@ -346,7 +347,7 @@ impl Stream {
         }
     }
 
-    /// Those of them that its groups take. O(groups).
+    /// Returns the heap usage of the consumer groups, in bytes. O(groups).
     pub fn groups_bytes(&self) -> usize {
         let groups: usize =
             self.groups.iter().map(|(name, one)| name.len() + one.heap_bytes()).sum();
@@ -354,8 +355,8 @@ impl Stream {
     }
 }
 
-/// The nodes below a node that all of `keys`, ascending, share up to byte `depth`: a run of bytes
-/// without a branch is one node, and so is an end.
+/// Counts the radix tree nodes for `keys`, which are sorted and share their first `depth` bytes. A run of bytes without
+/// a branch counts as one node, and so does a leaf.
 fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> usize {
     let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return 0 };
     let shared = (depth..16).take_while(|&at| first[at] == last[at]).count();
@@ -373,7 +374,7 @@ impl Value for Stream {
         Kind::Stream
     }
 
-    /// It stays without entries.
+    /// Returns false, because a stream without entries is not deleted.
     fn is_empty(&self) -> bool {
         false
     }
@@ -387,7 +388,7 @@ impl Value for Stream {
     fn relocate(&mut self, reached: u128, elements: usize, mover: &mut Mover) -> u128 {
         let blocks = elements.div_ceil(NODE_ELEMENTS);
         let mut rest = self.blocks.range_mut(StreamId::from_bits(reached)..);
-        for pack in rest.by_ref().take(blocks).filter_map(|(_, pack)| pack.alone()) {
+        for pack in rest.by_ref().take(blocks).filter_map(|(_, pack)| pack.unique_mut()) {
             pack.relocate(mover);
         }
         rest.next().map_or(0, |(first, _)| first.to_bits())

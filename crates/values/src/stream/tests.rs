@@ -1,4 +1,4 @@
-//! Streams against a plain model: ids, ranges, deletion, trimming, and groups.
+//! Compares streams with a simple model: IDs, ranges, deletion, trimming and groups.
 
 use super::*;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ const LIMITS: Limits = Limits { block_bytes: 200, block_entries: 4 };
 
 type Model = BTreeMap<StreamId, Vec<Vec<u8>>>;
 
-fn words_of(entry: &Entry<'_>) -> Vec<Vec<u8>> {
+fn pairs_of(entry: &Entry<'_>) -> Vec<Vec<u8>> {
     entry.fields().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]).collect()
 }
 
@@ -26,7 +26,7 @@ fn step() -> impl Strategy<Value = Step> {
     ];
     prop_oneof![
         6 => (0..3_u64, proptest::collection::vec(word, 1..3))
-            .prop_map(|(gap, words)| Step::Add(gap, words.iter().cloned().chain(words.clone()).collect())),
+            .prop_map(|(gap, pairs)| Step::Add(gap, pairs.iter().cloned().chain(pairs.clone()).collect())),
         3 => (0..60_u64).prop_map(Step::Delete),
         1 => (to, any::<bool>(), proptest::option::of(0..10_u64))
             .prop_map(|(to, approximate, limit)| Step::Trim(to, approximate, limit)),
@@ -35,13 +35,13 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn apply(stream: &mut Stream, model: &mut Model, step: Step) {
     match step {
-        Step::Add(gap, words) => {
+        Step::Add(gap, pairs) => {
             let last = stream.last_id;
             let id = if gap == 0 { last.next().unwrap() } else { StreamId::new(last.ms + gap, 0) };
-            let refs: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            let refs: Vec<&[u8]> = pairs.iter().map(Vec::as_slice).collect();
             stream.add(id, &refs, LIMITS).unwrap();
             assert_eq!(stream.add(id, &refs, LIMITS), Err(AddError::NotAbove));
-            model.insert(id, words);
+            model.insert(id, pairs);
         }
         Step::Delete(ms) => {
             let id = StreamId::new(ms, 0);
@@ -70,7 +70,7 @@ fn apply(stream: &mut Stream, model: &mut Model, step: Step) {
 
 proptest! {
     #[test]
-    fn a_stream_is_what_a_map_is(steps in proptest::collection::vec(step(), 0..60)) {
+    fn behaves_as_a_map(steps in proptest::collection::vec(step(), 0..60)) {
         let (mut stream, mut model) = (Stream::default(), Model::new());
         for step in steps {
             apply(&mut stream, &mut model, step);
@@ -80,8 +80,8 @@ proptest! {
         }
         for (from, to) in [(0, 99), (3, 30), (10, 10), (30, 3)] {
             let (from, to) = (StreamId::new(from, 0), StreamId::new(to, 1));
-            let found = |entry: Entry<'_>| (entry.id, words_of(&entry));
-            let mut expected: Vec<_> = model.iter().map(|(&id, words)| (id, words.clone()))
+            let found = |entry: Entry<'_>| (entry.id, pairs_of(&entry));
+            let mut expected: Vec<_> = model.iter().map(|(&id, pairs)| (id, pairs.clone()))
                 .filter(|&(id, _)| from <= id && id <= to).collect();
             prop_assert_eq!(stream.range(from, to).map(found).collect::<Vec<_>>(), expected.clone());
             expected.reverse();
@@ -97,9 +97,9 @@ proptest! {
 }
 
 proptest! {
-    /// A trim that spares: exactly the definition where it is exact, whole blocks of it where it is not.
+    /// An exact ACKED trim matches its definition, and an approximate one removes only entire blocks of that result.
     #[test]
-    fn a_trim_spares_what_groups_need(
+    fn an_acked_trim_preserves_entries_that_groups_need(
         steps in proptest::collection::vec(step(), 0..40),
         read in proptest::collection::vec(0..70_u64, 0..3),
         held in proptest::collection::vec((0..3_usize, 0..60_u64), 0..20),
@@ -147,7 +147,7 @@ proptest! {
 }
 
 #[test]
-fn foreign_blocks_are_judged() {
+fn untrusted_blocks_are_validated() {
     let mut stream = Stream::default();
     stream.add(StreamId::new(1, 1), &[b"f", b"v"], LIMITS).unwrap();
     let bytes = stream.blocks().next().unwrap().1.as_bytes().to_vec();
@@ -158,18 +158,18 @@ fn foreign_blocks_are_judged() {
     }
     assert!(Stream::default().push_block(StreamId::new(1, 1), bytes.clone()).is_ok());
     assert!(stream.push_block(StreamId::new(1, 1), bytes.clone()).is_err());
-    // Stock may keep a block of nothing but marks; it is left out.
+    // Redis may store a block that contains only tombstones. Such a block is skipped.
     let mut marks = ListpackBuf::from_trusted(bytes);
-    let place =
-        Block::of(StreamId::new(1, 1), marks.view()).unwrap().entries().next().unwrap().place();
-    block::mark_all_deleted(&mut marks, &[place], (1, 0));
+    let location =
+        Block::of(StreamId::new(1, 1), marks.view()).unwrap().entries().next().unwrap().location();
+    block::mark_all_deleted(&mut marks, &[location], (1, 0));
     let mut empty = Stream::default();
     assert!(empty.push_block(StreamId::new(1, 1), marks.as_bytes().to_vec()).is_ok());
     assert_eq!((empty.len(), empty.block_count()), (0, 0));
 }
 
 #[test]
-fn pending_entries_have_one_holder() {
+fn pending_entries_have_one_owner() {
     let mut group = Group::new(StreamId::MIN, Some(0));
     assert!(group.create_consumer(b"a", 1) && group.create_consumer(b"b", 1));
     assert!(!group.create_consumer(b"a", 2));
@@ -183,7 +183,7 @@ fn pending_entries_have_one_holder() {
 }
 
 #[test]
-fn nodes_of_the_tree_are_counted_as_stock_does() {
+fn radix_node_count_matches_redis() {
     let one = Limits { block_bytes: 0, block_entries: 1 };
     let mut stream = Stream::default();
     assert_eq!(stream.radix_node_count(), 1);
@@ -193,7 +193,7 @@ fn nodes_of_the_tree_are_counted_as_stock_does() {
     }
 }
 
-/// The pack of a block `1-0` whose flags take three bytes each: more than need be, which is no damage.
+/// Builds block `1-0` with flags that take 3 bytes each, which is oversized but valid.
 fn block_of_wide_flags(entries: u8) -> Vec<u8> {
     let int = |number: u8| vec![number, 1];
     let word = |letter: u8| vec![0x81, letter, 2];
@@ -206,7 +206,7 @@ fn block_of_wide_flags(entries: u8) -> Vec<u8> {
     [&len.to_le_bytes()[..], &count.to_le_bytes(), &body, b"\xff"].concat()
 }
 
-/// What a snapshot of `stream` loads.
+/// Returns `stream` as it would be loaded from a snapshot.
 fn reloaded(stream: &Stream) -> Stream {
     let mut copy = Stream::default();
     for (first, pack) in stream.blocks() {
@@ -221,14 +221,14 @@ fn ids(stream: &Stream) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn flags_of_any_width_become_marks() {
+fn flags_of_any_width_become_tombstones() {
     let mut stream = Stream::default();
     stream.push_block(StreamId::new(1, 0), block_of_wide_flags(4)).unwrap();
     assert!(stream.delete(StreamId::new(1, 1)));
     let trim = Trim { to: TrimTo::Len(1), approximate: false, limit: None };
     assert_eq!(stream.trim(trim), 2);
     assert_eq!(ids(&stream), [(1, 3)]);
-    assert_eq!(words_of(&stream.last().unwrap()), [b"f", b"v"]);
+    assert_eq!(pairs_of(&stream.last().unwrap()), [b"f", b"v"]);
     assert_eq!(ids(&reloaded(&stream)), [(1, 3)]);
     assert_eq!(stream.block_bytes, reloaded(&stream).block_bytes);
 }
@@ -236,19 +236,19 @@ fn flags_of_any_width_become_marks() {
 #[test]
 fn entries_are_added_below_ids_that_were_deleted() {
     let mut stream = Stream::default();
-    let words: &[&[u8]] = &[b"f", b"v"];
+    let pairs: &[&[u8]] = &[b"f", b"v"];
     for ms in [1, 10, 11, 12] {
-        stream.add(StreamId::new(ms, 0), words, LIMITS).unwrap();
+        stream.add(StreamId::new(ms, 0), pairs, LIMITS).unwrap();
     }
     for ms in [10, 11, 12] {
         stream.delete(StreamId::new(ms, 0));
     }
     stream.set_last_id(StreamId::new(10, 5));
-    stream.add(StreamId::new(10, 6), words, LIMITS).unwrap();
+    stream.add(StreamId::new(10, 6), pairs, LIMITS).unwrap();
     assert_eq!(ids(&reloaded(&stream)), [(1, 0), (10, 6)]);
     stream.delete(StreamId::new(10, 6));
     stream.set_last_id(StreamId::new(5, 0));
-    stream.add(StreamId::new(6, 0), words, LIMITS).unwrap();
+    stream.add(StreamId::new(6, 0), pairs, LIMITS).unwrap();
     assert_eq!(ids(&stream), [(1, 0), (6, 0)]);
     let copy = reloaded(&stream);
     assert_eq!((ids(&copy), copy.len()), (ids(&stream), stream.len()));
@@ -257,7 +257,7 @@ fn entries_are_added_below_ids_that_were_deleted() {
 
 proptest! {
     #[test]
-    fn a_lag_is_what_is_left_to_read_or_unknown(
+    fn lag_is_the_unread_count_or_unknown(
         steps in proptest::collection::vec((step(), 0..4), 1..60),
     ) {
         let (mut stream, mut model, mut was_deleted) = (Stream::default(), Model::default(), false);
@@ -281,7 +281,7 @@ proptest! {
 }
 
 #[test]
-fn counts_end_at_the_greatest_signed_number() {
+fn counters_saturate_at_i64_max() {
     let most = i64::MAX.unsigned_abs();
     let (mut stream, id) = (Stream::default(), StreamId::new(1, 0));
     stream.entries_added = u64::MAX;

@@ -1,48 +1,48 @@
-//! Trimming: the oldest entries go until a length or a lowest id is reached.
+//! Trimming: removes the oldest entries until a maximum length or a minimum ID is reached.
 //!
-//! A trim that spares what groups still have to read or to acknowledge (ACKED) passes those entries over
-//! and goes on behind them, so that it leaves holes; what it takes counts as deleted by name. If it is
-//! approximate, a block goes when it may go as a whole and none of its entries is spared.
+//! An ACKED trim skips entries that a group has yet to read or acknowledge and continues after them, so it leaves gaps.
+//! The entries that it removes count as explicitly deleted. An approximate ACKED trim removes a block only if the
+//! entire block is eligible and none of its entries is skipped.
 
 use super::{Block, Stream, StreamId, block};
 
-/// What is to be left.
+/// The threshold of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimTo {
-    /// So many entries at most.
+    /// Keep at most this many entries.
     Len(u64),
-    /// Entries of this id and above.
+    /// Keep entries with this ID or a higher one.
     MinId(StreamId),
 }
 
-/// How to trim.
+/// The options of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// What is to be left.
+    /// The threshold.
     pub to: TrimTo,
-    /// Only whole blocks go.
+    /// Whether only entire blocks are removed.
     pub approximate: bool,
-    /// Entries that go at most; `None` is no limit.
+    /// The maximum number of entries to remove, or `None` for no limit.
     pub limit: Option<u64>,
 }
 
 impl Stream {
-    /// Whether a trim would remove anything, which is asked before it does. O(entries of a block).
+    /// Returns whether a trim would remove any entry, without modifying the stream. O(entries of a block).
     pub fn would_trim(&self, trim: Trim) -> bool {
         let first = self.blocks().next().and_then(|(first, pack)| Block::of(first, pack));
-        match first.map(|block| whole(block, self.len, 0, trim)) {
+        match first.map(|block| next_step(block, self.len, 0, trim)) {
             None | Some(Step::Stop) => false,
             Some(Step::Whole) => true,
             Some(Step::Within) => !trim.approximate && !is_kept(self.first_id, self.len, trim),
         }
     }
 
-    /// The ids of entries that a trim would remove, each given to `each`.
+    /// Calls `each` with the ID of every entry that a trim would remove.
     pub fn each_trimmed(&self, trim: Trim, mut each: impl FnMut(StreamId)) {
         let (mut left, mut gone) = (self.len, 0);
         for (first, pack) in self.blocks() {
             let Some(block) = Block::of(first, pack) else { return };
-            match whole(block, left, gone, trim) {
+            match next_step(block, left, gone, trim) {
                 Step::Stop => return,
                 Step::Whole => {}
                 Step::Within if trim.approximate => return,
@@ -65,14 +65,14 @@ impl Stream {
         }
     }
 
-    /// The ids of entries that a trim would remove which spares those that a group has not read yet or
-    /// not acknowledged. O(entries that every group has read).
+    /// Returns the IDs that an ACKED trim would remove, skipping entries that a group has yet to read or acknowledge.
+    /// O(entries that every group has read).
     pub fn acknowledged_to_trim(&self, trim: Trim) -> Vec<StreamId> {
         let read = self.groups.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
         let (mut left, mut ids) = (self.len, Vec::new());
         for (first, pack) in self.blocks() {
             let Some(block) = Block::of(first, pack).filter(|_| first <= read) else { break };
-            let step = whole(block, left, ids.len() as u64, trim);
+            let step = next_step(block, left, ids.len() as u64, trim);
             if matches!(step, Step::Stop) || matches!(step, Step::Within) && trim.approximate {
                 break;
             }
@@ -94,13 +94,13 @@ impl Stream {
         ids
     }
 
-    /// Trims; gives how many entries went. O(blocks that go) and one block.
+    /// Trims the stream and returns the number of entries removed. O(blocks removed), plus one block.
     pub fn trim(&mut self, trim: Trim) -> u64 {
         let mut gone = 0;
         while let Some(first) = self.blocks.first_entry() {
             let Some(block) = Block::of(*first.key(), first.get().view()) else { break };
             let count = block.count as u64;
-            match whole(block, self.len, gone, trim) {
+            match next_step(block, self.len, gone, trim) {
                 Step::Stop => break,
                 Step::Whole => {
                     self.block_bytes -= first.remove().as_bytes().len();
@@ -127,25 +127,25 @@ impl Stream {
         let before = first.get().as_bytes().len();
         let Some(block) = Block::of(at, first.get().view()) else { return 0 };
         let mut left = self.len;
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         for entry in block.entries().filter(|entry| !entry.deleted) {
             if is_kept(entry.id, left, trim) {
                 break;
             }
-            places.push(entry.place());
+            locations.push(entry.location());
             left -= 1;
         }
         let (count, deleted) = (block.count, block.deleted);
-        if places.len() == count {
-            // Only marks are left, of higher ids than those that went.
+        if locations.len() == count {
+            // Only tombstones remain, with higher IDs than the trimmed entries.
             first.remove();
             self.block_bytes -= before;
         } else {
-            block::mark_all_deleted(first.get_mut().own(), &places, (count, deleted));
+            block::mark_all_deleted(first.get_mut().make_mut(), &locations, (count, deleted));
             self.block_bytes = self.block_bytes - before + first.get().as_bytes().len();
         }
         self.len = left;
-        places.len() as u64
+        locations.len() as u64
     }
 }
 
@@ -162,8 +162,8 @@ fn is_kept(id: StreamId, len: u64, trim: Trim) -> bool {
     }
 }
 
-/// What becomes of the first block of a stream with `len` entries, `gone` of them trimmed already.
-fn whole(block: Block<'_>, len: u64, gone: u64, trim: Trim) -> Step {
+/// Decides how to trim the first block of a stream that has `len` entries, after `gone` entries were trimmed.
+fn next_step(block: Block<'_>, len: u64, gone: u64, trim: Trim) -> Step {
     let count = block.count as u64;
     let done = matches!(trim.to, TrimTo::Len(wanted) if len <= wanted);
     if done || trim.limit.is_some_and(|limit| gone + count > limit) {

@@ -1,14 +1,13 @@
-//! The digest of a string that DIGEST answers and IFDEQ compares: XXH3, 64 bits, as 16 hexadecimal
-//! digits in lower case.
+//! The string digest that DIGEST returns and IFDEQ compares: 64-bit XXH3, as 16 lowercase hexadecimal digits.
 //!
 //! Source: Redis documentation, "DIGEST"; the algorithm is Yann Collet's.
 
 use twox_hash::XxHash3_64;
 
-/// The digits of a digest.
+/// The number of digits in a digest.
 pub const DIGEST_DIGITS: usize = 16;
 
-/// The digest of `text`. O(N).
+/// Returns the digest of `text`. O(N).
 pub fn digest(text: &[u8]) -> String {
     format!("{:016x}", XxHash3_64::oneshot(text))
 }

@@ -1,11 +1,11 @@
-//! Floating-point numbers of 64 bits as clients write them, and as commands about places show them.
+//! Parsing of 64-bit floating-point arguments, and their formatting for geospatial commands.
 //!
-//! Source: ISO C `strtod`; behaviour observed with stock 7.0.15.
+//! Source: ISO C `strtod`; behavior observed with Redis 7.0.15.
 
 use super::float::Extended;
 
-/// What `strtod` reads from exactly `text`, if stock takes it for a number: no blanks, no `nan`, and
-/// nothing that is infinite or zero only because its exponent is out of range.
+/// Parses all of `text` like `strtod`, with the restrictions of Redis: no whitespace, no `nan`, and no overflow to
+/// infinity or underflow to zero.
 pub fn parse_double(text: &[u8]) -> Option<f64> {
     let extended = Extended::parse(text)?;
     let number = nearest(text, extended)?;
@@ -16,21 +16,21 @@ pub fn parse_double(text: &[u8]) -> Option<f64> {
     is_in_range.then_some(number)
 }
 
-/// What `strtod` reads from exactly `text`, for commands of stock that take whatever it gives but `nan`: blanks
-/// may stand in front, and what is out of range is infinite or zero.
+/// Parses all of `text` like `strtod`, for commands in which Redis accepts every result except `nan`. Leading
+/// whitespace is allowed, and out-of-range values become infinity or zero.
 pub fn read_double(text: &[u8]) -> Option<f64> {
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     let start = text.iter().position(|byte| !is_blank(byte))?;
     let text = text.get(start..)?;
     let number = match Extended::parse(text) {
         Some(extended) => nearest(text, extended)?,
-        // Out of range even for what has more bits.
+        // The value is out of range even for extended precision.
         None => std::str::from_utf8(text).ok()?.parse().ok()?,
     };
     Some(number).filter(|number: &f64| !number.is_nan())
 }
 
-/// The double nearest to what `text` spells, which is known as an `extended` number.
+/// Returns the double nearest to `text`, which has already been parsed as `extended`.
 fn nearest(text: &[u8], extended: Extended) -> Option<f64> {
     let negative = text.first() == Some(&b'-');
     let is_hexadecimal = text.iter().any(|byte| matches!(byte, b'x' | b'X'));
@@ -42,15 +42,15 @@ fn nearest(text: &[u8], extended: Extended) -> Option<f64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// `mantissa * 2^exponent`.
-#[allow(clippy::cast_precision_loss, reason = "the rounding that is wanted")]
+/// Returns `mantissa * 2^exponent`.
+#[allow(clippy::cast_precision_loss, reason = "the rounding is intended")]
 fn scaled(mantissa: u64, exponent: i64) -> f64 {
     let exponent = i32::try_from(exponent.clamp(-4000, 4000)).unwrap_or(0);
-    // In two steps, since half of the powers that matter are no numbers themselves.
+    // Scale in two steps, because the full power of two may not be representable as a double.
     mantissa as f64 * 2f64.powi(exponent / 2) * 2f64.powi(exponent - exponent / 2)
 }
 
-/// `%.17Lf` without trailing zeros: how GEOPOS shows coordinates.
+/// Formats a coordinate as GEOPOS does: `%.17Lf` without trailing zeros.
 pub fn human_double(number: f64) -> String {
     let mut text = format!("{number:.17}");
     if text.contains('.') {
@@ -63,9 +63,9 @@ pub fn human_double(number: f64) -> String {
 mod tests {
     use super::*;
 
-    /// Taken and refused as ZADD and GEOADD of stock do.
+    /// Accepts and rejects the same input as ZADD and GEOADD in Redis.
     #[test]
-    fn reads_what_stock_reads() {
+    fn parsing_matches_redis() {
         for (text, expected) in [
             ("0", Some(0.0)),
             ("-1.5", Some(-1.5)),
@@ -96,9 +96,9 @@ mod tests {
         }
     }
 
-    /// From stock's GEOPOS.
+    /// The expected values come from GEOPOS in Redis.
     #[test]
-    fn shows_what_stock_shows() {
+    fn formatting_matches_redis() {
         for (number, expected) in [
             (180.0, "180"),
             (-0.0, "0"),

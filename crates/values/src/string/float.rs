@@ -1,49 +1,48 @@
-//! INCRBYFLOAT's arithmetic: x87 extended precision, computed in software on every machine.
+//! The arithmetic of INCRBYFLOAT: x87 extended precision, emulated in software on every platform.
 //!
-//! Stock adds in C's `long double`, on x86 a 64-bit mantissa with a 15-bit exponent, and prints with
-//! `%.17Lf`, trailing zeros cut off. Clients see the difference: 0.1 + 0.2 is 0.3 there, and
-//! 0.30000000000000004 with an `f64`. So a number is here
+//! Redis adds in C's `long double`, which on x86 has a 64-bit mantissa and a 15-bit exponent, and prints with `%.17Lf`
+//! without trailing zeros. The difference is visible to clients: 0.1 + 0.2 is 0.3 in Redis, but 0.30000000000000004
+//! with an `f64`. This module therefore represents a number as
 //!
 //! ```text
 //! (-1)^negative * mantissa * 2^exponent     mantissa: 0, or 2^63 <= mantissa < 2^64;
 //!                                           below 2^63 only where exponent = EXPONENT_MIN
 //! ```
 //!
-//! and reading, adding and printing each round once, to nearest, ties to even, as the hardware and
-//! the C library do. Accepted is what `strtold` accepts without blanks before it: decimal and
-//! hexadecimal fractions with exponents, `inf` and `infinity`; not `nan`, and nothing that rounds
-//! to infinity or to zero because its exponent is out of range.
+//! Parsing, adding and printing each round once, to nearest with ties to even, as the hardware and the C library do.
+//! The parser accepts the syntax of `strtold` without leading whitespace: decimal and hexadecimal fractions with
+//! exponents, `inf` and `infinity`. It rejects `nan`, and values that overflow to infinity or underflow to zero.
 //!
-//! Source: IEEE 754 "extended"; ISO C `strtold`; behaviour observed with stock 7.0.15 on x86-64.
+//! Source: IEEE 754 "extended"; ISO C `strtold`; behavior observed with Redis 7.0.15 on x86-64.
 
 use super::StringError;
 use num_bigint::BigUint;
 
-/// The first length of text that is refused whatever it says.
+/// Input of this length or longer is always rejected.
 const TEXT_LEN_LIMIT: usize = 5 * 1024;
 
-/// Digits behind the decimal point that are printed.
+/// The number of digits printed after the decimal point.
 const FRACTION_DIGITS: usize = 17;
 
-/// `10^FRACTION_DIGITS`; times a mantissa it still fits 121 bits.
+/// `10^FRACTION_DIGITS`. Its product with a mantissa fits in 121 bits.
 const FRACTION_UNIT: u128 = 100_000_000_000_000_000;
 
-/// The bits of a mantissa.
+/// The number of bits in a mantissa.
 const MANTISSA_BITS: i64 = 64;
 
-/// The exponent of the smallest numbers: 2^-16445 is the smallest of all.
+/// The minimum exponent. The smallest positive number is 2^-16445.
 const EXPONENT_MIN: i64 = -16_445;
 
-/// The exponent of the largest: `(2^64 - 1) * 2^16320`.
+/// The maximum exponent. The largest number is `(2^64 - 1) * 2^16320`.
 const EXPONENT_MAX: i64 = 16_320;
 
 /// Decimal exponents beyond this are out of range for any mantissa of `TEXT_LEN_LIMIT` digits.
 const WRITTEN_EXPONENT_MAX: i64 = 100_000;
 
-/// The sum of the numbers written in `value` and `by`, in the form that INCRBYFLOAT stores.
+/// Parses and adds `value` and `by`, and returns the sum in the format that INCRBYFLOAT stores.
 ///
 /// # Errors
-/// `NotFloat` if either is not a number; `NotFinite` if the sum is infinite or undefined.
+/// Returns `NotFloat` if either is not a number, and `NotFinite` if the sum is infinite or undefined.
 pub fn increment_float(value: &[u8], by: &[u8]) -> Result<Vec<u8>, StringError> {
     let value = Extended::parse(value).ok_or(StringError::NotFloat)?;
     let by = Extended::parse(by).ok_or(StringError::NotFloat)?;
@@ -61,7 +60,7 @@ pub(super) enum Extended {
 }
 
 impl Extended {
-    /// What `strtold` reads from exactly `text`, if stock takes it for a number.
+    /// Parses all of `text` like `strtold`. Returns `None` if Redis would reject it.
     pub(super) fn parse(text: &[u8]) -> Option<Extended> {
         if text.is_empty() || text.len() >= TEXT_LEN_LIMIT {
             return None;
@@ -81,7 +80,7 @@ impl Extended {
         Some(Extended::Finite { negative, mantissa, exponent })
     }
 
-    /// The rounded sum; `None` if it is not finite.
+    /// Returns the rounded sum; `None` if it is not finite.
     fn add(self, other: Extended) -> Option<Extended> {
         let Extended::Finite { negative, mantissa, exponent } = self else { return None };
         let Extended::Finite {
@@ -95,7 +94,7 @@ impl Extended {
         let base = exponent.min(other);
         let (shift, other_shift) = (exponent.abs_diff(base), other.abs_diff(base));
         if shift.max(other_shift) < MANTISSA_BITS.unsigned_abs() - 1 {
-            // Both fit 127 bits, and so does their sum 128.
+            // Both operands fit in 127 bits, so their sum fits in 128.
             let left = u128::from(mantissa) << shift;
             let right = u128::from(other_mantissa) << other_shift;
             let (negative, magnitude) = if negative == other_negative {
@@ -121,7 +120,7 @@ impl Extended {
         Some(Extended::Finite { negative, mantissa, exponent })
     }
 
-    /// `%.17Lf` without trailing zeros, and without the sign of a zero.
+    /// Formats the number as `%.17Lf`, without trailing zeros and without a sign on zero.
     fn to_text(self) -> Vec<u8> {
         let Extended::Finite { negative, mantissa, exponent } = self else {
             return if self == Extended::Infinite { b"inf".to_vec() } else { Vec::new() };
@@ -138,7 +137,7 @@ impl Extended {
     }
 }
 
-/// Writes `digits`, an integer of units of `10^-FRACTION_DIGITS`, with a point where it is needed.
+/// Formats `digits`, an integer in units of `10^-FRACTION_DIGITS`, with a decimal point if needed.
 fn place_point(negative: bool, digits: &str) -> Vec<u8> {
     let digits = format!("{digits:0>width$}", width = FRACTION_DIGITS + 1);
     let (whole, fraction) = digits.split_at(digits.len() - FRACTION_DIGITS);
@@ -155,7 +154,7 @@ fn place_point(negative: bool, digits: &str) -> Vec<u8> {
     text
 }
 
-/// `value / 2^shift`, to nearest, ties to even.
+/// Returns `value / 2^shift`, rounded to nearest with ties to even.
 fn shift_rounding(value: u128, shift: u64) -> u128 {
     match shift {
         0 => value,
@@ -169,9 +168,9 @@ fn shift_rounding(value: u128, shift: u64) -> u128 {
     }
 }
 
-/// Rounds `magnitude * 2^exponent` to a mantissa and an exponent; `sticky` says that the true value
-/// lies above by less than one unit of `magnitude`, which then has more bits than a mantissa needs.
-/// `None` if the result is infinite.
+/// Rounds `magnitude * 2^exponent` to a mantissa and an exponent. `sticky` indicates that the exact value is larger by
+/// less than one unit of `magnitude`, which must then have more bits than a mantissa. Returns `None` if the result is
+/// infinite.
 fn round(magnitude: u128, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
     if magnitude == 0 {
         return Some((0, EXPONENT_MIN));
@@ -182,7 +181,7 @@ fn round(magnitude: u128, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
         let mantissa = magnitude << exponent.abs_diff(target);
         return finish(u64::try_from(mantissa).ok()?, target);
     }
-    // A sticky bit below the last: it breaks a tie and changes nothing else.
+    // Append a sticky bit, which only breaks ties.
     let drop = exponent.abs_diff(target);
     let mantissa = match (magnitude.checked_mul(2), sticky) {
         (_, false) => shift_rounding(magnitude, drop),
@@ -195,7 +194,7 @@ fn round(magnitude: u128, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
     }
 }
 
-/// As [`round`], of any number of bits: all but the first 128 only count as sticky.
+/// Like [`round`], for a magnitude of any size. Bits after the first 128 affect only the sticky bit.
 fn round_big(magnitude: &BigUint, exponent: i64, sticky: bool) -> Option<(u64, i64)> {
     let drop = magnitude.bits().saturating_sub(u64::from(u128::BITS));
     let lost = drop > 0 && magnitude.trailing_zeros().is_some_and(|zeros| zeros < drop);
@@ -207,7 +206,7 @@ fn finish(mantissa: u64, exponent: i64) -> Option<(u64, i64)> {
     (exponent <= EXPONENT_MAX).then_some((mantissa, exponent))
 }
 
-/// Reads `digits[.digits][e[+-]digits]`: what a written number, not zero, rounds to must not be zero.
+/// Parses `digits[.digits][e[+-]digits]`. Rejects a nonzero number that rounds to zero.
 fn read_decimal(text: &[u8]) -> Option<(u64, i64)> {
     let (digits, scale, rest) = read_digits(text, 10)?;
     let power = read_exponent(rest, b'e')?.saturating_sub(scale);
@@ -218,7 +217,7 @@ fn read_decimal(text: &[u8]) -> Option<(u64, i64)> {
     if value.bits() == 0 {
         return Some((0, EXPONENT_MIN));
     }
-    // `digits` is below 10^5120 and a number of the format between 10^-4951 and 10^4933.
+    // `digits` is below 10^5120, and representable numbers are between 10^-4951 and 10^4933.
     if !(-11_000..=5_000).contains(&power) {
         return None;
     }
@@ -226,7 +225,7 @@ fn read_decimal(text: &[u8]) -> Option<(u64, i64)> {
     let rounded = if power >= 0 {
         round_big(&(value * ten_to_power), 0, false)?
     } else {
-        // Enough bits in front of the division that the quotient has more than a mantissa.
+        // Scale the dividend so that the quotient has more bits than a mantissa.
         let wanted = ten_to_power.bits() + 2 * MANTISSA_BITS.unsigned_abs();
         let extra = wanted.saturating_sub(value.bits());
         let scaled = value << extra;
@@ -237,7 +236,7 @@ fn read_decimal(text: &[u8]) -> Option<(u64, i64)> {
     (rounded.0 != 0).then_some(rounded)
 }
 
-/// The usual case, without big integers: at most 19 digits, at most 18 of them behind the point.
+/// Handles the common case without big integers: at most 19 digits, at most 18 of them after the point.
 fn round_short(digits: &[u8], power: i64) -> Option<(u64, i64)> {
     if digits.len() > 19 || !(-18..=0).contains(&power) {
         return None;
@@ -254,7 +253,7 @@ fn round_short(digits: &[u8], power: i64) -> Option<(u64, i64)> {
     round(quotient, -i64::from(extra), quotient * divisor != scaled)
 }
 
-/// Reads what follows `0x`: hexadecimal digits with a point, and `p` with a decimal power of two.
+/// Parses the text after `0x`: hexadecimal digits with an optional point, and `p` with a binary exponent in decimal.
 fn read_hexadecimal(text: &[u8]) -> Option<(u64, i64)> {
     let (digits, scale, rest) = read_digits(text, 16)?;
     let written = read_exponent(rest, b'p')?;
@@ -266,8 +265,8 @@ fn read_hexadecimal(text: &[u8]) -> Option<(u64, i64)> {
     (rounded.0 != 0).then_some(rounded)
 }
 
-/// Reads digits with at most one point: the digits' values, how many of them are behind the point,
-/// and the rest of the text. At least one digit is needed.
+/// Parses at least one digit and at most one point. Returns the digit values, the number of digits after the point, and
+/// the remaining text.
 fn read_digits(text: &[u8], radix: u32) -> Option<(Vec<u8>, i64, &[u8])> {
     let mut digits = Vec::with_capacity(text.len());
     let mut point: Option<usize> = None;
@@ -285,7 +284,7 @@ fn read_digits(text: &[u8], radix: u32) -> Option<(Vec<u8>, i64, &[u8])> {
     Some((digits, i64::try_from(scale).ok()?, rest))
 }
 
-/// Reads all of an exponent `<mark>[+-]digits`, which may be absent. Clamped, never overflowing.
+/// Parses all of `text` as an optional exponent `<mark>[+-]digits`. The result is clamped and never overflows.
 fn read_exponent(text: &[u8], mark: u8) -> Option<i64> {
     let Some((first, rest)) = text.split_first() else { return Some(0) };
     first.eq_ignore_ascii_case(&mark).then_some(())?;

@@ -3,11 +3,11 @@
 //! The accepted form is exactly the one that formatting produces (so a parsed string can be stored
 //! as its integer): an optional `-`, no `+`, no leading zeros, no blanks, no `-0`.
 //!
-//! Source: behaviour observed with stock 7.0.15 (SET, INCR, OBJECT ENCODING).
+//! Source: behavior observed with Redis 7.0.15 (SET, INCR, OBJECT ENCODING).
 
 use super::{INTEGER_LEN_MAX, StringError};
 
-/// The integer of which `text` is the canonical decimal form.
+/// Returns the integer of which `text` is the canonical decimal form.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text.split_first()? {
         (b'-', digits) => (true, digits),
@@ -32,17 +32,17 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
-/// A place to format an integer in without allocating.
+/// A buffer for formatting an integer without allocating.
 #[derive(Clone, Default)]
 pub struct IntegerText(itoa::Buffer);
 
 impl IntegerText {
-    /// An empty place.
+    /// Creates an empty buffer.
     pub fn new() -> IntegerText {
         IntegerText::default()
     }
 
-    /// The decimal form of `value`, at most [`INTEGER_LEN_MAX`] bytes.
+    /// Returns the decimal form of `value`, at most [`INTEGER_LEN_MAX`] bytes.
     pub fn of(&mut self, value: i64) -> &[u8] {
         self.0.format(value).as_bytes()
     }
@@ -53,7 +53,7 @@ pub fn push_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(IntegerText::new().of(value));
 }
 
-/// The length of the decimal form of `value`.
+/// Returns the length of the decimal form of `value`.
 pub const fn decimal_len(value: i64) -> usize {
     let sign = if value < 0 { 1 } else { 0 };
     match value.unsigned_abs().checked_ilog10() {
@@ -62,10 +62,10 @@ pub const fn decimal_len(value: i64) -> usize {
     }
 }
 
-/// `value + by` as INCRBY computes it.
+/// Returns `value + by`, as INCRBY computes it.
 ///
 /// # Errors
-/// `Overflow` if the sum leaves the range of an `i64`.
+/// Returns `Overflow` if the sum does not fit in an `i64`.
 pub fn increment(value: i64, by: i64) -> Result<i64, StringError> {
     value.checked_add(by).ok_or(StringError::Overflow)
 }
@@ -126,7 +126,7 @@ mod tests {
         }
 
         #[test]
-        fn what_parses_formats_to_itself(text in "[-+0-9 ]{0,21}") {
+        fn parsed_text_formats_to_itself(text in "[-+0-9 ]{0,21}") {
             let canonical = text.parse::<i64>().ok().filter(|value| value.to_string() == text);
             prop_assert_eq!(parse_i64(text.as_bytes()), canonical);
         }

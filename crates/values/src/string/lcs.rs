@@ -1,22 +1,22 @@
 //! The longest common subsequence of two strings: LCS with LEN, IDX, MINMATCHLEN and WITHMATCHLEN.
 //!
-//! A table of `(a.len() + 1) * (b.len() + 1)` lengths is filled by dynamic programming and walked
-//! back from its last corner. There are often several longest subsequences; the walk prefers the same
-//! one as stock: where bytes differ it steps back in `a` only if that is strictly better.
+//! A table of `(a.len() + 1) * (b.len() + 1)` lengths is filled by dynamic programming and traced back from its last
+//! cell. There are often several longest subsequences. The traceback picks the same one as Redis: where bytes differ,
+//! it steps back in `a` only if that is strictly better.
 //!
 //! Cost: O(a * b) time and 4 bytes of memory per cell, limited by `proto-max-bulk-len`.
 //!
-//! Source: Redis documentation, LCS; behaviour observed with stock 7.0.15.
+//! Source: Redis documentation, LCS; behavior observed with Redis 7.0.15.
 
 use super::StringError;
 
-/// The first length that LCS refuses.
+/// LCS rejects strings of this length or longer.
 const LEN_LIMIT: usize = u32::MAX as usize - 1;
 
-/// The bytes of one cell of the table.
+/// The size of a table cell, in bytes.
 const CELL_BYTES: usize = size_of::<u32>();
 
-/// A run of bytes that both strings have in common. All indexes are inclusive, as LCS replies them.
+/// A run of bytes that both strings have in common. All indexes are inclusive, as in the reply of LCS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Match {
     /// First and last index in the first string.
@@ -26,14 +26,14 @@ pub struct Match {
 }
 
 impl Match {
-    /// The number of bytes in the run (WITHMATCHLEN). Never zero.
+    /// Returns the number of bytes in the run (WITHMATCHLEN). Never zero.
     #[allow(clippy::len_without_is_empty, reason = "a match always has at least one byte")]
     pub const fn len(&self) -> usize {
         self.a.1 - self.a.0 + 1
     }
 }
 
-/// What IDX answers: the runs, last first, and the length of the whole subsequence.
+/// The result of LCS IDX: the runs in reverse order, and the total length of the subsequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Common {
     /// The runs of at least `minmatchlen` bytes, from the end of the strings to their beginning.
@@ -42,10 +42,11 @@ pub struct Common {
     pub len: usize,
 }
 
-/// The length of the longest common subsequence. `table_bytes_max` is `proto-max-bulk-len`.
+/// Returns the length of the longest common subsequence. `table_bytes_max` is `proto-max-bulk-len`.
 ///
 /// # Errors
-/// `TooLongForLcs` or `LcsTable`, the latter even though two rows suffice here: as stock.
+/// Returns `TooLongForLcs` or `LcsTable`. The table limit applies for compatibility with Redis, although this function
+/// does not build the full table.
 pub fn common_len(a: &[u8], b: &[u8], table_bytes_max: usize) -> Result<usize, StringError> {
     check_size(a, b, table_bytes_max)?;
     let mut row = vec![0u32; b.len() + 1];
@@ -61,10 +62,10 @@ pub fn common_len(a: &[u8], b: &[u8], table_bytes_max: usize) -> Result<usize, S
     Ok(row.last().map_or(0, |&len| len as usize))
 }
 
-/// The longest common subsequence itself.
+/// Returns the longest common subsequence itself.
 ///
 /// # Errors
-/// As [`common_len`].
+/// Same as [`common_len`].
 pub fn common_text(a: &[u8], b: &[u8], table_bytes_max: usize) -> Result<Vec<u8>, StringError> {
     let common = common_idx(a, b, 0, table_bytes_max)?;
     let mut text = Vec::with_capacity(common.len);
@@ -74,10 +75,10 @@ pub fn common_text(a: &[u8], b: &[u8], table_bytes_max: usize) -> Result<Vec<u8>
     Ok(text)
 }
 
-/// The runs of at least `minmatchlen` bytes that make up the longest common subsequence.
+/// Returns the runs of at least `minmatchlen` bytes that make up the longest common subsequence.
 ///
 /// # Errors
-/// As [`common_len`].
+/// Same as [`common_len`].
 pub fn common_idx(
     a: &[u8],
     b: &[u8],

@@ -1,9 +1,9 @@
-//! Pure operations on strings: what they mean, which limits hold, how they are stored.
+//! Pure string operations, their limits and the encodings of strings.
 //!
-//! A string that is the canonical decimal form of an `i64` is stored as that integer; everything
-//! else is bytes. OBJECT ENCODING shows three names (`int`, `embstr`, `raw`), as stock does.
+//! A string that is the canonical decimal form of an `i64` is stored as that integer; any other string is stored as
+//! bytes. As in Redis, OBJECT ENCODING reports `int`, `embstr` or `raw`.
 //!
-//! Source: Redis documentation of each command; behaviour observed with stock 7.0.15.
+//! Source: Redis documentation of each command; behavior observed with Redis 7.0.15.
 
 pub mod digest;
 pub mod double;
@@ -24,22 +24,22 @@ pub use raw::RawString;
 /// The length of the longest decimal form of an `i64` (`-9223372036854775808`).
 pub const INTEGER_LEN_MAX: usize = 20;
 
-/// The length up to which stock stores a string in one piece with its header.
+/// The maximum length of a string that Redis embeds in its object header.
 pub const EMBSTR_LEN_MAX: usize = 44;
 
 /// The default of `proto-max-bulk-len`: the longest string a command may create.
 pub const STRING_LEN_MAX: usize = 512 * 1024 * 1024;
 
-/// Why an operation on a string is refused. The texts are stock's, without the leading `ERR`.
+/// An error of a string operation. The messages match Redis, without the leading `ERR`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StringError {
-    /// The client or the stored value is not a canonical integer.
+    /// The argument or the stored value is not a canonical integer.
     #[error("value is not an integer or out of range")]
     NotInteger,
     /// The sum leaves the range of an `i64`.
     #[error("increment or decrement would overflow")]
     Overflow,
-    /// The client or the stored value is not a floating-point number.
+    /// The argument or the stored value is not a floating-point number.
     #[error("value is not a valid float")]
     NotFloat,
     /// The sum of two floating-point numbers is not finite.
@@ -65,15 +65,15 @@ pub enum StringForm {
     Bytes,
 }
 
-/// How `value` is to be stored: an integer if, and only if, formatting it gives `value` back.
+/// Chooses the encoding of `value`: an integer if and only if formatting that integer reproduces `value`.
 pub fn encode(value: &[u8]) -> StringForm {
     parse_i64(value).map_or(StringForm::Bytes, StringForm::Int)
 }
 
-/// The name OBJECT ENCODING answers for a string of `len` bytes.
+/// Returns the name that OBJECT ENCODING reports for a string of `len` bytes.
 ///
-/// `grown` says that the value was changed in place (APPEND, SETRANGE, SETBIT): stock then keeps it
-/// `raw` whatever its length.
+/// `grown` indicates that the value was modified in place (APPEND, SETRANGE, SETBIT). Redis then reports `raw`
+/// regardless of the length.
 pub const fn encoding_name(is_int: bool, len: usize, grown: bool) -> &'static str {
     if is_int {
         "int"
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn encoding_names_follow_stock() {
+    fn encoding_names_match_redis() {
         let rows = [
             (true, 1, false, "int"),
             (false, 44, false, "embstr"),

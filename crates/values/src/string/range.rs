@@ -1,13 +1,13 @@
 //! Parts of strings: GETRANGE's indexes, SETRANGE's padding, and the length limit of both and APPEND.
 //!
-//! Source: Redis documentation of GETRANGE and SETRANGE; behaviour observed with stock 7.0.15.
+//! Source: Redis documentation of GETRANGE and SETRANGE; behavior observed with Redis 7.0.15.
 
 use super::StringError;
 use std::ops::Range;
 
-/// The bytes that `GETRANGE key start end` selects from a string of `len` bytes; empty if none.
+/// Returns the range that `GETRANGE key start end` selects from a string of `len` bytes, which may be empty.
 ///
-/// Negative indexes count from the end, both ends are inclusive, and what lies outside is cut off.
+/// Negative indexes count from the end, both ends are inclusive, and the range is clamped to the string.
 pub fn substring(len: usize, start: i64, end: i64) -> Range<usize> {
     if start < 0 && end < 0 && start > end {
         return 0..0;
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn substring_follows_the_documented_examples() {
-        // "This is a string" of the documentation, and the borders around it.
+        // The example from the documentation, and boundary cases.
         let text = b"This is a string";
         let rows: &[(i64, i64, &[u8])] = &[
             (0, 3, b"This"),

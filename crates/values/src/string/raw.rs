@@ -1,41 +1,43 @@
-//! A long string, and the walks that save it while it is changed in place.
+//! A long string that snapshot scans can save while it is modified in place.
 //!
-//! To a walk it is a row of chunks, each with an epoch, which are kept only while some walk saves the
-//! string. Whoever changes some bytes saves the chunks they lie in first, so that a change costs the
-//! copy of a few kilobytes at most once per chunk and walk, however long the string.
+//! For a scan, the string is a sequence of chunks, each with an epoch. The epochs exist only while a scan is saving the
+//! string. A writer first saves the chunks that it is about to modify, so a change copies a few kilobytes at most once
+//! per chunk and scan, regardless of the length of the string.
 
-use crate::fragment::{CHUNK_BYTES, Fragment, Fragmented, Outline, Position, STEP_BYTES, Sides};
+use crate::fragment::{
+    CHUNK_BYTES, CollectionHeader, Fragment, FragmentSinks, Fragmented, Position, STEP_BYTES,
+};
 use crate::{Kind, Value};
 use std::mem;
 use std::ops::{Deref, Range};
 use structures::Mover;
 
-/// A string of bytes that lie by themselves.
+/// A string in a separate allocation.
 #[derive(Debug)]
 pub enum RawString {
-    /// Nobody saves it.
+    /// No scan is saving the string.
     Plain(Vec<u8>),
-    /// A walk saves it, or did until lately.
+    /// A scan is saving the string, or did so recently.
     Chunked(Box<Chunked>),
 }
 
-/// A string with the walks that save it, and the epochs of its chunks.
+/// A string with its attached sinks and the epochs of its chunks.
 #[derive(Debug, Default)]
 pub struct Chunked {
     bytes: Vec<u8>,
-    sides: Sides,
-    /// Of the chunks that are there; those that came later have none yet and are newer than every side.
+    sinks: FragmentSinks,
+    /// The epoch of each chunk. Chunks that were appended later have no epoch yet and are newer than every sink.
     epochs: Vec<u32>,
 }
 
-static NO_SIDES: Sides = Sides::none();
+static NO_SINKS: FragmentSinks = FragmentSinks::none();
 
 impl RawString {
-    /// The bytes, of which those in `changes` may be changed, and others added.
+    /// Returns the bytes for modification. The caller may modify only the range `changes`, and may append.
     #[inline]
     pub fn change(&mut self, changes: Range<usize>) -> &mut Vec<u8> {
         if let RawString::Chunked(chunked) = self {
-            if chunked.sides.is_empty() {
+            if chunked.sinks.is_empty() {
                 *self = RawString::Plain(mem::take(&mut chunked.bytes));
             } else {
                 chunked.save(changes);
@@ -47,7 +49,7 @@ impl RawString {
         }
     }
 
-    /// Bytes on the heap. O(1).
+    /// Returns the heap usage in bytes. O(1).
     pub fn heap_bytes(&self) -> usize {
         match self {
             RawString::Plain(bytes) => bytes.capacity(),
@@ -67,20 +69,19 @@ impl RawString {
         }
         match self {
             RawString::Chunked(chunked) => chunked,
-            RawString::Plain(_) => unreachable!("it was just made another"),
+            RawString::Plain(_) => unreachable!("the string was just converted"),
         }
     }
 }
 
 impl Chunked {
-    /// Gives chunks that came after the last side an epoch.
+    /// Assigns an epoch to chunks that were appended after the newest sink was attached.
     fn fit(&mut self) {
         let chunks = self.bytes.len().div_ceil(CHUNK_BYTES);
-        self.epochs.resize(chunks, self.sides.epoch());
+        self.epochs.resize(chunks, self.sinks.epoch());
     }
 
-    /// Saves what is about to change: chunks that `changes` touch, and an open one at the end if bytes
-    /// are added.
+    /// Saves the chunks that overlap `changes`, and the partial last chunk if bytes are appended.
     #[cold]
     fn save(&mut self, changes: Range<usize>) {
         self.fit();
@@ -91,11 +92,11 @@ impl Chunked {
         let chunks = self.bytes.chunks(CHUNK_BYTES).enumerate().skip(first);
         for (epoch, (at, chunk)) in epochs.iter_mut().zip(chunks) {
             let fragment = Fragment::Chunk(at, chunk);
-            *epoch = self.sides.raise(*epoch, |side| side.save(fragment));
+            *epoch = self.sinks.raise(*epoch, |sink| sink.save(fragment));
         }
     }
 
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool {
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
         self.fit();
         let first = if let Position::Cursor(at) = position { *at } else { 0 };
         let first = usize::try_from(first).unwrap_or(usize::MAX);
@@ -104,7 +105,7 @@ impl Chunked {
         let epochs = self.epochs.get_mut(first..end).unwrap_or_default();
         for (epoch, (at, chunk)) in epochs.iter_mut().zip(chunks) {
             let fragment = Fragment::Chunk(at, chunk);
-            *epoch = self.sides.raise_to(*epoch, cut, |side| side.save(fragment));
+            *epoch = self.sinks.raise_to(*epoch, scan_epoch, |sink| sink.save(fragment));
         }
         *position = Position::Cursor(end as u64);
         end < self.epochs.len()
@@ -112,29 +113,29 @@ impl Chunked {
 }
 
 impl Fragmented for RawString {
-    fn sides(&self) -> &Sides {
+    fn sinks(&self) -> &FragmentSinks {
         match self {
-            RawString::Plain(_) => &NO_SIDES,
-            RawString::Chunked(chunked) => &chunked.sides,
+            RawString::Plain(_) => &NO_SINKS,
+            RawString::Chunked(chunked) => &chunked.sinks,
         }
     }
 
-    fn sides_mut(&mut self) -> &mut Sides {
+    fn sinks_mut(&mut self) -> &mut FragmentSinks {
         let chunked = self.chunked_mut();
         chunked.fit();
-        &mut chunked.sides
+        &mut chunked.sinks
     }
 
-    fn outline(&self) -> Outline {
-        Outline { kind: Kind::String, len: self.len(), soonest: None }
+    fn outline(&self) -> CollectionHeader {
+        CollectionHeader { kind: Kind::String, len: self.len(), soonest: None }
     }
 
     fn heap_bytes(&self) -> usize {
         RawString::heap_bytes(self)
     }
 
-    fn save_some(&mut self, cut: u32, position: &mut Position) -> bool {
-        self.chunked_mut().save_some(cut, position)
+    fn save_some(&mut self, scan_epoch: u32, position: &mut Position) -> bool {
+        self.chunked_mut().save_some(scan_epoch, position)
     }
 }
 
@@ -143,7 +144,7 @@ impl Value for RawString {
         Kind::String
     }
 
-    /// An empty string is a value as any other.
+    /// Returns false, because an empty string is a valid value.
     fn is_empty(&self) -> bool {
         false
     }
@@ -175,11 +176,11 @@ impl Value for RawString {
 
 impl Drop for Chunked {
     fn drop(&mut self) {
-        if !self.sides.is_empty() {
+        if !self.sinks.is_empty() {
             self.fit();
             let (bytes, epochs) = (mem::take(&mut self.bytes), mem::take(&mut self.epochs));
-            self.sides.hand_over(|sides| {
-                Box::new(RawString::Chunked(Box::new(Chunked { bytes, sides, epochs })))
+            self.sinks.transfer(|sinks| {
+                Box::new(RawString::Chunked(Box::new(Chunked { bytes, sinks, epochs })))
             });
         }
     }

@@ -1,7 +1,8 @@
-//! Every alert fires when its cause is there, and none for a group that is well: a real Prometheus looks at real servers.
+//! Runs Prometheus against real servers, and checks that every alert fires for its cause and none fires for a healthy
+//! group.
 //!
-//! To it a minute is a second: all spans in the rules are shortened so, but none below [`SPAN_MS_MIN`], which a machine
-//! under load needs. Numbers that rules compare with stay as they are.
+//! All durations in the rules are scaled from minutes to seconds. No `for` duration drops below [`SPAN_MS_MIN`], which
+//! a loaded host needs. Thresholds are unchanged.
 
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::Node;
@@ -9,7 +10,7 @@ use crate::process::Process;
 use crate::program::Program;
 use crate::setup::promtool;
 use crate::wire::Wire;
-use crate::{page, run, wait, workspace};
+use crate::{http, run, wait, workspace};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -17,67 +18,72 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
-/// What a minute becomes.
+/// The scaled length of one minute.
 const MINUTE_MS: u64 = 1_000;
-/// The shortest time that a cause has to last.
+/// The minimum time for which an alert's condition must hold.
 const SPAN_MS_MIN: u64 = 2_000;
-/// How long all alerts together may take.
+/// The timeout for all alerts to fire.
 const ALL_MS: u64 = 240_000;
-/// Servers of a group under Sentinel.
+/// The number of servers in a group with Sentinel.
 const NODES: u16 = 3;
-/// The one alert that nobody's metrics can raise.
+/// The alert that fires only when no target provides metrics.
 const ABSENT: &str = "RedisMetricsAbsent";
 
-/// Causes them all.
+/// Triggers every alert.
 ///
 /// # Errors
-/// Which did not fire, or which fired for the group that is well.
-pub fn play(program: &Program) -> Outcome {
-    let folder = workspace::scratch("alerts")?;
-    let rules = fs::read_to_string(workspace::root().join(super::FOLDER).join("redis.rules.yml"))?;
+/// Returns an error if an alert does not fire, or fires for the healthy group.
+pub fn execute(program: &Program) -> Outcome {
+    let directory = workspace::scratch("alerts")?;
+    let rules =
+        fs::read_to_string(workspace::root().join(super::DIRECTORY).join("redis.rules.yml"))?;
     let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     let mut expected: BTreeSet<String> = names.map(str::to_owned).collect();
-    ensure(expected.remove(ABSENT), || "the rules have other names".to_owned())?;
-    fs::write(folder.join("rules.yml"), shortened(&rules))?;
+    ensure(expected.remove(ABSENT), || {
+        "the alert for absent metrics is not in the rules".to_owned()
+    })?;
+    fs::write(directory.join("rules.yml"), shortened(&rules))?;
 
     let mut sites = ["calm", "moved", "headless", "split"]
-        .map(|name| Site::group(program, &folder, name))
+        .map(|name| Site::group(program, &directory, name))
         .into_iter()
         .collect::<Outcome<Vec<_>>>()?;
-    let worn = Site::start(program, &folder, "worn", 1, &WORN)?;
-    let pair = Site::start(program, &folder, "pair", 2, &[])?;
-    let cluster = Site::start(program, &folder, "cluster", 1, &["cluster-enabled yes"])?;
-    let lost = Site::start(program, &folder, "lost", 1, &[])?;
+    let overloaded = Site::start(program, &directory, "worn", 1, &OVERLOADED)?;
+    let pair = Site::start(program, &directory, "pair", 2, &[])?;
+    let cluster = Site::start(program, &directory, "cluster", 1, &["cluster-enabled yes"])?;
+    let lost = Site::start(program, &directory, "lost", 1, &[])?;
     let backups = [
-        Backup::start(program, &folder, "calm", Some(sites[0].port))?,
-        Backup::start(program, &folder, "lost", Some(lost.port))?,
-        // Nobody is there.
-        Backup::start(program, &folder, "vain", None)?,
+        Backup::start(program, &directory, "calm", Some(sites[0].port))?,
+        Backup::start(program, &directory, "lost", Some(lost.port))?,
+        // This backup has no reachable server.
+        Backup::start(program, &directory, "vain", None)?,
     ];
-    sites.extend([worn, pair, cluster, lost]);
+    sites.extend([overloaded, pair, cluster, lost]);
     let calm = [sites[0].targets(), vec![backups[0].target()]].concat();
-    let prometheus = Prometheus::start(&folder, &sites, &backups)?;
+    let prometheus = Prometheus::start(&directory, &sites, &backups)?;
     prometheus.sees(&calm)?;
 
     let mut causes = Causes::begin(&mut sites)?;
     let mut missing = String::new();
     let all = wait::until("all alerts", ALL_MS, || {
-        causes.go_on();
+        causes.sustain();
         let fired = prometheus.fired("").ok()?;
         missing = expected.difference(&fired).cloned().collect::<Vec<_>>().join(", ");
         missing.is_empty().then_some(())
     });
-    all.map_err(|failure| Failure::new(format!("{failure}; silent: {missing}")))?;
+    all.map_err(|failure| Failure::new(format!("{failure}; not fired: {missing}")))?;
     let matcher = format!("instance=~\"{}\"", calm.join("|"));
     let of_group = prometheus.fired("group=\"calm\"")?;
     let false_alarms: Vec<_> = prometheus.fired(&matcher)?.union(&of_group).cloned().collect();
-    ensure(false_alarms.is_empty(), || format!("for a group that is well: {false_alarms:?}"))?;
+    ensure(false_alarms.is_empty(), || {
+        format!("alerts fired for the healthy group: {false_alarms:?}")
+    })?;
     drop((causes, sites, backups));
     wait::until(ABSENT, ALL_MS, || prometheus.fired("").ok()?.contains(ABSENT).then_some(()))
 }
 
-/// Settings of a server that has too little of everything.
-const WORN: [&str; 5] = [
+/// Settings of a server with too little memory and too few connections.
+const OVERLOADED: [&str; 5] = [
     "maxmemory 20mb",
     "maxmemory-policy allkeys-random",
     "maxclients 40",
@@ -85,7 +91,7 @@ const WORN: [&str; 5] = [
     "enable-debug-command yes",
 ];
 
-/// The rules with shorter spans: behind `for:`, and in brackets.
+/// Returns the rules with scaled durations after `for:` and in range selectors.
 fn shortened(rules: &str) -> String {
     let mut text = String::new();
     for line in rules.lines() {
@@ -105,7 +111,7 @@ fn shortened(rules: &str) -> String {
     text
 }
 
-/// `5m` as it is called here.
+/// Scales a duration such as `5m`.
 fn short(span: &str, least_ms: u64) -> String {
     let (count, unit) = span.split_at(span.len() - 1);
     let minutes_60th = match unit {
@@ -117,25 +123,25 @@ fn short(span: &str, least_ms: u64) -> String {
     format!("{}ms", span_ms.max(least_ms))
 }
 
-/// Servers that belong together, each with metrics of its own.
+/// A set of related servers, each with its own metrics endpoint.
 struct Site {
     name: &'static str,
     port: u16,
     metrics_port: u16,
     nodes: Vec<Node>,
-    /// Whether its servers call it by its name.
+    /// Whether the servers set the `group` label themselves, which they do if they have sentinels.
     has_sentinels: bool,
 }
 
 impl Site {
-    /// A group under Sentinel.
-    fn group(program: &Program, folder: &Path, name: &'static str) -> Outcome<Site> {
-        Site::start(program, folder, name, NODES, &["sentinel"])
+    /// Starts a group with Sentinel.
+    fn group(program: &Program, directory: &Path, name: &'static str) -> Outcome<Site> {
+        Site::start(program, directory, name, NODES, &["sentinel"])
     }
 
     fn start(
         program: &Program,
-        folder: &Path,
+        directory: &Path,
         name: &'static str,
         count: u16,
         settings: &[&str],
@@ -152,18 +158,18 @@ impl Site {
                 lines.push(format!("sentinel-port {}", sentinel_port + at));
                 lines.push(format!("sentinel monitor {name} 127.0.0.1 {port} 2"));
                 lines.push(format!("sentinel down-after-milliseconds {name} 1000"));
-                // Others may use this machine, too.
+                // The host may be busy with other work.
                 lines.push("slowlog-log-slower-than 200000".to_owned());
             } else {
                 lines.extend(settings.iter().map(ToString::to_string));
             }
-            Node::server(program, &folder.join(format!("{name}-{at}")), port + at, &lines)
+            Node::server(program, &directory.join(format!("{name}-{at}")), port + at, &lines)
         };
         let nodes = (0..count).map(node).collect::<Outcome<Vec<_>>>()?;
         nodes[1..].iter().try_for_each(Node::linked)?;
         if has_sentinels {
             for at in 0..count {
-                wait::until("sentinels that know each other", ALL_MS, || {
+                wait::until("sentinels to discover each other", ALL_MS, || {
                     let mut wire = Wire::open(sentinel_port + at, 1_000, None).ok()?;
                     let quorum = wire.ok(&["SENTINEL", "CKQUORUM", name]).ok()?;
                     quorum.as_text()?.contains("3 usable").then_some(())
@@ -180,19 +186,25 @@ impl Site {
     }
 }
 
-/// A backup that tells of itself.
+/// A backup process that exports metrics.
 struct Backup {
     port: u16,
     _process: Process,
 }
 
 impl Backup {
-    /// Of the server at `server`, tried once; or of one that is not there.
-    fn start(program: &Program, folder: &Path, name: &str, server: Option<u16>) -> Outcome<Backup> {
-        let (port, place) = (ports::free(2)?, folder.join(format!("backup-{name}")));
-        let backup = |words: &[&str]| {
+    /// Starts a continuous backup of the port `server`, after one verified backup. With `None`, the server is
+    /// unreachable.
+    fn start(
+        program: &Program,
+        directory: &Path,
+        name: &str,
+        server: Option<u16>,
+    ) -> Outcome<Backup> {
+        let (port, place) = (ports::free(2)?, directory.join(format!("backup-{name}")));
+        let backup = |arguments: &[&str]| {
             let mut command = program.command();
-            command.args(["backup", words[0]]).arg(&place).args(&words[1..]);
+            command.args(["backup", arguments[0]]).arg(&place).args(&arguments[1..]);
             command
         };
         let address = format!("127.0.0.1:{}", server.unwrap_or(port + 1));
@@ -210,15 +222,15 @@ impl Backup {
     }
 }
 
-/// What is wrong with all but the first site.
+/// The faults injected into all sites except the first.
 struct Causes {
     calm: Wire,
-    /// A replica that is promoted by hand. The sentinels take that back after some seconds.
+    /// A manually promoted replica. The sentinels demote it again after a few seconds.
     split: Wire,
-    worn: Wire,
-    /// More clients than there may be.
+    overloaded: Wire,
+    /// Connections that exhaust `maxclients`.
     _crowd: Vec<Wire>,
-    /// Of the replica that is `lagging`.
+    /// The port of the primary of `lagging`.
     primary: u16,
     turns: u64,
     lagging: Option<Node>,
@@ -227,21 +239,22 @@ struct Causes {
 impl Causes {
     fn begin(sites: &mut [Site]) -> Outcome<Causes> {
         let calm = sites[0].nodes[0].wire()?;
-        // The primary dies, and others elect one.
+        // The primary is killed, and the remaining sentinels fail over.
         sites[1].nodes[0].kill();
-        // Nobody is left who could agree.
+        // Too few sentinels remain for a quorum.
         sites[2].nodes[0].kill();
         sites[2].nodes[1].kill();
         let split = sites[3].nodes[1].wire()?;
         sites[7].nodes[0].kill();
-        let worn = &sites[4].nodes[0];
-        let wire = worn.wire()?;
-        fs::remove_dir_all(&worn.folder)?;
-        let crowd = iter::repeat_with(|| worn.wire()).take(60).filter_map(Result::ok).collect();
+        let overloaded = &sites[4].nodes[0];
+        let wire = overloaded.wire()?;
+        fs::remove_dir_all(&overloaded.directory)?;
+        let crowd =
+            iter::repeat_with(|| overloaded.wire()).take(60).filter_map(Result::ok).collect();
         Ok(Causes {
             calm,
             split,
-            worn: wire,
+            overloaded: wire,
             _crowd: crowd,
             primary: sites[5].port,
             turns: 0,
@@ -249,8 +262,8 @@ impl Causes {
         })
     }
 
-    /// One turn of what has to go on.
-    fn go_on(&mut self) {
+    /// Runs one iteration of the faults that must be sustained.
+    fn sustain(&mut self) {
         if self.turns.is_multiple_of(100) {
             let _ = self.split.ok(&["REPLICAOF", "NO", "ONE"]);
         }
@@ -261,26 +274,26 @@ impl Causes {
         let value = "v".repeat(20_000);
         for part in 0..20 {
             let key = format!("{number}:{part}");
-            let _ = self.worn.ok(&["SET", &key, &value]);
-            let _ = self.worn.ok(&["GET", "missing"]);
+            let _ = self.overloaded.ok(&["SET", &key, &value]);
+            let _ = self.overloaded.ok(&["GET", "missing"]);
         }
         if self.turns.is_multiple_of(20) {
-            let _ = self.worn.ok(&["BGSAVE"]);
+            let _ = self.overloaded.ok(&["BGSAVE"]);
         }
         self.sync_again();
     }
 
-    /// The replica of the pair gets everything again and again; later it hangs.
+    /// Forces repeated full syncs of the pair's replica, and later suspends the replica.
     fn sync_again(&mut self) {
         let Some(replica) = &mut self.lagging else { return };
         if self.turns > 400 {
             replica.process().into_iter().for_each(|process| process.signal(Signal::STOP));
         } else if replica.info("replication", "master_link_status") == "up" {
             let primary = self.primary.to_string();
-            for words in [&["REPLICAOF", "NO", "ONE"][..], &["SET", "stray", "v"]] {
-                let _ = replica.ask(words);
+            for arguments in [&["REPLICAOF", "NO", "ONE"][..], &["SET", "stray", "v"]] {
+                let _ = replica.query(arguments);
             }
-            let _ = replica.ask(&["REPLICAOF", "127.0.0.1", &primary]);
+            let _ = replica.query(&["REPLICAOF", "127.0.0.1", &primary]);
         }
     }
 }
@@ -291,7 +304,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    fn start(folder: &Path, sites: &[Site], backups: &[Backup]) -> Outcome<Prometheus> {
+    fn start(directory: &Path, sites: &[Site], backups: &[Backup]) -> Outcome<Prometheus> {
         let port = ports::free(1)?;
         let mut config = "global: { scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms }\n\
                           rule_files: [rules.yml]\nscrape_configs:\n"
@@ -310,42 +323,42 @@ impl Prometheus {
             config,
             "  - {{ job_name: backups, static_configs: [{{ targets: {targets:?} }}] }}"
         );
-        fs::write(folder.join("prometheus.yml"), config)?;
+        fs::write(directory.join("prometheus.yml"), config)?;
         let program: PathBuf = promtool::find()?.with_file_name("prometheus");
         let mut command = std::process::Command::new(program);
         command
-            .current_dir(folder)
+            .current_dir(directory)
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]);
         command.arg("--query.lookback-delta=5s");
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        let process = Process::start(command, &folder.join("prometheus.log"))?;
+        let process = Process::start(command, &directory.join("prometheus.log"))?;
         Ok(Prometheus { port, _process: process })
     }
 
-    /// Waits until it has metrics of all `targets`.
+    /// Waits until Prometheus has scraped all `targets`.
     fn sees(&self, targets: &[String]) -> Outcome {
-        wait::until("Prometheus's first looks", ALL_MS, || {
-            let up = self.ask("up == 1", "instance").ok()?;
+        wait::until("the first scrape of all targets", ALL_MS, || {
+            let up = self.query("up == 1", "instance").ok()?;
             targets.iter().all(|target| up.contains(target)).then_some(())
         })
     }
 
-    /// The alerts that have fired up to now and have these labels.
+    /// Returns the alerts that have fired so far and whose labels satisfy `matcher`.
     fn fired(&self, matcher: &str) -> Outcome<BTreeSet<String>> {
         let labels = [r#"alertstate="firing""#, matcher].join(",");
-        self.ask(&format!("last_over_time(ALERTS{{{labels}}}[1h])"), "alertname")
+        self.query(&format!("last_over_time(ALERTS{{{labels}}}[1h])"), "alertname")
     }
 
-    /// The label `name` of all that `expression` finds.
-    fn ask(&self, expression: &str, name: &str) -> Outcome<BTreeSet<String>> {
+    /// Evaluates `expression` and returns the label `name` of each result.
+    fn query(&self, expression: &str, name: &str) -> Outcome<BTreeSet<String>> {
         let mut query = String::new();
         for byte in expression.bytes() {
             let _ = write!(query, "%{byte:02x}");
         }
         let request = format!("GET /api/v1/query?query={query}");
-        let (_, body) = page::ask("127.0.0.1", self.port, &request)?;
-        let told: Value = serde_json::from_str(&body)?;
-        let found = told["data"]["result"].as_array();
+        let (_, body) = http::query("127.0.0.1", self.port, &request)?;
+        let reply: Value = serde_json::from_str(&body)?;
+        let found = reply["data"]["result"].as_array();
         let found = found.ok_or_else(|| Failure::new(format!("{expression}: {body}")))?;
         let label = |one: &Value| one["metric"][name].as_str().map(str::to_owned);
         Ok(found.iter().filter_map(label).collect())

@@ -1,10 +1,10 @@
-//! `cargo xtask bench --failovers`: how long a shard of a cluster takes no writes when its primary is killed.
+//! `cargo xtask bench --failovers`: measures how long a cluster shard rejects writes after its primary is killed.
 //!
-//! The shards lose their primaries in turn. Each time the other node is asked to write, again and again, until it does;
-//! then the old primary is started and follows.
+//! Each round kills the primary of the next shard and retries a write on its replica until it succeeds. The old primary
+//! is then restarted and rejoins as a replica.
 
-use super::report::{float, judge, machine, median};
-use super::{Measuring, REDOUBT, STOCK};
+use super::report::{check_target, float, machine, median};
+use super::{BenchContext, REDIS, REDOUBT};
 use crate::failure::Outcome;
 use crate::node::Node;
 use crate::shards::{self, LIMIT_MS, NODE_TIMEOUT_MS, SHARDS, SLOTS};
@@ -13,26 +13,26 @@ use crate::wait;
 use base::clock;
 use std::fmt::Write;
 
-/// How much of stock's time it may take.
-const BAR: f64 = 1.0;
+/// The maximum ratio of the failover time to that of Redis.
+const TARGET: f64 = 1.0;
 
-/// Measures; the table, and the bar.
+/// Runs the benchmark, checks the target and returns the report.
 ///
 /// # Errors
-/// When a cluster does not form, or a primary has no successor.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let Measuring { programs, folder, words, plan, .. } = with;
+/// Returns an error if a cluster does not form, or no replica is promoted.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { programs, directory, argv, plan, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. Three shards, `cluster-node-timeout {NODE_TIMEOUT_MS}`, {} kills.\n\n\
-         | from the kill to the next write, ms | median | least | most |\n|---|---|---|---|\n",
+         | from the kill to the next write, ms | median | min | max |\n|---|---|---|---|\n",
         machine(),
-        words.join(" "),
+        argv.join(" "),
         plan.rounds
     );
     let mut medians = Vec::new();
     for (number, (label, program)) in programs.iter().enumerate() {
-        let folder = folder.join(number.to_string());
-        let mut nodes = shards::start(&folder, [program; 2 * SHARDS], false)?;
+        let directory = directory.join(number.to_string());
+        let mut nodes = shards::start(&directory, [program; 2 * SHARDS], false)?;
         let mut gaps = Vec::new();
         for round in 0..plan.rounds {
             eprintln!("{label}: round {} of {}", round + 1, plan.rounds);
@@ -46,11 +46,11 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
         let _ = writeln!(text, "| {label} | {middle:.0} | {least:.0} | {most:.0} |");
         medians.push(middle);
     }
-    judge(verdicts, "failovers: in those of stock,", medians[REDOUBT] / medians[STOCK], BAR);
+    check_target(verdicts, "failovers: time vs Redis,", medians[REDOUBT] / medians[REDIS], TARGET);
     Ok(text)
 }
 
-/// Kills the primary of a shard: the milliseconds until the shard takes a write.
+/// Kills the primary of a shard and returns the milliseconds until the shard accepts a write.
 fn one(nodes: &mut [Node], shard: usize) -> Outcome<f64> {
     let (first, second) = (shard, shard + SHARDS);
     let leads = nodes[first].info("replication", "role") == "master";
@@ -58,8 +58,8 @@ fn one(nodes: &mut [Node], shard: usize) -> Outcome<f64> {
     let key = format!("{{{}}}", SLOTS[shard].2);
     let killed = clock::monotonic_us();
     nodes[old].kill();
-    wait::closely("a successor that takes writes", LIMIT_MS, || {
-        nodes[next].ask(&["SET", &key, "value"]).ok()
+    wait::closely("the replica to accept writes", LIMIT_MS, || {
+        nodes[next].query(&["SET", &key, "value"]).ok()
     })?;
     let gap = float(clock::monotonic_us() - killed) / 1000.0;
     nodes[old].start()?;

@@ -1,8 +1,8 @@
-//! One thread that keeps many connections busy: each sends a batch, reads its replies, sends the next,
-//! at once or when its time has come.
+//! A single-threaded load generator. Each connection sends a batch, reads the replies, and sends the next batch
+//! immediately or on a schedule.
 //!
-//! Replies are only counted, errors end the run. A batch's latency is taken from before its write, or
-//! from when it should have been written, to the last of its replies.
+//! Replies are only counted, and an error reply aborts the run. The latency of a batch is measured from just before its
+//! write, or from its scheduled time, to its last reply.
 
 use super::report::Sample;
 use super::workload::{Data, Requests, Template, Workload};
@@ -18,17 +18,17 @@ use std::thread;
 use transport::tls::Connector;
 use transport::{Address, Read, Socket};
 
-/// Bytes read at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
-/// Events taken at once.
+/// The maximum number of events per `epoll_wait`.
 const EVENTS: usize = 64;
-/// Latencies above this many microseconds count as this.
+/// Latencies are clamped to this value.
 const LATENCY_MAX_US: usize = 1_000_000;
-/// The longest sleep.
+/// The maximum sleep between two polls.
 const SLEEP_MAX_US: u64 = 100_000;
-/// Commands of one batch while filling.
+/// The number of commands per batch when populating a server.
 const FILL_BATCH: u64 = 500;
-/// The deepest array in an array.
+/// The maximum nesting depth of array replies.
 const DEPTH_MAX: usize = 4;
 
 struct Connection {
@@ -38,22 +38,22 @@ struct Connection {
     sent_us: u64,
 }
 
-/// What a generator asks for, and how.
+/// The parameters of a generated load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// What it asks for.
+    /// The requests to send.
     pub workload: Workload,
-    /// Over how many connections.
+    /// The number of connections.
     pub connections: usize,
-    /// Commands sent at once.
+    /// The pipeline depth.
     pub pipeline: usize,
-    /// Keys of each kind.
+    /// The number of keys of each kind.
     pub keys: u64,
-    /// Where the drawing of keys begins.
+    /// The seed for random key selection.
     pub seed: u64,
 }
 
-/// The generator with its connections.
+/// The load generator and its connections.
 pub struct Generator {
     connections: Vec<Connection>,
     epoll: rustix::fd::OwnedFd,
@@ -66,10 +66,10 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Connects to the server at `port`, encrypted if there is a connector.
+    /// Connects to the server at `port`, over TLS if `tls` is set.
     ///
     /// # Errors
-    /// When it does not accept the connections.
+    /// Returns an error if a connection fails.
     pub fn connect(port: u16, tls: Option<&Connector>, load: &Load) -> Outcome<Generator> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let mut connections = Vec::with_capacity(load.connections);
@@ -95,11 +95,10 @@ impl Generator {
         })
     }
 
-    /// Keeps all connections busy for `span_ms`, then waits for what is still to come. Returns how
-    /// many microseconds that took.
+    /// Saturates all connections for `span_ms`, then waits for outstanding replies. Returns the elapsed microseconds.
     ///
     /// # Errors
-    /// When a connection breaks or an error is answered.
+    /// Returns an error if a connection fails or the server replies with an error.
     pub fn run(&mut self, span_ms: u64) -> Outcome<u64> {
         let start = clock::monotonic_us();
         let end = start + span_ms * 1000;
@@ -107,10 +106,10 @@ impl Generator {
         Ok(clock::monotonic_us() - start)
     }
 
-    /// Lets each connection send `batches` batches or so, so that their sum is right, and waits for all.
+    /// Sends `batches` batches in total over all connections, and waits for the replies.
     ///
     /// # Errors
-    /// As [`Generator::run`].
+    /// See [`Generator::run`].
     pub fn run_batches(&mut self, batches: u64) -> Outcome {
         let mut left = batches.saturating_sub(u64::try_from(self.connections.len())?);
         self.run_while(|| {
@@ -143,22 +142,23 @@ impl Generator {
         Ok(())
     }
 
-    /// Sends `rate` batches a second for `span_ms`, evenly, each over a connection that is free; what
-    /// finds none free waits for one, and that counts as latency. Returns how many microseconds it took.
-    /// A generator that `sleeps` in between leaves the rest of its cpu to others.
+    /// Sends `rate` evenly spaced batches per second for `span_ms`, and returns the elapsed microseconds.
+    ///
+    /// Each batch uses an idle connection; the wait for one counts as latency. With `sleeps`, the generator yields its
+    /// CPU between batches instead of spinning.
     ///
     /// # Errors
-    /// As [`Generator::run`].
+    /// See [`Generator::run`].
     pub fn run_paced(&mut self, span_ms: u64, rate: u64, sleeps: bool) -> Outcome<u64> {
         let total = rate * span_ms / 1000;
         self.run_paced_while(rate, sleeps, |sent| sent < total)
     }
 
-    /// As [`Generator::run_paced`], on a thread of its own, for as long as `work` lasts.
+    /// Like [`Generator::run_paced`], on a separate thread until `work` returns.
     ///
     /// # Errors
-    /// As [`Generator::run`], and those of `work`.
-    pub fn run_beside<T>(
+    /// Returns an error if the load or `work` fails.
+    pub fn run_during<T>(
         &mut self,
         rate: u64,
         sleeps: bool,
@@ -166,15 +166,15 @@ impl Generator {
     ) -> Outcome<T> {
         let over = AtomicBool::new(false);
         thread::scope(|scope| {
-            let goes_on = |_| !over.load(Ordering::Acquire);
-            let loading = scope.spawn(move || self.run_paced_while(rate, sleeps, goes_on));
+            let continues = |_| !over.load(Ordering::Acquire);
+            let loading = scope.spawn(move || self.run_paced_while(rate, sleeps, continues));
             let worked = work();
             over.store(true, Ordering::Release);
-            loading.join().map_err(|_| Failure::new("a thread has panicked"))?.and(worked)
+            loading.join().map_err(|_| Failure::new("a thread panicked"))?.and(worked)
         })
     }
 
-    /// Keeps to one schedule for as long as `sends_more` says so of the number of batches sent.
+    /// Sends batches on a fixed schedule while `sends_more` returns true for the number of batches sent.
     fn run_paced_while(
         &mut self,
         rate: u64,
@@ -209,13 +209,13 @@ impl Generator {
         Ok(clock::monotonic_us() - start)
     }
 
-    /// Begins to count anew.
-    pub fn forget(&mut self) {
+    /// Resets the reply count and the latency histogram.
+    pub fn reset(&mut self) {
         self.replies = 0;
         self.latencies.fill(0);
     }
 
-    /// The figures since [`Generator::forget`].
+    /// Returns the measurements since [`Generator::reset`].
     pub fn sample(&self, elapsed_us: u64, cpu_ns: u64) -> Sample {
         Sample {
             operations: self.replies,
@@ -244,13 +244,13 @@ impl Generator {
         let connection = &mut self.connections[at];
         connection.awaited = self.pipeline;
         connection.sent_us = due_us;
-        // A batch is far smaller than a socket's buffer, and nothing else is under way.
+        // A batch is much smaller than the socket buffer, and no other data is in flight.
         let count = connection.socket.write(&self.batch)?;
-        let is_sent = count == self.batch.len() && connection.socket.owed_bytes() == 0;
-        ensure(is_sent, || "a socket has no room for a batch".to_owned())
+        let is_sent = count == self.batch.len() && connection.socket.pending_tls_bytes() == 0;
+        ensure(is_sent, || "a batch does not fit in the socket buffer".to_owned())
     }
 
-    /// Reads what is there. True when the batch is answered.
+    /// Reads the available replies. Returns whether the batch is complete.
     fn receive(&mut self, at: usize) -> Outcome<bool> {
         let connection = &mut self.connections[at];
         self.buffer.clear();
@@ -283,7 +283,7 @@ impl Generator {
     }
 }
 
-/// How many whole replies `bytes` begins with, and their length.
+/// Returns the number and the total length of the complete replies at the start of `bytes`.
 fn count_replies(bytes: &[u8]) -> Outcome<(usize, usize)> {
     let (mut count, mut used) = (0, 0);
     while let Some(length) = reply_length(&bytes[used..], DEPTH_MAX)? {
@@ -293,7 +293,7 @@ fn count_replies(bytes: &[u8]) -> Outcome<(usize, usize)> {
     Ok((count, used))
 }
 
-/// The length of the reply that `bytes` begins with, if it is whole.
+/// Returns the length of the reply at the start of `bytes`, or `None` if it is incomplete.
 fn reply_length(bytes: &[u8], depth: usize) -> Outcome<Option<usize>> {
     let Some(line) = bytes.iter().position(|&byte| byte == b'\n') else { return Ok(None) };
     let number = || {
@@ -303,8 +303,8 @@ fn reply_length(bytes: &[u8], depth: usize) -> Outcome<Option<usize>> {
     match bytes[0] {
         b'+' | b':' => Ok(Some(line + 1)),
         b'$' if bytes[1] != b'-' => {
-            let whole = line + 1 + number() + 2;
-            Ok((bytes.len() >= whole).then_some(whole))
+            let total = line + 1 + number() + 2;
+            Ok((bytes.len() >= total).then_some(total))
         }
         b'*' if bytes[1] != b'-' && depth > 0 => {
             let mut used = line + 1;
@@ -317,16 +317,16 @@ fn reply_length(bytes: &[u8], depth: usize) -> Outcome<Option<usize>> {
             Ok(Some(used))
         }
         _ => Err(Failure::new(format!(
-            "the server answered `{}`",
+            "unexpected reply `{}`",
             String::from_utf8_lossy(&bytes[..line]).trim_end()
         ))),
     }
 }
 
-/// Sends the request of `data` once for each number below its count, or else `keys`.
+/// Sends the request of `data` once for each number below its count, which defaults to `keys`.
 ///
 /// # Errors
-/// When the server refuses.
+/// Returns an error if the server rejects a request.
 pub fn fill(port: u16, data: Data, keys: u64) -> Outcome {
     let template = Template::new(data.request);
     fill_with(port, &template, data.count.unwrap_or(keys))
@@ -335,7 +335,7 @@ pub fn fill(port: u16, data: Data, keys: u64) -> Outcome {
 /// Sends the request of `template` once for each number below `count`.
 ///
 /// # Errors
-/// When the server refuses.
+/// Returns an error if the server rejects a request.
 pub fn fill_with(port: u16, template: &Template, count: u64) -> Outcome {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     let (mut batch, mut unread) = (Vec::new(), Vec::new());
@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_replies_are_counted() {
+    fn complete_replies_are_counted() {
         let rows: [(&[u8], (usize, usize)); 7] = [
             (b"", (0, 0)),
             (b"+OK\r\n:12\r\n", (2, 10)),

@@ -1,14 +1,14 @@
-//! `cargo xtask bench --handshakes`: how long encrypted clients wait for replies while others connect.
+//! `cargo xtask bench --handshakes`: measures the latency of TLS clients while other clients connect.
 //!
-//! The server has a cpu to itself. Each handshake is a full one, with a certificate at both ends, and ends with a PING.
+//! The server has a dedicated CPU. Each handshake is a full mTLS handshake, followed by a PING.
 
+use super::client_latency::{self, Latencies};
 use super::generator::{Generator, Load};
 use super::report::{Sample, float, head, median};
 use super::rounds::fill;
-use super::server::{self, Server, Start};
-use super::waits::{self, Waits};
+use super::server::{self, Server, ServerConfig};
 use super::workload::GET;
-use super::{CONNECTIONS, GENERATOR_CPU, Measuring, Plan, REDOUBT, SERVER_CPU};
+use super::{BenchContext, CONNECTIONS, GENERATOR_CPU, Plan, REDOUBT, SERVER_CPU};
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::REPLY_MS;
 use crate::verdicts::Verdicts;
@@ -22,30 +22,31 @@ use std::thread;
 use std::time::Duration;
 use transport::tls::Connector;
 
-/// Handshakes a second.
+/// Handshakes per second.
 const RATE: u64 = 500;
-/// The part of them that must have come about.
-const RATE_BAR: f64 = 0.95;
-/// Threads that make them.
-const GREETERS: usize = 8;
-/// Microseconds from one handshake of a thread to its next.
-const STEP_US: u64 = GREETERS as u64 * 1_000_000 / RATE;
+/// The minimum fraction of that rate that must be achieved.
+const RATE_TARGET: f64 = 0.95;
+/// The number of threads that perform handshakes.
+const HANDSHAKE_THREADS: usize = 8;
+/// The interval between two handshakes of one thread.
+const STEP_US: u64 = HANDSHAKE_THREADS as u64 * 1_000_000 / RATE;
 
-/// Measures, and gives the table and the bar.
+/// Runs the benchmark, checks the targets and returns the report.
 ///
 /// # Errors
-/// When a server does not start or answers wrongly.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+/// Returns an error if a server fails to start or sends an unexpected reply.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let mut servers = Vec::new();
     for (number, (label, program)) in with.programs.iter().enumerate() {
-        let start = Start { is_encrypted: true, ..Start::new(label, program, SERVER_CPU) };
-        let mut server = Server::start(start, &with.folder.join(number.to_string()))?;
+        let start =
+            ServerConfig { is_encrypted: true, ..ServerConfig::new(label, program, SERVER_CPU) };
+        let mut server = Server::start(start, &with.directory.join(number.to_string()))?;
         server::pin(GENERATOR_CPU)?;
         fill(&server, &[GET], with.plan)?;
         server.pause()?;
         servers.push(server);
     }
-    let mut all = vec![(Waits::default(), Vec::new()); servers.len()];
+    let mut all = vec![(Latencies::default(), Vec::new()); servers.len()];
     for round in 0..with.plan.rounds {
         eprintln!("round {} of {}", round + 1, with.plan.rounds);
         let seed = with.plan.seed + u64::try_from(round)?;
@@ -54,65 +55,70 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
         for (server, (found, rates)) in servers.iter_mut().zip(&mut all) {
             server.resume();
             let mut generator = server.generator(&load)?;
-            found.usual.push(waits::measure(&mut generator, with.plan)?);
-            let (sample, rate) = beside(server, &mut generator, with.plan)?;
-            found.beside.push(sample);
+            found.usual.push(client_latency::measure(&mut generator, with.plan)?);
+            let (sample, rate) = under_load(server, &mut generator, with.plan)?;
+            found.under_load.push(sample);
             rates.push(rate);
             drop(generator);
             server.pause()?;
         }
     }
-    let how = format!("{CONNECTIONS} connections ask GET {} times a second", waits::RATE);
-    let mut text = head(with.words, with.plan, &how);
+    let how = format!("{CONNECTIONS} connections send {} GETs per second", client_latency::RATE);
+    let mut text = head(with.argv, with.plan, &how);
     let _ = writeln!(
         text,
-        "\n| p50, p99 in microseconds | usual | with {RATE} handshakes a second | handshakes that came about |\n\
+        "\n| p50, p99 in microseconds | baseline | with {RATE} handshakes per second | achieved handshakes per second |\n\
          |---|---|---|---|"
     );
     for (server, (found, rates)) in servers.iter().zip(&all) {
         let _ = writeln!(text, "| {} | {} | {:.0} |", server.label, found.shown(), median(rates));
     }
     let (found, rates) = &all[REDOUBT];
-    found.judge(verdicts, &format!("with {RATE} handshakes a second"));
+    found.check_target(verdicts, &format!("with {RATE} handshakes per second"));
     let rate = median(rates);
-    let came_about = ensure(rate >= float(RATE) * RATE_BAR, || format!("there were {rate:.0}"));
-    verdicts.outcome(&format!("bench: {RATE} handshakes a second"), came_about);
+    let achieved = ensure(rate >= float(RATE) * RATE_TARGET, || format!("measured {rate:.0}"));
+    verdicts.outcome(&format!("bench: {RATE} handshakes per second"), achieved);
     Ok(text)
 }
 
-/// Measures while others connect; gives how many did a second as well.
-fn beside(server: &Server, generator: &mut Generator, plan: Plan) -> Outcome<(Sample, f64)> {
+/// Measures latency while other clients connect. Also returns the achieved handshakes per second.
+fn under_load(server: &Server, generator: &mut Generator, plan: Plan) -> Outcome<(Sample, f64)> {
     let encrypted = server.encrypted().cloned();
     let (port, connector) = encrypted.ok_or_else(|| Failure::new("the server has no TLS"))?;
-    let (begin, is_over) = (Barrier::new(GREETERS + 1), AtomicBool::new(false));
+    let (begin, is_over) = (Barrier::new(HANDSHAKE_THREADS + 1), AtomicBool::new(false));
     thread::scope(|scope| {
-        let greeter = || greet(port, &connector, &begin, &is_over);
-        let greeters: Vec<_> = (0..GREETERS).map(|_| scope.spawn(greeter)).collect();
+        let connect_loop = || connect_repeatedly(port, &connector, &begin, &is_over);
+        let threads: Vec<_> = (0..HANDSHAKE_THREADS).map(|_| scope.spawn(connect_loop)).collect();
         begin.wait();
         let start = clock::monotonic_us();
-        let sample = waits::measure(generator, plan);
+        let sample = client_latency::measure(generator, plan);
         is_over.store(true, Ordering::Relaxed);
         let elapsed_us = clock::monotonic_us() - start;
         let mut count = 0;
-        for greeter in greeters {
-            count += greeter.join().map_err(|_| Failure::new("a thread has panicked"))?;
+        for connect_loop in threads {
+            count += connect_loop.join().map_err(|_| Failure::new("a thread panicked"))?;
         }
         Ok((sample?, float(count) * 1e6 / float(elapsed_us)))
     })
 }
 
-/// Connects again and again from `begin` until it is over; gives how often that came about.
-fn greet(port: u16, connector: &Connector, begin: &Barrier, is_over: &AtomicBool) -> u64 {
+/// Connects repeatedly from `begin` until `is_over` is set. Returns the number of successful handshakes.
+fn connect_repeatedly(
+    port: u16,
+    connector: &Connector,
+    begin: &Barrier,
+    is_over: &AtomicBool,
+) -> u64 {
     begin.wait();
     let (mut count, mut due_us) = (0, clock::monotonic_us());
     while !is_over.load(Ordering::Relaxed) {
         wait::pause(Duration::from_micros(due_us.saturating_sub(clock::monotonic_us())));
         due_us += STEP_US;
-        let greeted = Wire::open_over(port, REPLY_MS, None, Some(connector))
+        let connected = Wire::open_over(port, REPLY_MS, None, Some(connector))
             .and_then(|mut wire| wire.ok(&["PING"]));
-        match greeted {
+        match connected {
             Ok(_) => count += 1,
-            Err(failure) => eprintln!("a handshake has failed: {failure}"),
+            Err(failure) => eprintln!("TLS handshake failed: {failure}"),
         }
     }
     count

@@ -1,12 +1,12 @@
-//! `cargo xtask bench --idle`: what many connections that are idle, or wait in BLPOP, cost those that are
-//! active.
+//! `cargo xtask bench --idle`: measures the cost that idle connections, and connections blocked in BLPOP, add to active
+//! ones.
 
 use super::generator::Load;
-use super::report::{Report, Sample, head, judge};
+use super::report::{Report, Sample, check_target, head};
 use super::rounds::{fill, measured};
-use super::server::{self, Server, Start};
+use super::server::{self, Server, ServerConfig};
 use super::workload::GET;
-use super::{GENERATOR_CPU, Measuring, PIPELINES, REDOUBT, SERVER_CPU};
+use super::{BenchContext, GENERATOR_CPU, PIPELINES, REDOUBT, SERVER_CPU};
 use crate::failure::{During, Outcome};
 use crate::verdicts::Verdicts;
 use crate::wait;
@@ -14,25 +14,25 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
 
-/// Active connections.
+/// The number of active connections.
 const ACTIVE: usize = 100;
-/// The most CPU time of an operation beside idle connections, against without.
-const BAR: f64 = 1.2;
-/// What those that wait send.
+/// The maximum ratio of CPU time per operation with idle connections to that without.
+const TARGET: f64 = 1.2;
+/// The request of the blocked connections.
 const BLPOP: &[u8] = b"BLPOP queue 0\r\n";
-/// How long the server may take to see that connections wait, or were closed.
+/// The timeout for the server to report connections as blocked or closed.
 const CLOSE_MS: u64 = 30_000;
 
-/// Measures, and gives the table and the bar.
+/// Runs the benchmark, checks the target and returns the report.
 ///
 /// # Errors
-/// When the server does not start, refuses connections, or answers wrongly.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+/// Returns an error if the server fails to start, refuses connections or sends an unexpected reply.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     raise_limit()?;
     let (label, program) = &with.programs[REDOUBT];
-    let mut start = Start::new(label, program, SERVER_CPU);
+    let mut start = ServerConfig::new(label, program, SERVER_CPU);
     start.settings.push(format!("maxclients {}", 2 * (with.idle + ACTIVE)));
-    let mut server = Server::start(start, &with.folder.join("idle"))?;
+    let mut server = Server::start(start, &with.directory.join("idle"))?;
     server::pin(GENERATOR_CPU)?;
     fill(&server, &[GET], with.plan)?;
     let count = with.idle;
@@ -59,15 +59,15 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
     }
     for pipeline in PIPELINES {
         for (place, others) in others.iter().enumerate().skip(1) {
-            let name = format!("bench: GET P{pipeline} beside {others}, of without");
-            judge(verdicts, &name, report.ratio((place, 0, pipeline)), BAR);
+            let name = format!("bench: GET P{pipeline} with {others} vs none");
+            check_target(verdicts, &name, report.ratio((place, 0, pipeline)), TARGET);
         }
     }
     let how = format!("{ACTIVE} active connections");
-    Ok([head(with.words, with.plan, &how), report.cpu_tables(), report.rate_tables()].concat())
+    Ok([head(with.argv, with.plan, &how), report.cpu_tables(), report.rate_tables()].concat())
 }
 
-/// Waits until the server counts as many clients of a kind as it should.
+/// Waits until the client count `kind` in INFO has the expected value.
 fn wait_for(server: &mut Server, kind: &str, is_so: impl Fn(usize) -> bool) -> Outcome {
     let node = server.node();
     wait::until(kind, CLOSE_MS, || {
@@ -76,7 +76,7 @@ fn wait_for(server: &mut Server, kind: &str, is_so: impl Fn(usize) -> bool) -> O
     })
 }
 
-fn one(server: &mut Server, load: &Load, with: &Measuring<'_>) -> Outcome<Sample> {
+fn one(server: &mut Server, load: &Load, with: &BenchContext<'_>) -> Outcome<Sample> {
     let mut generator = server.generator(load)?;
     measured(server, &mut generator, with.plan)
 }
@@ -86,9 +86,9 @@ fn connect(port: u16, count: usize) -> Outcome<Vec<TcpStream>> {
     connections.collect::<Result<_, _>>().during(|| format!("open {count} connections"))
 }
 
-/// Lets this process, and what it starts, open as many files as it may.
+/// Raises the open file limit of this process and its children to the hard limit.
 fn raise_limit() -> Outcome {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
-        .during(|| "raise the number of open files".to_owned())
+        .during(|| "raise the open file limit".to_owned())
 }

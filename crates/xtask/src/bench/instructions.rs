@@ -1,13 +1,12 @@
-//! Instructions of an operation, counted by callgrind: `cargo xtask bench --instructions`, and the test
-//! that they do not grow.
+//! `cargo xtask bench --instructions`: counts instructions per operation with callgrind, and checks for regressions.
 //!
-//! A server with one loop runs under valgrind, its housekeeping resting. One connection sends batches
-//! with drawn keys from a fixed seed; what the server has executed is counted over so many operations
-//! and over more of them, and the difference is divided by theirs, so that connecting and whatever
-//! else happens once falls out. System calls count as one instruction: it is the path in user space
-//! that is counted. Two runs differ by a few tenths of a percent.
+//! A server with one event loop runs under valgrind with its periodic tasks paused. One connection sends batches with
+//! random keys from a fixed seed. Instructions are counted for a short and a long run, and the difference is divided by
+//! the difference in operations, which cancels one-time costs such as connecting. Only user space is counted, so a
+//! system call is one instruction. Two runs differ by a few tenths of a percent.
 //!
-//! The reference is `instructions.toml` beside this crate's manifest. It changes in commits that say why.
+//! The reference counts are in `instructions.toml` next to this crate's manifest. A commit that changes them must
+//! explain why.
 
 use super::generator::{self, Generator, Load};
 use super::report::{self, float, machine, write_docs};
@@ -25,29 +24,29 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What is counted.
+/// The measured workloads and pipeline depths.
 const ROWS: [(Workload, usize); 4] = [(GET, 1), (SET, 1), (GET, 16), (SET, 16)];
-/// Operations of the two counts.
+/// The number of operations in the short and the long run.
 const OPERATIONS: [u64; 2] = [2_000, 10_000];
-/// Operations before anything is counted.
+/// The number of warm-up operations.
 const WARM_OPERATIONS: u64 = 2_000;
-/// Keys that exist.
+/// The number of keys.
 const KEYS: u64 = 10_000;
-/// Where the drawing of keys begins.
+/// The seed for random key selection.
 const SEED: u64 = 1;
-/// How much more than the reference the test lets pass.
+/// The maximum ratio of a count to its reference.
 const GROWTH_MAX: f64 = 1.03;
-/// How much more a node of a cluster may execute than a server by itself.
-const CLUSTERED_BAR: f64 = 1.03;
-/// How long a dump of the counts may take.
+/// The maximum ratio of a cluster node's count to that of a standalone server.
+const CLUSTERED_TARGET: f64 = 1.03;
+/// The timeout for callgrind to dump its counts.
 const DUMP_MS: u64 = 20_000;
 
 /// Runs the task.
 ///
 /// # Errors
-/// When valgrind cannot be had, the server answers wrongly, or a count has grown.
-pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
-    let (docs, anew) = (arguments.flag("--write-docs"), arguments.flag("--write-reference"));
+/// Returns an error if valgrind is unavailable, the server sends an unexpected reply, or a count has regressed.
+pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
+    let (docs, rewrite) = (arguments.flag("--write-docs"), arguments.flag("--write-reference"));
     let path = arguments.text("--program")?;
     let is_check = arguments.flag("--check");
     arguments.finish()?;
@@ -56,7 +55,7 @@ pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
         return check(&program);
     }
     let (counts, clustered) = (count(&program, false)?, count(&program, true)?);
-    if anew {
+    if rewrite {
         let mut text = "# Instructions of an operation (crates/xtask/src/bench/instructions.rs).\n\
                         # `cargo xtask bench --instructions --write-reference` writes this file; it \
                         changes only in a\n# commit of its own that says why.\n"
@@ -69,9 +68,9 @@ pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
     let reference = reference()?;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. One connection, {KEYS} keys, values of 64 bytes, \
-         seed {SEED}.\n\n| instructions of an operation, user space | now | reference | in a cluster |\n|---|---|---|---|\n",
+         seed {SEED}.\n\n| instructions per operation, user space | now | reference | in a cluster |\n|---|---|---|---|\n",
         machine(),
-        words.join(" ")
+        argv.join(" ")
     );
     for (name, count) in &counts {
         let known = reference.get(name).copied().unwrap_or(f64::NAN);
@@ -84,23 +83,23 @@ pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
         write_docs(&workspace::root().join("docs/performance.md"), "instructions", &text)?;
     }
     let mut verdicts = Verdicts::default();
-    judge(&counts, &reference, &mut verdicts);
+    check_target(&counts, &reference, &mut verdicts);
     for (name, count) in &clustered {
         let alone = counts.get(name).copied().unwrap_or(f64::NAN);
-        let name = format!("instructions: {name} in a cluster, of those without");
-        report::judge(&mut verdicts, &name, count / alone, CLUSTERED_BAR);
+        let name = format!("instructions: {name} in a cluster vs standalone");
+        report::check_target(&mut verdicts, &name, count / alone, CLUSTERED_TARGET);
     }
     verdicts.finish()
 }
 
-/// The test: no count may be more than a little above its reference.
+/// Checks that no count exceeds its reference by more than the tolerance.
 fn check(program: &Program) -> Outcome {
     let mut verdicts = Verdicts::default();
-    judge(&count(program, false)?, &reference()?, &mut verdicts);
+    check_target(&count(program, false)?, &reference()?, &mut verdicts);
     verdicts.finish()
 }
 
-fn judge(counts: &Counts, reference: &Counts, verdicts: &mut Verdicts) {
+fn check_target(counts: &Counts, reference: &Counts, verdicts: &mut Verdicts) {
     for (name, count) in counts {
         let known = reference.get(name).copied().unwrap_or(0.0);
         let verdict = ensure(*count <= known * GROWTH_MAX, || {
@@ -110,7 +109,7 @@ fn judge(counts: &Counts, reference: &Counts, verdicts: &mut Verdicts) {
     }
 }
 
-/// Instructions of an operation, by workload and pipeline.
+/// Instructions per operation, by workload and pipeline depth.
 type Counts = BTreeMap<String, f64>;
 
 fn reference_path() -> PathBuf {
@@ -129,9 +128,9 @@ fn reference() -> Outcome<Counts> {
 
 fn count(program: &Program, is_clustered: bool) -> Outcome<Counts> {
     valgrind::prepare()?;
-    let folder = workspace::scratch("instructions")?;
-    let counted = program.under(valgrind::callgrind(&folder.join("counts")));
-    // With `io_uring` more is done here and less by the kernel, which is not counted.
+    let directory = workspace::scratch("instructions")?;
+    let counted = program.under(valgrind::callgrind(&directory.join("counts")));
+    // `io_uring` moves work from the kernel, which is not counted, to user space.
     let settings =
         ["io-threads 1", "io-backend epoll", "appendonly no", "enable-debug-command yes"];
     let mut settings = settings.map(str::to_owned).to_vec();
@@ -139,19 +138,19 @@ fn count(program: &Program, is_clustered: bool) -> Outcome<Counts> {
     if is_clustered {
         settings.extend(shards::settings(port + 1));
     }
-    let mut node = Node::server(&counted, &folder, port, &settings)?;
+    let mut node = Node::server(&counted, &directory, port, &settings)?;
     if is_clustered {
         shards::own_everything(&node)?;
     }
-    node.ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])?;
-    node.ask(&["DEBUG", "PAUSE-CRON", "1"])?;
+    node.query(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])?;
+    node.query(&["DEBUG", "PAUSE-CRON", "1"])?;
     for data in ROWS.iter().flat_map(|(workload, _)| workload.data) {
         generator::fill(port, *data, KEYS)?;
     }
     let id = node.process().map(|process| process.id());
     let mut callgrind = Callgrind {
-        id: id.ok_or_else(|| Failure::new("the server is gone"))?,
-        path: folder.join("counts"),
+        id: id.ok_or_else(|| Failure::new("the server has exited"))?,
+        path: directory.join("counts"),
         dumps: 0,
     };
     callgrind.command(&["instrumentation", "on"])?;
@@ -173,7 +172,7 @@ fn count(program: &Program, is_clustered: bool) -> Outcome<Counts> {
     Ok(counts)
 }
 
-/// The tool inside the process that is counted.
+/// A handle to callgrind in the server process.
 struct Callgrind {
     id: u32,
     path: PathBuf,
@@ -181,13 +180,13 @@ struct Callgrind {
 }
 
 impl Callgrind {
-    fn command(&self, words: &[&str]) -> Outcome {
+    fn command(&self, argv: &[&str]) -> Outcome {
         let mut command = Command::new("vgdb");
-        command.arg(format!("--pid={}", self.id)).args(words);
+        command.arg(format!("--pid={}", self.id)).args(argv);
         run::output(&mut command).map(drop)
     }
 
-    /// The instructions since the last call.
+    /// Returns the number of instructions since the previous call.
     fn count(&mut self) -> Outcome<u64> {
         self.command(&["dump"])?;
         self.dumps += 1;
@@ -196,7 +195,7 @@ impl Callgrind {
     }
 }
 
-/// What the file of a dump says in its last line.
+/// Reads the total from a callgrind dump file.
 fn total(path: &Path) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().rev().find_map(|line| line.strip_prefix("totals: "))?.trim().parse().ok()

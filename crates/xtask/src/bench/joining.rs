@@ -1,15 +1,15 @@
-//! `cargo xtask bench --joining`: a fresh replica joins a primary that is written to nearly as fast as it can take.
+//! `cargo xtask bench --joining`: a new replica joins a primary that is under nearly its maximum write load.
 //!
-//! The primary has one cpu for all its threads; the generator and the replica share the other. Each round has a primary
-//! of its own, whose maximum is measured right before the join, since the machine's speed changes from minute to minute;
-//! it keeps no log then. A join lasts from REPLICAOF until the replica has applied what the primary held when the link
-//! came up.
+//! All threads of the primary share one CPU; the generator and the replica share the other. Each round starts a new
+//! primary and measures its maximum throughput just before the join, because the host's speed varies from minute to
+//! minute. The primary has no replication log during that measurement. A join lasts from REPLICAOF until the replica
+//! reaches the offset that the primary had when the link came up.
 
 use super::generator::{Generator, Load, fill};
-use super::report::{float, judge, machine, median};
-use super::server::{Server, Start, pin};
+use super::report::{check_target, float, machine, median};
+use super::server::{Server, ServerConfig, pin};
 use super::workload::SET;
-use super::{CONNECTIONS, GENERATOR_CPU, Measuring, Plan, REDOUBT, SERVER_CPU, STOCK};
+use super::{BenchContext, CONNECTIONS, GENERATOR_CPU, Plan, REDIS, REDOUBT, SERVER_CPU};
 use crate::failure::{During, Outcome, ensure};
 use crate::node::Node;
 use crate::verdicts::Verdicts;
@@ -19,82 +19,93 @@ use base::clock;
 use std::fmt::Write;
 use std::fs;
 
-/// Runs a replica in what the generator leaves of their cpu: else it would be the generator that falls short.
+/// Runs the replica at idle priority, so that it does not slow down the generator on their shared CPU.
 const LAST_IN_LINE: [&str; 3] = ["chrt", "--idle", "0"];
-/// Windows of which a maximum is the median.
+/// The number of measurement windows whose median is the maximum throughput.
 const WINDOWS: usize = 3;
-/// Milliseconds that a join may take.
+/// The timeout for a join.
 const LIMIT_MS: u64 = 300_000;
-/// Megabytes that a join may cost the primary.
-const MEMORY_BAR_MB: f64 = 256.0;
-/// Of what it is offered, the part that a primary may leave: a schedule is never quite kept.
-const SHORTFALL_BAR: f64 = 0.02;
+/// The maximum memory growth of the primary during a join.
+const MEMORY_TARGET_MB: f64 = 256.0;
+/// The fraction by which throughput may fall short of the offered load, because pacing is never exact.
+const SHORTFALL_TARGET: f64 = 0.02;
 
-/// How much a primary is offered.
+/// The write load offered to the primary.
 #[derive(Clone, Copy)]
-enum Offer {
-    /// So many hundredths of its maximum.
+enum OfferedLoad {
+    /// A percentage of the primary's maximum throughput.
     Share(u64),
-    /// So many writes a second.
+    /// A fixed number of writes per second.
     Pace(u64),
 }
 
-/// Who joins, under which load.
+/// A replica program and a write load.
 struct Case {
     name: &'static str,
-    /// The place of the replica's program.
+    /// The index of the replica's program.
     replica: usize,
-    /// Writes sent at once.
+    /// The pipeline depth.
     pipeline: usize,
-    offer: Offer,
-    /// It has so many times the keys, and as many times fewer rounds.
+    offer: OfferedLoad,
+    /// The factor that multiplies the number of keys and divides the number of rounds.
     scale: usize,
 }
 
-const PLAIN: Case =
-    Case { name: "redoubt, P1", replica: REDOUBT, pipeline: 1, offer: Offer::Share(80), scale: 1 };
+const PLAIN: Case = Case {
+    name: "redoubt, P1",
+    replica: REDOUBT,
+    pipeline: 1,
+    offer: OfferedLoad::Share(80),
+    scale: 1,
+};
 
 const CASES: [Case; 5] = [
     PLAIN,
     Case { name: "redoubt, P16", pipeline: 16, ..PLAIN },
     Case { name: "redoubt, P128", pipeline: 128, ..PLAIN },
     Case { name: "redoubt, P128, ten times the keys", pipeline: 128, scale: 10, ..PLAIN },
-    Case { name: "stock, P16", replica: STOCK, pipeline: 16, offer: Offer::Pace(200_000), ..PLAIN },
+    Case {
+        name: "stock, P16",
+        replica: REDIS,
+        pipeline: 16,
+        offer: OfferedLoad::Pace(200_000),
+        ..PLAIN
+    },
 ];
 
-/// What was measured of one join.
+/// The measurements of one join.
 struct Join {
     full_syncs: u64,
     seconds: f64,
-    /// Writes a second that the primary took meanwhile.
+    /// The writes per second that the primary processed during the join.
     taken: f64,
-    /// Megabytes by which its memory grew at most.
+    /// The peak memory growth of the primary.
     growth_mb: f64,
-    /// Megabytes of the stream that waited at the replica at most. Once its room is used, the rest waits at the primary.
-    kept_mb: f64,
-    /// Megabytes of the stream that waited in the primary's files at most.
+    /// The peak size of the stream buffered on the replica. When that buffer is full, the primary buffers the rest.
+    buffered_mb: f64,
+    /// The peak size of the stream spilled to the primary's disk.
     spilled_mb: f64,
 }
 
-/// A join, and the writes a second that it is set against.
+/// A join, with the maximum and the offered writes per second.
 struct Round {
     maximum: f64,
     offered: f64,
     join: Join,
 }
 
-/// Measures the case named `only`, or else those whose names contain that; the table, and the bars.
+/// Runs the case named `only`, or else all cases whose name contains it. Checks the targets and returns the report.
 ///
 /// # Errors
-/// When a server does not start, or a replica does not follow.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let Measuring { words, plan, only, .. } = with;
+/// Returns an error if a server fails to start or a replica does not synchronize.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { argv, plan, only, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {CONNECTIONS} connections; medians.\n\n\
-         | replica | in one pass | join, s | maximum, k/s | offered, % | taken, %: median, least | most memory added, MB | most kept at the replica, MB | most on the primary's disk, MB |\n\
+         | replica | single full sync | join, s | maximum, k/s | offered, % | achieved, %: median, min | peak memory added, MB | peak replica buffer, MB | peak primary disk buffer, MB |\n\
          |---|---|---|---|---|---|---|---|---|\n",
         machine(),
-        words.join(" "),
+        argv.join(" "),
         plan.keys,
     );
     let named = CASES.iter().position(|case| case.name == only.as_str());
@@ -103,9 +114,9 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
         let count = plan.rounds.div_ceil(case.scale);
         let rounds = (1..=count).map(|number| {
             round(with, case).inspect(|Round { join, .. }| {
-                let Join { seconds, growth_mb, kept_mb, .. } = join;
+                let Join { seconds, growth_mb, buffered_mb, .. } = join;
                 eprintln!(
-                    "{}: round {number} of {count}: {seconds:.1} s, {growth_mb:.0} MB added, {kept_mb:.0} MB kept",
+                    "{}: round {number} of {count}: {seconds:.1} s, {growth_mb:.0} MB added, {buffered_mb:.0} MB buffered",
                     case.name
                 );
             })
@@ -116,19 +127,19 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
     Ok(text)
 }
 
-/// Notes whether the bars hold; the cells of the table.
+/// Checks the targets and returns the cells of the table row.
 fn sum_up(case: &Case, rounds: &[Round], verdicts: &mut Verdicts) -> String {
-    let all = |figure: fn(&Round) -> f64| rounds.iter().map(figure).collect::<Vec<f64>>();
+    let all = |metric: fn(&Round) -> f64| rounds.iter().map(metric).collect::<Vec<f64>>();
     let at_once = rounds.iter().filter(|round| round.join.full_syncs == 1).count();
     let passes = format!("{at_once} of {}", rounds.len());
-    let most = |figure| all(figure).into_iter().fold(0.0, f64::max);
+    let most = |metric| all(metric).into_iter().fold(0.0, f64::max);
     let growth_mb = most(|round| round.join.growth_mb);
     let shortfall = median(&all(|round| 1.0 - round.join.taken / round.offered));
     let name = format!("joining: {}", case.name);
     let is_one_pass = ensure(at_once == rounds.len(), || passes.clone());
-    verdicts.outcome(&format!("{name}: one pass"), is_one_pass);
-    judge(verdicts, &format!("{name}: memory added, in MB,"), growth_mb, MEMORY_BAR_MB);
-    judge(verdicts, &format!("{name}: the part of the offer not taken"), shortfall, SHORTFALL_BAR);
+    verdicts.outcome(&format!("{name}: single full sync"), is_one_pass);
+    check_target(verdicts, &format!("{name}: memory added, in MB,"), growth_mb, MEMORY_TARGET_MB);
+    check_target(verdicts, &format!("{name}: throughput shortfall"), shortfall, SHORTFALL_TARGET);
     let taken = all(|round| 100.0 * round.join.taken / round.maximum);
     format!(
         "{passes} | {:.2} | {:.0} | {:.0} | {:.0}, {:.0} | {growth_mb:.0} | {:.0} | {:.0}",
@@ -137,22 +148,22 @@ fn sum_up(case: &Case, rounds: &[Round], verdicts: &mut Verdicts) -> String {
         median(&all(|round| 100.0 * round.offered / round.maximum)),
         median(&taken),
         taken.iter().copied().fold(f64::INFINITY, f64::min),
-        most(|round| round.join.kept_mb),
+        most(|round| round.join.buffered_mb),
         most(|round| round.join.spilled_mb),
     )
 }
 
-fn round(with: &Measuring<'_>, case: &Case) -> Outcome<Round> {
-    let Measuring { programs, plan, .. } = with;
-    let folder = with.folder.join("joining");
-    let mut start = Start::new(case.name, &programs[REDOUBT].1, SERVER_CPU);
+fn round(with: &BenchContext<'_>, case: &Case) -> Outcome<Round> {
+    let BenchContext { programs, plan, .. } = with;
+    let directory = with.directory.join("joining");
+    let mut start = ServerConfig::new(case.name, &programs[REDOUBT].1, SERVER_CPU);
     start.settings.push("dual-channel-replication-enabled yes".to_owned());
-    // Stock has no second channel.
-    let settings = if case.replica == STOCK { Vec::new() } else { start.settings.clone() };
-    let mut primary = Server::start(start, &folder)?;
+    // Redis 7.0 does not support dual-channel replication.
+    let settings = if case.replica == REDIS { Vec::new() } else { start.settings.clone() };
+    let mut primary = Server::start(start, &directory)?;
     pin(GENERATOR_CPU)?;
     let program = programs[case.replica].1.under(LAST_IN_LINE.map(str::to_owned).into());
-    let replica = Node::server(&program, &folder.join("replica"), ports::free(1)?, &settings)?;
+    let replica = Node::server(&program, &directory.join("replica"), ports::free(1)?, &settings)?;
     let (pipeline, keys, seed) = (case.pipeline, plan.keys * case.scale as u64, plan.seed);
     for data in SET.data {
         fill(primary.port(), *data, keys)?;
@@ -161,21 +172,21 @@ fn round(with: &Measuring<'_>, case: &Case) -> Outcome<Round> {
     let mut generator = primary.generator(&load)?;
     let maximum = maximum(&mut generator, *plan)?;
     let offered = match case.offer {
-        Offer::Share(hundredths) => maximum * hundredths / 100,
-        Offer::Pace(pace) => pace,
+        OfferedLoad::Share(hundredths) => maximum * hundredths / 100,
+        OfferedLoad::Pace(pace) => pace,
     };
     let batches = offered / pipeline as u64;
-    let join = generator.run_beside(batches, true, || join(primary.node(), &replica))?;
+    let join = generator.run_during(batches, true, || join(primary.node(), &replica))?;
     drop((primary, replica));
-    fs::remove_dir_all(folder)?;
+    fs::remove_dir_all(directory)?;
     Ok(Round { maximum: float(maximum), offered: float(offered), join })
 }
 
-/// The writes a second that a server takes which is kept busy.
+/// Returns the writes per second of a saturated server.
 fn maximum(generator: &mut Generator, plan: Plan) -> Outcome<u64> {
     let mut rates = Vec::new();
     for _ in 0..WINDOWS {
-        generator.forget();
+        generator.reset();
         let elapsed_us = generator.run(plan.window_ms)?;
         rates.push(generator.sample(elapsed_us, 0).operations * 1_000_000 / elapsed_us);
     }
@@ -183,7 +194,7 @@ fn maximum(generator: &mut Generator, plan: Plan) -> Outcome<u64> {
     Ok(rates[WINDOWS / 2])
 }
 
-/// Has `replica` follow, and watches both until it has joined.
+/// Starts replication on `replica`, and monitors both servers until it has caught up.
 fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
     let (mut there, mut here) = (primary.wire()?, replica.wire()?);
     let syncs = |wire: &mut Wire| number(wire, "stats", "sync_full");
@@ -193,9 +204,9 @@ fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
     let (commands_before, begun) = (commands(&mut there)?, clock::monotonic_us());
     here.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
     let (mut most, mut spilled, mut goal) = (memory_before, 0, None);
-    wait::until("a replica that has joined", LIMIT_MS, || {
+    wait::until("the replica to catch up", LIMIT_MS, || {
         most = most.max(memory(&mut there).ok()?);
-        // Without files there is no such field.
+        // The field is absent while nothing is spilled to disk.
         spilled = number(&mut there, "replication", "repl_backlog_disk_bytes")
             .map_or(spilled, |now| now.max(spilled));
         if goal.is_none() && here.info("replication", "master_link_status").ok()? == "up" {
@@ -210,8 +221,9 @@ fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
         seconds,
         taken: float(written) / seconds,
         growth_mb: float(most - memory_before) / 1e6,
-        // Stock keeps none, and has no such field.
-        kept_mb: number(&mut here, "replication", "replicas_repl_buffer_peak").map_or(0.0, float)
+        // Redis 7.0 does not buffer the stream on the replica, and has no such field.
+        buffered_mb: number(&mut here, "replication", "replicas_repl_buffer_peak")
+            .map_or(0.0, float)
             / 1e6,
         spilled_mb: float(spilled) / 1e6,
     })

@@ -1,10 +1,9 @@
-//! `cargo xtask bench --memory`: bytes a key or member takes, by the server's own count and by the
-//! kernel's.
+//! `cargo xtask bench --memory`: measures the bytes per key or member, as reported by the server and by the kernel.
 //!
-//! Every shape is put into a fresh server. `used` is the growth of `used_memory`, RSS that of the
-//! resident set, each divided by the number of keys, or of members where one key holds all.
+//! Each dataset is loaded into a new server. `used` is the growth of `used_memory`, and RSS is the growth of the
+//! resident set. Both are divided by the number of keys, or by the number of members if the dataset is a single key.
 
-use super::Measuring;
+use super::BenchContext;
 use super::report::machine;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
@@ -15,38 +14,38 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-/// Commands sent at once.
+/// The pipeline depth.
 const BATCH: u64 = 500;
-/// Bytes of a page.
+/// The page size in bytes.
 const PAGE: u64 = 4096;
 
-/// What is filled in, and what it may take.
+/// A dataset and its memory target.
 struct Shape {
     name: &'static str,
-    /// Commands that fill it.
+    /// The number of commands that create the dataset.
     commands: u64,
-    /// Things counted per command.
+    /// The number of keys or members that each command adds.
     things: u64,
-    /// Words of the command with a number.
-    words: fn(u64) -> Vec<String>,
-    /// The most bytes that `used` may be, if there is a bar.
+    /// Returns the arguments of the command with the given number.
+    argv: fn(u64) -> Vec<String>,
+    /// The maximum value of `used`, if the dataset has a target.
     target: Option<f64>,
 }
 
-/// All shapes.
+/// All datasets.
 const SHAPES: [Shape; 10] = [
     Shape {
         name: "string: key 16, value 64",
         commands: 500_000,
         things: 1,
-        words: |n| vec!["SET".into(), format!("key:{n:012}"), "v".repeat(64)],
+        argv: |n| vec!["SET".into(), format!("key:{n:012}"), "v".repeat(64)],
         target: Some(108.0),
     },
     Shape {
         name: "the same with an expiry",
         commands: 500_000,
         things: 1,
-        words: |n| {
+        argv: |n| {
             let key = format!("key:{n:012}");
             vec!["SET".into(), key, "v".repeat(64), "EX".into(), "100000".into()]
         },
@@ -56,18 +55,17 @@ const SHAPES: [Shape; 10] = [
         name: "integer: key 16",
         commands: 500_000,
         things: 1,
-        words: |n| vec!["SET".into(), format!("key:{n:012}"), n.to_string()],
+        argv: |n| vec!["SET".into(), format!("key:{n:012}"), n.to_string()],
         target: None,
     },
     Shape {
         name: "hash: 10 fields with values of 16",
         commands: 100_000,
         things: 1,
-        words: |n| {
-            let mut words = vec!["HSET".into(), format!("key:{n:012}")];
-            words
-                .extend((0..10).flat_map(|at| [format!("f{at}"), format!("value:{:010}", n + at)]));
-            words
+        argv: |n| {
+            let mut argv = vec!["HSET".into(), format!("key:{n:012}")];
+            argv.extend((0..10).flat_map(|at| [format!("f{at}"), format!("value:{:010}", n + at)]));
+            argv
         },
         target: Some(330.0),
     },
@@ -75,10 +73,10 @@ const SHAPES: [Shape; 10] = [
         name: "sorted set: 10 members of 8",
         commands: 100_000,
         things: 1,
-        words: |n| {
-            let mut words = vec!["ZADD".into(), format!("key:{n:012}")];
-            words.extend((0..10).flat_map(|at| [(n + at).to_string(), format!("mem:{at:04}")]));
-            words
+        argv: |n| {
+            let mut argv = vec!["ZADD".into(), format!("key:{n:012}")];
+            argv.extend((0..10).flat_map(|at| [(n + at).to_string(), format!("mem:{at:04}")]));
+            argv
         },
         target: Some(225.0),
     },
@@ -86,10 +84,10 @@ const SHAPES: [Shape; 10] = [
         name: "list: 10 elements of 16",
         commands: 100_000,
         things: 1,
-        words: |n| {
-            let mut words = vec!["RPUSH".into(), format!("key:{n:012}")];
-            words.extend((0..10).map(|at| format!("value:{:010}", n + at)));
-            words
+        argv: |n| {
+            let mut argv = vec!["RPUSH".into(), format!("key:{n:012}")];
+            argv.extend((0..10).map(|at| format!("value:{:010}", n + at)));
+            argv
         },
         target: None,
     },
@@ -97,10 +95,10 @@ const SHAPES: [Shape; 10] = [
         name: "set: 10 integers",
         commands: 100_000,
         things: 1,
-        words: |n| {
-            let mut words = vec!["SADD".into(), format!("key:{n:012}")];
-            words.extend((0..10).map(|at| (n + at).to_string()));
-            words
+        argv: |n| {
+            let mut argv = vec!["SADD".into(), format!("key:{n:012}")];
+            argv.extend((0..10).map(|at| (n + at).to_string()));
+            argv
         },
         target: None,
     },
@@ -108,10 +106,10 @@ const SHAPES: [Shape; 10] = [
         name: "one set of 1M members of 19, a member",
         commands: 100_000,
         things: 10,
-        words: |n| {
-            let mut words = vec!["SADD".into(), "members".into()];
-            words.extend((0..10).map(|at| format!("member:{:012}", 10 * n + at)));
-            words
+        argv: |n| {
+            let mut argv = vec!["SADD".into(), "members".into()];
+            argv.extend((0..10).map(|at| format!("member:{:012}", 10 * n + at)));
+            argv
         },
         target: Some(34.0),
     },
@@ -119,11 +117,11 @@ const SHAPES: [Shape; 10] = [
         name: "one sorted set of 1M members of 19, a member",
         commands: 100_000,
         things: 10,
-        words: |n| {
-            let mut words = vec!["ZADD".into(), "members".into()];
+        argv: |n| {
+            let mut argv = vec!["ZADD".into(), "members".into()];
             let pair = |at: u64| [(10 * n + at).to_string(), format!("member:{:012}", 10 * n + at)];
-            words.extend((0..10).flat_map(pair));
-            words
+            argv.extend((0..10).flat_map(pair));
+            argv
         },
         target: None,
     },
@@ -131,41 +129,41 @@ const SHAPES: [Shape; 10] = [
         name: "one stream of 500k entries of 2 fields, an entry",
         commands: 500_000,
         things: 1,
-        words: |n| {
+        argv: |n| {
             let id = format!("{}-0", n + 1);
-            let words = ["XADD", "stream", &id, "sensor", "12", "value", "3.14159"];
-            words.map(str::to_owned).to_vec()
+            let argv = ["XADD", "stream", &id, "sensor", "12", "value", "3.14159"];
+            argv.map(str::to_owned).to_vec()
         },
         target: None,
     },
 ];
 
-/// Bytes a thing takes.
-struct Figures {
+/// Bytes per key or member.
+struct Measurements {
     used: f64,
     resident: f64,
 }
 
-/// Fills every shape into both programs, one after the other; the tables, and the bars.
+/// Loads each dataset into each program, checks the targets and returns the report.
 ///
 /// # Errors
-/// When a server does not start or refuses a command.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let Measuring { programs, folder, words, .. } = with;
-    let command = words.join(" ");
+/// Returns an error if a server fails to start or rejects a command.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { programs, directory, argv, .. } = with;
+    let command = argv.join(" ");
     let mut text = format!("Machine: {}. Command: `cargo xtask {command}`.\n", machine());
     let labels: Vec<String> =
         programs.iter().map(|(label, _)| format!("{label}: used / RSS")).collect();
-    let _ = writeln!(text, "\n| bytes | {} | bar |", labels.join(" | "));
+    let _ = writeln!(text, "\n| bytes | {} | target |", labels.join(" | "));
     let _ = writeln!(text, "|{}", "---|".repeat(2 + labels.len()));
     for shape in &SHAPES {
         eprintln!("{}", shape.name);
         let mut cells = Vec::new();
         for (place, (_, program)) in programs.iter().enumerate() {
-            let figures = fill(program, &folder.join("memory"), shape)?;
-            cells.push(format!("{:.1} / {:.1}", figures.used, figures.resident));
+            let results = fill(program, &directory.join("memory"), shape)?;
+            cells.push(format!("{:.1} / {:.1}", results.used, results.resident));
             if let Some(target) = shape.target.filter(|_| place == 0) {
-                let verdict = ensure(figures.used <= target, || format!("{:.1}", figures.used));
+                let verdict = ensure(results.used <= target, || format!("{:.1}", results.used));
                 verdicts.outcome(&format!("memory: {} at most {target}", shape.name), verdict);
             }
         }
@@ -175,25 +173,25 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
     Ok(text)
 }
 
-fn fill(program: &Program, folder: &Path, shape: &Shape) -> Outcome<Figures> {
-    let mut node = Node::server(program, folder, ports::free(1)?, &["io-threads 1".to_owned()])?;
+fn fill(program: &Program, directory: &Path, shape: &Shape) -> Outcome<Measurements> {
+    let mut node = Node::server(program, directory, ports::free(1)?, &["io-threads 1".to_owned()])?;
     let mut wire = node.wire()?;
     let (used, resident) = (used(&mut wire)?, resident(&mut node)?);
     let mut next = 0;
     while next < shape.commands {
         let end = (next + BATCH).min(shape.commands);
-        let commands: Vec<Vec<String>> = (next..end).map(shape.words).collect();
+        let commands: Vec<Vec<String>> = (next..end).map(shape.argv).collect();
         wire.pipeline(&commands)?;
         next = end;
     }
     let things = shape.commands * shape.things;
-    let figures = Figures {
+    let results = Measurements {
         used: each(self::used(&mut wire)?.saturating_sub(used), things),
         resident: each(self::resident(&mut node)?.saturating_sub(resident), things),
     };
     node.kill();
-    fs::remove_dir_all(folder)?;
-    Ok(figures)
+    fs::remove_dir_all(directory)?;
+    Ok(results)
 }
 
 fn used(wire: &mut Wire) -> Outcome<u64> {
@@ -202,13 +200,13 @@ fn used(wire: &mut Wire) -> Outcome<u64> {
 
 fn resident(node: &mut Node) -> Outcome<u64> {
     let id = node.process().map(|process| process.id());
-    let id = id.ok_or_else(|| Failure::new("the server is gone"))?;
+    let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
     let text = fs::read_to_string(format!("/proc/{id}/statm"))?;
     let pages = text.split_whitespace().nth(1).unwrap_or_default();
     Ok(pages.parse::<u64>().during(|| "statm".to_owned())? * PAGE)
 }
 
-#[allow(clippy::cast_precision_loss, reason = "figures of a report, far below 2^53")]
+#[allow(clippy::cast_precision_loss, reason = "reported values, far below 2^53")]
 fn each(bytes: u64, things: u64) -> f64 {
     bytes as f64 / things as f64
 }

@@ -1,17 +1,17 @@
-//! `cargo xtask bench --moves`: half of the slots of a server go to another one, with their keys, while a client reads.
+//! `cargo xtask bench --moves`: migrates half of a node's slots to another node while a client reads.
 //!
-//! Each program's own client moves them, as a user would have it: `--cluster reshard`. The client that reads does what
-//! libraries do: it goes where a redirection says, and then asks whose slots are.
+//! Each program's own CLI runs `--cluster reshard`, as a user would. The reader behaves like a client library: it
+//! follows a redirection and then refreshes its slot map.
 
 use super::generator::fill;
-use super::report::{float, judge, machine};
+use super::report::{check_target, float, machine};
 use super::workload::GET;
-use super::{Measuring, REDOUBT, STOCK};
+use super::{BenchContext, REDIS, REDOUBT};
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::{Node, REPLY_MS};
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use crate::{run, shards, wait};
 use base::clock;
 use base::random::Random;
@@ -21,65 +21,70 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Slots that change hands.
+/// The number of slots to migrate.
 const SLOTS: &str = "8192";
-/// Keys that the client asks for, drawn from all.
+/// The number of randomly sampled keys that the client reads.
 const READ: usize = 2_000;
-/// Between two reads.
+/// The pause between two reads.
 const PAUSE: Duration = Duration::from_micros(200);
-/// How much of stock's time the move may take, and a read at p99.
-const BAR: f64 = 1.0;
+/// The maximum ratio to Redis of the migration time and of the p99 read latency.
+const TARGET: f64 = 1.0;
 
-/// What was measured of one program.
-struct Figures {
+/// The measurements of one program.
+struct Measurements {
     seconds: f64,
-    /// Microseconds of each read, in their order.
+    /// The latency of each read in microseconds, sorted.
     reads: Vec<u64>,
 }
 
-impl Figures {
-    /// Milliseconds that so many thousandths of the reads are below.
+impl Measurements {
+    /// Returns the read latency in milliseconds at a quantile given in thousandths.
     fn read_ms(&self, thousandths: usize) -> f64 {
         let at = (self.reads.len() * thousandths / 1000).min(self.reads.len().saturating_sub(1));
         self.reads.get(at).map_or(f64::NAN, |&us| float(us) / 1000.0)
     }
 }
 
-/// Measures; the table, and the bars.
+/// Runs the benchmark, checks the targets and returns the report.
 ///
 /// # Errors
-/// When a server does not start, the slots do not move, or a read fails.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let Measuring { programs, folder, words, plan, .. } = with;
+/// Returns an error if a server fails to start, the migration fails, or a read fails.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { programs, directory, argv, plan, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. Seed {}, {SLOTS} slots with {} keys of 64 bytes.\n\n\
-         | | seconds | reads p50, ms | p99 | most |\n|---|---|---|---|---|\n",
+         | | seconds | reads p50, ms | p99 | max |\n|---|---|---|---|---|\n",
         machine(),
-        words.join(" "),
+        argv.join(" "),
         plan.seed,
         plan.keys
     );
     let mut all = Vec::new();
     for (number, (label, program)) in programs.iter().enumerate() {
         eprintln!("{label}");
-        let figures = one(program, &folder.join(number.to_string()), plan.keys, plan.seed)?;
-        let [half, most, last] = [500, 990, 1000].map(|part| figures.read_ms(part));
-        let seconds = figures.seconds;
+        let results = one(program, &directory.join(number.to_string()), plan.keys, plan.seed)?;
+        let [half, most, last] = [500, 990, 1000].map(|part| results.read_ms(part));
+        let seconds = results.seconds;
         let _ = writeln!(text, "| {label} | {seconds:.1} | {half:.2} | {most:.2} | {last:.0} |");
-        all.push(figures);
+        all.push(results);
     }
-    let (ours, stock) = (&all[REDOUBT], &all[STOCK]);
-    judge(verdicts, "moves: the time, in that of stock,", ours.seconds / stock.seconds, BAR);
-    let reads = ours.read_ms(990) / stock.read_ms(990);
-    judge(verdicts, "moves: a read meanwhile, p99 in those of stock,", reads, BAR);
+    let (redoubt, redis) = (&all[REDOUBT], &all[REDIS]);
+    check_target(
+        verdicts,
+        "moves: migration time vs Redis,",
+        redoubt.seconds / redis.seconds,
+        TARGET,
+    );
+    let reads = redoubt.read_ms(990) / redis.read_ms(990);
+    check_target(verdicts, "moves: p99 read latency vs Redis,", reads, TARGET);
     Ok(text)
 }
 
-fn one(program: &Program, folder: &Path, keys: u64, seed: u64) -> Outcome<Figures> {
+fn one(program: &Program, directory: &Path, keys: u64, seed: u64) -> Outcome<Measurements> {
     let first = ports::free(4)?;
     let node = |at: u16| {
         let settings = shards::settings(first + 2 + at);
-        Node::server(program, &folder.join(at.to_string()), first + at, &settings)
+        Node::server(program, &directory.join(at.to_string()), first + at, &settings)
     };
     let nodes = [node(0)?, node(1)?];
     shards::own_everything(&nodes[0])?;
@@ -87,26 +92,26 @@ fn one(program: &Program, folder: &Path, keys: u64, seed: u64) -> Outcome<Figure
         fill(first, *data, 2 * keys)?;
     }
     let bus = (first + 2).to_string();
-    nodes[1].ask(&["CLUSTER", "MEET", "127.0.0.1", &first.to_string(), &bus])?;
+    nodes[1].query(&["CLUSTER", "MEET", "127.0.0.1", &first.to_string(), &bus])?;
     shards::serve_everything(&nodes)?;
     let over = AtomicBool::new(false);
     let (seconds, reads) = thread::scope(|scope| {
         let reader = scope.spawn(|| Reader::new(&nodes, 2 * keys, seed)?.run(&over));
         let seconds = reshard(program, &nodes);
         over.store(true, Ordering::Release);
-        let reads = reader.join().map_err(|_| Failure::new("a thread has panicked"))?;
+        let reads = reader.join().map_err(|_| Failure::new("a thread panicked"))?;
         Ok::<_, Failure>((seconds?, reads?))
     })?;
-    let moved = nodes[1].ask(&["DBSIZE"])?;
+    let moved = nodes[1].query(&["DBSIZE"])?;
     let moved = float(moved.parse()?) / float(keys);
     ensure((0.9..1.1).contains(&moved), || format!("{moved:.2} of the keys have moved"))?;
-    Ok(Figures { seconds, reads })
+    Ok(Measurements { seconds, reads })
 }
 
-/// Moves the slots; the seconds that it takes.
+/// Migrates the slots and returns the elapsed seconds.
 fn reshard(program: &Program, nodes: &[Node; 2]) -> Outcome<f64> {
-    let [from, to] = [nodes[0].ask(&["CLUSTER", "MYID"])?, nodes[1].ask(&["CLUSTER", "MYID"])?];
-    let none = || Failure::new("there is no client beside the program");
+    let [from, to] = [nodes[0].query(&["CLUSTER", "MYID"])?, nodes[1].query(&["CLUSTER", "MYID"])?];
+    let none = || Failure::new("cannot find redis-cli next to the server binary");
     let mut command = program.client().ok_or_else(none)?;
     command.args(["--cluster", "reshard", &format!("127.0.0.1:{}", nodes[0].port)]);
     command.args(["--cluster-from", &from, "--cluster-to", &to]);
@@ -116,12 +121,12 @@ fn reshard(program: &Program, nodes: &[Node; 2]) -> Outcome<f64> {
     Ok(float(clock::monotonic_us() - begun) / 1e6)
 }
 
-/// A client that knows whose slots are.
+/// A cluster client with a slot map.
 struct Reader {
     wires: [Wire; 2],
     /// Keys and their slots.
     keys: Vec<(String, usize)>,
-    /// At which node each slot is.
+    /// The index of the node that owns each slot.
     owners: Vec<usize>,
     second: u16,
     random: Random,
@@ -142,12 +147,12 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Reads until it is over: the microseconds of all reads, the shortest first.
+    /// Reads until `over` is set. Returns the sorted latencies in microseconds.
     fn run(mut self, over: &AtomicBool) -> Outcome<Vec<u64>> {
         let mut reads = Vec::new();
         while !over.load(Ordering::Acquire) {
-            let drawn = usize::try_from(self.random.below(READ as u64))?;
-            let (key, slot) = self.keys[drawn].clone();
+            let sampled = usize::try_from(self.random.below(READ as u64))?;
+            let (key, slot) = self.keys[sampled].clone();
             let begun = clock::monotonic_us();
             let is_moved = self.read(&key, slot)?;
             reads.push(clock::monotonic_us() - begun);
@@ -160,7 +165,7 @@ impl Reader {
         Ok(reads)
     }
 
-    /// Reads a key; true if its slot has moved.
+    /// Reads a key. Returns whether its slot has moved.
     fn read(&mut self, key: &str, slot: usize) -> Outcome<bool> {
         let owner = self.owners[slot];
         let reply = self.wires[owner].call(&["GET", key])?;

@@ -1,12 +1,12 @@
-//! `cargo xtask bench --persistence`: how long saving a data set and loading it again take.
+//! `cargo xtask bench --persistence`: measures the time to save and load a dataset.
 //!
-//! Each data set is put into both programs once. Then they take turns: a server is started on its file,
-//! and the time until it answers PING is that of loading; it is told to SAVE, and the time until the
-//! reply is that of saving; it is killed. Medians over the rounds are compared. Files are in the page
-//! cache. Nothing is pinned: a program may use all processors, and what it used stands beside the time.
+//! Each dataset is loaded into both programs once, and the programs then alternate. The load time lasts from starting a
+//! server on its file until it replies to PING. The save time is the latency of SAVE, after which the server is killed.
+//! Medians over the rounds are compared. The files are in the page cache. Nothing is pinned, so a program may use all
+//! CPUs; its CPU time is reported next to the wall-clock time.
 
 use super::report::{self, machine};
-use super::{Measuring, Plan, REDOUBT, STOCK};
+use super::{BenchContext, Plan, REDIS, REDOUBT};
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
@@ -19,39 +19,39 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-/// Commands sent at once.
+/// The pipeline depth.
 const BATCH: u64 = 500;
-/// How long one save or load may take.
+/// The timeout for one save or load.
 const LIMIT_MS: u64 = 120_000;
-/// Ticks of processor time in a second, as `/proc` has them.
+/// Clock ticks per second in `/proc`.
 const TICKS_PER_S: f64 = 100.0;
-/// The most of stock's time that saving and loading may take.
-const SAVE_BAR: f64 = 0.6;
-/// See above.
-const LOAD_BAR: f64 = 0.5;
+/// The maximum ratio of the save time to that of Redis.
+const SAVE_TARGET: f64 = 0.6;
+/// The maximum ratio of the load time to that of Redis.
+const LOAD_TARGET: f64 = 0.5;
 
-/// A data set.
+/// A dataset.
 struct Shape {
     name: &'static str,
-    /// Commands that make it, for so many keys.
+    /// Returns the number of commands that create the dataset for a key count.
     commands: fn(keys: u64) -> u64,
-    /// The words of a command.
-    words: fn(number: u64, random: &mut Random) -> Vec<String>,
+    /// Returns the arguments of a command.
+    argv: fn(number: u64, random: &mut Random) -> Vec<String>,
 }
 
 const SHAPES: [Shape; 2] = [
     Shape {
         name: "strings: key 16, value 64 of drawn letters",
         commands: |keys| keys,
-        words: |number, random| {
-            vec!["SET".into(), format!("key:{number:012}"), letters(random, 64)]
+        argv: |number, random| {
+            vec!["SET".into(), format!("key:{number:012}"), random_text(random, 64)]
         },
     },
     Shape {
         name: "mixed: small hashes, sorted sets, lists, sets; a tenth as many elements in large ones",
         commands: |keys| keys / 4 + keys / 40,
-        words: |number, random| {
-            // Every eleventh command adds to one of fifty large collections.
+        argv: |number, random| {
+            // Every 11th command adds to one of 50 large collections.
             if number % 11 == 10 {
                 collection(number / 11 % 5, &format!("large:{}", number / 11 % 50), number, random)
             } else {
@@ -61,7 +61,7 @@ const SHAPES: [Shape; 2] = [
     },
 ];
 
-/// A command that adds ten elements to the collection at `key`.
+/// Returns a command that adds 10 elements to the collection at `key`.
 fn collection(kind: u64, key: &str, number: u64, random: &mut Random) -> Vec<String> {
     let (command, key) = match kind {
         0 => ("HSET", format!("h{key}")),
@@ -70,89 +70,89 @@ fn collection(kind: u64, key: &str, number: u64, random: &mut Random) -> Vec<Str
         3 => ("SADD", format!("i{key}")),
         _ => ("SADD", format!("s{key}")),
     };
-    let mut words = vec![command.to_owned(), key];
+    let mut argv = vec![command.to_owned(), key];
     for at in 0..10 {
         match kind {
-            0 => words.extend([format!("field:{}", 10 * number + at), letters(random, 16)]),
-            1 => words.extend([
+            0 => argv.extend([format!("field:{}", 10 * number + at), random_text(random, 16)]),
+            1 => argv.extend([
                 random.below(1_000_000).to_string(),
                 format!("member:{}", 10 * number + at),
             ]),
-            2 => words.push(letters(random, 16)),
-            3 => words.push((10 * number + at).to_string()),
-            _ => words.push(letters(random, 8)),
+            2 => argv.push(random_text(random, 16)),
+            3 => argv.push((10 * number + at).to_string()),
+            _ => argv.push(random_text(random, 8)),
         }
     }
-    words
+    argv
 }
 
-/// Drawn letters.
-pub fn letters(random: &mut Random, count: usize) -> String {
+/// Returns `count` random characters.
+pub fn random_text(random: &mut Random, count: usize) -> String {
     const LETTERS: &[u8; 64] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+-";
-    let mut drawn = 0;
+    let mut sampled = 0;
     (0..count)
         .map(|at| {
             if at % 10 == 0 {
-                drawn = random.next_u64();
+                sampled = random.next_u64();
             }
-            drawn >>= 6;
-            char::from(LETTERS[usize::try_from(drawn & 63).unwrap_or(0)])
+            sampled >>= 6;
+            char::from(LETTERS[usize::try_from(sampled & 63).unwrap_or(0)])
         })
         .collect()
 }
 
-/// Seconds on the wall, and of processors.
+/// Wall-clock time and CPU time in seconds.
 #[derive(Clone, Copy)]
 struct Time {
     wall_s: f64,
     cpu_s: f64,
 }
 
-/// What was measured of one program.
+/// The measurements of one program.
 #[derive(Default)]
-struct Figures {
+struct Measurements {
     save: Vec<Time>,
     load: Vec<Time>,
     bytes: u64,
 }
 
-/// Measures all data sets; the tables, and the bars.
+/// Benchmarks all datasets, checks the targets and returns the report.
 ///
 /// # Errors
-/// When a server does not start, or refuses a command.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let Measuring { programs, folder, words, plan: amount, .. } = with;
+/// Returns an error if a server fails to start or rejects a command.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { programs, directory, argv, plan: amount, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. Seed {}, {} keys, medians of {} rounds.\n",
         machine(),
-        words.join(" "),
+        argv.join(" "),
         amount.seed,
         amount.keys,
         amount.rounds
     );
     for shape in &SHAPES {
         eprintln!("{}", shape.name);
-        let all = measure_one(programs, &folder.join("persistence"), shape, *amount)?;
+        let all = measure_one(programs, &directory.join("persistence"), shape, *amount)?;
         let _ = writeln!(text, "\n{}\n\n| | save | load | file |\n|---|---|---|---|", shape.name);
-        for ((label, _), figures) in programs.iter().zip(&all) {
-            let stock = &all[STOCK];
+        for ((label, _), results) in programs.iter().zip(&all) {
+            let redis = &all[REDIS];
             let _ = writeln!(
                 text,
                 "| {label} | {} | {} | {} MB |",
-                cell(&figures.save, &stock.save),
-                cell(&figures.load, &stock.load),
-                figures.bytes >> 20
+                cell(&results.save, &redis.save),
+                cell(&results.load, &redis.load),
+                results.bytes >> 20
             );
         }
-        let stock = &all[STOCK];
-        for (name, bar, ours, theirs) in [
-            ("save", SAVE_BAR, &all[REDOUBT].save, &stock.save),
-            ("load", LOAD_BAR, &all[REDOUBT].load, &stock.load),
+        let redis = &all[REDIS];
+        for (name, target, redoubt, theirs) in [
+            ("save", SAVE_TARGET, &all[REDOUBT].save, &redis.save),
+            ("load", LOAD_TARGET, &all[REDOUBT].load, &redis.load),
         ] {
-            let ratio = median(ours, wall) / median(theirs, wall);
+            let ratio = median(redoubt, wall) / median(theirs, wall);
             let shape = shape.name.split(':').next().unwrap_or_default();
-            let name = format!("persistence: {name} of {shape} at most {bar} of stock");
-            verdicts.outcome(&name, ensure(ratio <= bar, || format!("it is {ratio:.2}")));
+            let name = format!("persistence: {name} of {shape} at most {target} vs Redis");
+            verdicts.outcome(&name, ensure(ratio <= target, || format!("measured {ratio:.2}")));
         }
     }
     Ok(text)
@@ -160,85 +160,85 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
 
 fn measure_one(
     programs: &[(String, Program)],
-    folder: &Path,
+    directory: &Path,
     shape: &Shape,
     amount: Plan,
-) -> Outcome<Vec<Figures>> {
+) -> Outcome<Vec<Measurements>> {
     let mut nodes = Vec::new();
     for (number, (label, program)) in programs.iter().enumerate() {
         eprintln!("filling {label}");
         let mut node = Node::server(
             program,
-            &folder.join(number.to_string()),
+            &directory.join(number.to_string()),
             ports::free(1)?,
             &["appendonly no".to_owned()],
         )?;
-        fill(&node, (shape.commands)(amount.keys), amount.seed, shape.words)?;
+        fill(&node, (shape.commands)(amount.keys), amount.seed, shape.argv)?;
         wire(&node)?.ok(&["SAVE"])?;
         node.kill();
-        nodes.push((node, Figures::default()));
+        nodes.push((node, Measurements::default()));
     }
     for round in 0..amount.rounds {
         eprintln!("round {} of {}", round + 1, amount.rounds);
         for turn in 0..nodes.len() {
             let at = (turn + round) % nodes.len();
-            let (node, figures) = &mut nodes[at];
-            one(node, figures)?;
+            let (node, results) = &mut nodes[at];
+            one(node, results)?;
         }
     }
-    fs::remove_dir_all(folder)?;
-    Ok(nodes.into_iter().map(|(_, figures)| figures).collect())
+    fs::remove_dir_all(directory)?;
+    Ok(nodes.into_iter().map(|(_, results)| results).collect())
 }
 
-fn one(node: &mut Node, figures: &mut Figures) -> Outcome {
+fn one(node: &mut Node, results: &mut Measurements) -> Outcome {
     let begun = clock::monotonic_us();
     node.launch_only()?;
-    wait::closely("a loaded server", LIMIT_MS, || node.ask(&["PING"]).ok())?;
+    wait::closely("a loaded server", LIMIT_MS, || node.query(&["PING"]).ok())?;
     let loaded = Time { wall_s: since(begun), cpu_s: cpu_s(node)? };
-    figures.load.push(loaded);
+    results.load.push(loaded);
     let mut wire = wire(node)?;
     let begun = clock::monotonic_us();
     wire.ok(&["SAVE"])?;
     let wall_s = since(begun);
-    figures.save.push(Time { wall_s, cpu_s: cpu_s(node)? - loaded.cpu_s });
-    figures.bytes = fs::metadata(node.folder.join("dump.rdb"))?.len();
+    results.save.push(Time { wall_s, cpu_s: cpu_s(node)? - loaded.cpu_s });
+    results.bytes = fs::metadata(node.directory.join("dump.rdb"))?.len();
     node.kill();
     Ok(())
 }
 
-/// A connection that is patient.
+/// Opens a connection with a long timeout.
 ///
 /// # Errors
-/// When there is none to be had.
+/// Returns an error if the connection fails.
 pub fn wire(node: &Node) -> Outcome<Wire> {
     Wire::open(node.port, LIMIT_MS, None)
 }
 
-/// Sends the first `commands` commands that `words` makes of drawn values.
+/// Sends `commands` commands that `argv` generates from random values.
 ///
 /// # Errors
-/// When one is refused.
+/// Returns an error if the server rejects a command.
 pub fn fill(
     node: &Node,
     commands: u64,
     seed: u64,
-    words: fn(u64, &mut Random) -> Vec<String>,
+    argv: fn(u64, &mut Random) -> Vec<String>,
 ) -> Outcome {
     let (mut wire, mut random) = (wire(node)?, Random::from_seed(seed));
     let mut next = 0;
     while next < commands {
         let end = (next + BATCH).min(commands);
-        let batch: Vec<_> = (next..end).map(|number| words(number, &mut random)).collect();
+        let batch: Vec<_> = (next..end).map(|number| argv(number, &mut random)).collect();
         wire.pipeline(&batch)?;
         next = end;
     }
     Ok(())
 }
 
-/// Processor time of all threads so far, those included that have ended.
+/// Returns the CPU time of all threads so far, including those that have exited.
 fn cpu_s(node: &mut Node) -> Outcome<f64> {
     let id = node.process().map(|process| process.id());
-    let id = id.ok_or_else(|| Failure::new("the server is gone"))?;
+    let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
     let text = fs::read_to_string(format!("/proc/{id}/stat"))?;
     let behind = text.rsplit(')').next().unwrap_or_default();
     let ticks = behind.split_whitespace().skip(11).take(2);
@@ -255,19 +255,19 @@ fn wall(time: &Time) -> f64 {
     time.wall_s
 }
 
-fn sorted(times: &[Time], figure: impl Fn(&Time) -> f64) -> Vec<f64> {
-    let mut values: Vec<f64> = times.iter().map(figure).collect();
+fn sorted(times: &[Time], metric: impl Fn(&Time) -> f64) -> Vec<f64> {
+    let mut values: Vec<f64> = times.iter().map(metric).collect();
     values.sort_by(f64::total_cmp);
     values
 }
 
-fn median(times: &[Time], figure: impl Fn(&Time) -> f64) -> f64 {
-    let values = sorted(times, figure);
+fn median(times: &[Time], metric: impl Fn(&Time) -> f64) -> f64 {
+    let values = sorted(times, metric);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Median, its ratio to stock's, the distance of the extremes, and the processor time.
-fn cell(times: &[Time], stock: &[Time]) -> String {
+/// Formats the median, its ratio to Redis, the relative range and the CPU time.
+fn cell(times: &[Time], redis: &[Time]) -> String {
     let values = sorted(times, wall);
     let middle = median(times, wall);
     let spread = match (values.first(), values.last()) {
@@ -275,5 +275,5 @@ fn cell(times: &[Time], stock: &[Time]) -> String {
         _ => f64::NAN,
     };
     let cpu = median(times, |time| time.cpu_s);
-    format!("{middle:.2} s ({:.2}; {spread:.0} %; cpu {cpu:.2} s)", middle / median(stock, wall))
+    format!("{middle:.2} s ({:.2}; {spread:.0} %; cpu {cpu:.2} s)", middle / median(redis, wall))
 }

@@ -1,7 +1,7 @@
-//! The figures over the rounds, the ratio to a peer, as Markdown.
+//! Aggregates samples over the rounds, and formats them as Markdown with ratios to a baseline.
 //!
-//! Of processor time the lower quartile counts: whatever else the machine and its host do only adds to it. Rates and
-//! latencies are medians.
+//! CPU time is the lower quartile, because other activity on the host or the hypervisor can only increase it.
+//! Throughput and latencies are medians.
 
 use super::Plan;
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -16,31 +16,31 @@ use std::process::Command;
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// Replies counted.
+    /// The number of replies.
     pub operations: u64,
-    /// How long it took.
+    /// The duration of the measurement.
     pub elapsed_us: u64,
-    /// Run time of all the server's threads.
+    /// The CPU time of all server threads.
     pub cpu_ns: u64,
-    /// Half of the batches were answered within this time.
+    /// The median latency of a batch.
     pub p50_us: u64,
-    /// 99 in 100 were.
+    /// The 99th percentile latency of a batch.
     pub p99_us: u64,
 }
 
 impl Sample {
-    /// Server CPU microseconds of an operation.
+    /// Returns the server's CPU time per operation in microseconds.
     pub fn cpu_us(&self) -> f64 {
         float(self.cpu_ns) / 1000.0 / float(self.operations)
     }
 
-    /// Operations a second.
+    /// Returns the operations per second.
     pub fn rate(&self) -> f64 {
         float(self.operations) * 1e6 / float(self.elapsed_us)
     }
 }
 
-/// A server, a column, a pipeline.
+/// A server index, a column index and a pipeline depth.
 pub type Cell = (usize, usize, usize);
 
 /// All measurements.
@@ -53,7 +53,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// No measurements yet; ratios are to the server `base`.
+    /// Creates an empty report. Ratios are relative to the server at index `base`.
     pub fn new(
         labels: Vec<String>,
         columns: Vec<&'static str>,
@@ -63,47 +63,47 @@ impl Report {
         Report { labels, columns, pipelines, base, samples: BTreeMap::new() }
     }
 
-    /// Adds one.
+    /// Adds a sample to a cell.
     pub fn add(&mut self, cell: Cell, sample: Sample) {
         self.samples.entry(cell).or_default().push(sample);
     }
 
-    /// The median of a figure.
-    pub fn median(&self, cell: Cell, figure: impl Fn(&Sample) -> f64) -> f64 {
-        median(&self.values(cell, figure))
+    /// Returns the median of a metric over the samples of a cell.
+    pub fn median(&self, cell: Cell, metric: impl Fn(&Sample) -> f64) -> f64 {
+        median(&self.values(cell, metric))
     }
 
-    fn values(&self, cell: Cell, figure: impl Fn(&Sample) -> f64) -> Vec<f64> {
-        self.samples.get(&cell).into_iter().flatten().map(figure).collect()
+    fn values(&self, cell: Cell, metric: impl Fn(&Sample) -> f64) -> Vec<f64> {
+        self.samples.get(&cell).into_iter().flatten().map(metric).collect()
     }
 
-    /// The CPU time of an operation.
+    /// Returns the CPU time per operation.
     fn cpu_us(&self, cell: Cell) -> f64 {
         quartile(&self.values(cell, Sample::cpu_us), 1)
     }
 
-    /// The same against that of the base.
+    /// Returns the ratio of the CPU time per operation to that of the baseline.
     pub fn ratio(&self, cell: Cell) -> f64 {
         self.ratio_to(self.base, cell)
     }
 
-    /// As [`Report::ratio`], against the server at `base`.
+    /// Like [`Report::ratio`], relative to the server at index `base`.
     pub fn ratio_to(&self, base: usize, (server, column, pipeline): Cell) -> f64 {
         self.cpu_us((server, column, pipeline)) / self.cpu_us((base, column, pipeline))
     }
 
-    /// The geometric mean of the ratios of some columns.
+    /// Returns the geometric mean of the ratios of `columns`.
     pub fn mean_ratio(&self, server: usize, columns: &[usize], pipeline: usize) -> f64 {
         let logs = columns.iter().map(|&column| self.ratio((server, column, pipeline)).ln());
         (logs.sum::<f64>() / float(columns.len() as u64)).exp()
     }
 
-    /// CPU time of an operation, its ratio to the base, by how much the upper quartile of the rounds is above the
-    /// lower one: a table for each pipeline.
+    /// Formats one table per pipeline depth with the CPU time per operation, its ratio to the baseline, and the
+    /// percentage by which the upper quartile exceeds the lower one.
     pub fn cpu_tables(&self) -> String {
         let name = &self.labels[self.base];
         let mut text = format!(
-            "\nServer CPU microseconds per operation (ratio to {name}; how much more the upper quartile is)\n"
+            "\nServer CPU microseconds per operation (ratio to {name}; upper quartile over lower quartile)\n"
         );
         self.tables(&mut text, |cell| {
             let low = self.cpu_us(cell);
@@ -113,7 +113,7 @@ impl Report {
         text
     }
 
-    /// Rates and latencies: a table for each pipeline.
+    /// Formats one table per pipeline depth with throughput and latencies.
     pub fn rate_tables(&self) -> String {
         let mut text =
             "\nOperations per second, p50 and p99 of a batch in microseconds\n".to_owned();
@@ -138,58 +138,58 @@ impl Report {
     }
 }
 
-/// What was measured, how, and where.
-pub fn head(words: &[String], plan: Plan, how: &str) -> String {
+/// Formats the report's header: the host, the command and the parameters.
+pub fn head(argv: &[String], plan: Plan, how: &str) -> String {
     let Plan { seed, keys, rounds, window_ms, .. } = plan;
     format!(
         "Machine: {}. Command: `cargo xtask {}`. Seed {seed}. {how}, {keys} keys of each kind, \
          {rounds} rounds of {window_ms} ms.\n",
         machine(),
-        words.join(" "),
+        argv.join(" "),
     )
 }
 
-/// Notes whether a figure of `name` is at most `bar`.
-pub fn judge(verdicts: &mut Verdicts, name: &str, figure: f64, bar: f64) {
-    let verdict = ensure(figure <= bar, || format!("it is {figure:.2}"));
-    verdicts.outcome(&format!("{name} at most {bar}"), verdict);
+/// Records the check `name`, which passes if the measured value does not exceed the target.
+pub fn check_target(verdicts: &mut Verdicts, name: &str, metric: f64, target: f64) {
+    let verdict = ensure(metric <= target, || format!("measured {metric:.2}"));
+    verdicts.outcome(&format!("{name} at most {target}"), verdict);
 }
 
-/// The middle of `values`.
+/// Returns the median of `values`.
 pub fn median(values: &[f64]) -> f64 {
     quartile(values, 2)
 }
 
-/// What `number` quarters of `values` are below.
+/// Returns the quartile `number` of `values`.
 fn quartile(values: &[f64], number: usize) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     sorted.get(sorted.len() * number / 4).copied().unwrap_or(f64::NAN)
 }
 
-/// The number as it is.
-#[allow(clippy::cast_precision_loss, reason = "figures of a report, far below 2^53")]
+/// Converts an integer to a float.
+#[allow(clippy::cast_precision_loss, reason = "reported values, far below 2^53")]
 pub fn float(number: u64) -> f64 {
     number as f64
 }
 
-/// The processor, the kernel and the day.
+/// Describes the CPUs, the kernel version and the date.
 pub fn machine() -> String {
     let cpus = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
     let count = cpus.lines().filter(|line| line.starts_with("processor")).count();
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let model = model.map_or("unknown processor", |(_, name)| name);
-    // What stands behind the numbers is the machine's owner's.
+    let model = model.map_or("unknown CPU", |(_, name)| name);
+    // The suffix after the version number is specific to the host's owner.
     let kernel = kernel.split('-').next().unwrap_or_default().trim();
     let day = run::output(Command::new("date").arg("+%F")).unwrap_or_default();
     format!("{count} x {model}, kernel {kernel}, {}", day.trim())
 }
 
-/// Puts `text` between the marks `name` of the document at `path`.
+/// Replaces the text between the markers `name` in the document at `path`.
 ///
 /// # Errors
-/// When the marks are missing.
+/// Returns an error if the markers are missing.
 pub fn write_docs(path: &Path, name: &str, text: &str) -> Outcome {
     let (begin, end) = (format!("<!-- {name}: begin -->"), format!("<!-- {name}: end -->"));
     let document = fs::read_to_string(path).during(|| path.display().to_string())?;

@@ -1,41 +1,41 @@
-//! Rounds over servers that take turns: every workload with every pipeline, on each in turn.
+//! Runs rounds that measure every workload at every pipeline depth on each server in turn.
 
 use super::generator::{self, Generator, Load};
 use super::report::{Report, Sample};
-use super::server::{self, Server, Start};
-use super::workload::{Before, Data, Template, Workload};
+use super::server::{self, Server, ServerConfig};
+use super::workload::{Data, Precondition, Template, Workload};
 use super::{GENERATOR_CPU, Plan};
 use crate::failure::Outcome;
 use std::path::Path;
 
-/// Elements that RPOP may take in a millisecond at most.
+/// An upper bound for the elements that RPOP removes per millisecond.
 const TAKEN_PER_MS: u64 = 3_000;
-/// Elements that are pushed with one command.
+/// The number of elements per RPUSH when preparing the list.
 const PUSHED_AT_ONCE: u64 = 100;
 
-/// What is measured on which servers.
-pub struct Contest<'a> {
-    /// The servers; which of them the others are compared with is the report's.
-    pub starts: Vec<Start<'a>>,
-    /// The columns.
+/// A set of servers and the workloads to measure on them.
+pub struct Comparison<'a> {
+    /// The servers to start.
+    pub starts: Vec<ServerConfig<'a>>,
+    /// The workloads, one per table column.
     pub workloads: Vec<Workload>,
-    /// Commands sent at once: a table for each.
+    /// The pipeline depths, one per table.
     pub pipelines: &'a [usize],
-    /// Connections of the generator.
+    /// The number of connections of the load generator.
     pub connections: usize,
-    /// The generator has a cpu to itself.
+    /// Whether the load generator has a dedicated CPU.
     pub pinned: bool,
 }
 
-impl Contest<'_> {
-    /// Plays all rounds; `base` is the server that others are compared with.
+impl Comparison<'_> {
+    /// Runs all rounds. `base` is the index of the baseline server.
     ///
     /// # Errors
-    /// When a server does not start or answers wrongly.
-    pub fn play(self, folder: &Path, plan: Plan, base: usize) -> Outcome<Report> {
+    /// Returns an error if a server fails to start or sends an unexpected reply.
+    pub fn execute(self, directory: &Path, plan: Plan, base: usize) -> Outcome<Report> {
         let mut servers = Vec::new();
         for (number, start) in self.starts.into_iter().enumerate() {
-            let mut server = Server::start(start, &folder.join(number.to_string()))?;
+            let mut server = Server::start(start, &directory.join(number.to_string()))?;
             eprintln!("filling {}", server.label);
             if self.pinned {
                 server::pin(GENERATOR_CPU)?;
@@ -68,10 +68,10 @@ impl Contest<'_> {
     }
 }
 
-/// Fills in what the workloads want, each kind of data once.
+/// Loads the data that the workloads need, each dataset once.
 ///
 /// # Errors
-/// When the server refuses.
+/// Returns an error if the server rejects a request.
 pub fn fill(server: &Server, workloads: &[Workload], plan: Plan) -> Outcome {
     let mut done: Vec<Data> = Vec::new();
     for &data in workloads.iter().flat_map(|workload| workload.data) {
@@ -83,10 +83,10 @@ pub fn fill(server: &Server, workloads: &[Workload], plan: Plan) -> Outcome {
     Ok(())
 }
 
-/// Measures one load on a server that is stopped before and after.
+/// Resumes a suspended server, measures one load, and suspends the server again.
 ///
 /// # Errors
-/// When the server answers wrongly.
+/// Returns an error if the server sends an unexpected reply.
 pub fn one(server: &mut Server, load: &Load, plan: Plan) -> Outcome<Sample> {
     server.resume();
     prepare(server, load.workload.before, plan)?;
@@ -97,23 +97,23 @@ pub fn one(server: &mut Server, load: &Load, plan: Plan) -> Outcome<Sample> {
     Ok(sample)
 }
 
-/// Measures a server under a generator that keeps it busy.
+/// Measures a server at saturation.
 ///
 /// # Errors
-/// When the server answers wrongly.
+/// Returns an error if the server sends an unexpected reply.
 pub fn measured(server: &mut Server, generator: &mut Generator, plan: Plan) -> Outcome<Sample> {
     generator.run(plan.warm_ms)?;
-    generator.forget();
+    generator.reset();
     let before = server.cpu_ns()?;
     let elapsed_us = generator.run(plan.window_ms)?;
     let cpu_ns = server.cpu_ns()?.saturating_sub(before);
     Ok(generator.sample(elapsed_us, cpu_ns))
 }
 
-fn prepare(server: &mut Server, before: Before, plan: Plan) -> Outcome {
-    let (Before::Absent(key) | Before::LongList(key)) = before else { return Ok(()) };
-    server.node().ask(&["DEL", key])?;
-    if matches!(before, Before::LongList(_)) {
+fn prepare(server: &mut Server, before: Precondition, plan: Plan) -> Outcome {
+    let (Precondition::Absent(key) | Precondition::LongList(key)) = before else { return Ok(()) };
+    server.node().query(&["DEL", key])?;
+    if matches!(before, Precondition::LongList(_)) {
         let elements = " {text}".repeat(usize::try_from(PUSHED_AT_ONCE)?);
         let template = Template::new(&format!("RPUSH {key}{elements}"));
         let commands = (plan.warm_ms + plan.window_ms) * TAKEN_PER_MS / PUSHED_AT_ONCE;

@@ -1,44 +1,44 @@
-//! A server on one cpu, stopped while it is not its turn, and the CPU time it used.
+//! A benchmark server: pinned to a CPU, suspended between its measurements, with CPU time accounting.
 
 use super::generator::{Generator, Load};
 use crate::failure::{During, Failure, Outcome};
 use crate::node::Node;
 use crate::program::Program;
-use crate::{papers, wait};
-use base::Processors;
+use crate::{certificates, wait};
+use base::CpuList;
 use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
 use transport::tls::Connector;
 
-/// Runs a program so that it has its share of a cpu, and takes it from nobody when it wakes: a replica that
-/// did would take the generator's at each write.
+/// Runs a process with its fair share of a CPU but without wake-up preemption. Otherwise a replica would preempt the
+/// generator at each write.
 const AS_BATCH: [&str; 3] = ["chrt", "--batch", "0"];
-/// How long a replica may take to catch up after a measurement.
+/// The timeout for a replica to catch up after a measurement.
 const CATCH_UP_MS: u64 = 120_000;
 
-/// How a server is started.
+/// The configuration of a benchmark server.
 #[derive(Clone, Debug)]
-pub struct Start<'a> {
-    /// The name a table shows.
+pub struct ServerConfig<'a> {
+    /// The label in tables.
     pub label: String,
-    /// What runs.
+    /// The program to run.
     pub program: &'a Program,
-    /// The cpu of all its threads; all cpus if there is none.
+    /// The CPU to pin all threads to, or `None` for all CPUs.
     pub cpu: Option<usize>,
-    /// Settings beside those of every server here, the number of loops among them.
+    /// Settings in addition to the test defaults, including the number of event loops.
     pub settings: Vec<String>,
-    /// The cpu of a replica of the same program, if it has one.
+    /// If set, a replica of the same program runs on this CPU.
     pub replica_cpu: Option<usize>,
-    /// Generators connect over TLS.
+    /// Whether load generators connect over TLS.
     pub is_encrypted: bool,
 }
 
-impl<'a> Start<'a> {
-    /// One loop on `cpu`, no file, no replica.
-    pub fn new(label: impl Into<String>, program: &'a Program, cpu: usize) -> Start<'a> {
+impl<'a> ServerConfig<'a> {
+    /// Configures one event loop on `cpu`, without an append-only file or a replica.
+    pub fn new(label: impl Into<String>, program: &'a Program, cpu: usize) -> ServerConfig<'a> {
         let settings = vec!["io-threads 1".to_owned(), "appendonly no".to_owned()];
-        Start {
+        ServerConfig {
             label: label.into(),
             program,
             cpu: Some(cpu),
@@ -51,34 +51,34 @@ impl<'a> Start<'a> {
 
 /// A running server.
 pub struct Server {
-    /// The name a table shows.
+    /// The label in tables.
     pub label: String,
     node: Node,
     replica: Option<Node>,
-    /// Where generators connect, if not where everybody does.
+    /// The TLS port and connector for load generators, if TLS is enabled.
     encrypted: Option<(u16, Connector)>,
 }
 
-/// Binds the calling thread, and what it starts from now on, to one cpu.
+/// Pins the calling thread, and the threads and processes that it starts later, to one CPU.
 ///
 /// # Errors
-/// When there is no such cpu.
+/// Returns an error if the CPU does not exist.
 pub fn pin(cpu: usize) -> Outcome {
     bind(&cpu.to_string())
 }
 
-/// Lets the calling thread, and what it starts from now on, run on any cpu.
+/// Allows the calling thread, and the threads and processes that it starts later, to run on any CPU.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// Returns an error if the kernel rejects the affinity mask.
 pub fn unpin() -> Outcome {
     bind("0-1023")
 }
 
 fn bind(list: &str) -> Outcome {
-    let cpus = Processors::parse(list.as_bytes());
-    let cpus = cpus.ok_or_else(|| Failure::new(format!("no list of cpus: {list}")))?;
-    cpus.bind_thread().during(|| format!("cpu {list} cannot be had; two are needed"))
+    let cpus = CpuList::parse(list.as_bytes());
+    let cpus = cpus.ok_or_else(|| Failure::new(format!("invalid CPU list: {list}")))?;
+    cpus.bind_thread().during(|| format!("cannot pin to CPU {list}; two CPUs are required"))
 }
 
 fn place(cpu: Option<usize>) -> Outcome {
@@ -86,44 +86,44 @@ fn place(cpu: Option<usize>) -> Outcome {
 }
 
 impl Server {
-    /// Starts a server in `folder`, and its replica.
+    /// Starts a server in `directory`, and its replica if it has one.
     ///
     /// # Errors
-    /// When it does not answer.
-    pub fn start(start: Start<'_>, folder: &Path) -> Outcome<Server> {
+    /// Returns an error if a server fails to start.
+    pub fn start(start: ServerConfig<'_>, directory: &Path) -> Outcome<Server> {
         place(start.cpu)?;
         let mut settings = start.settings;
         let mut encrypted = None;
         if start.is_encrypted {
             let port = ports::free(1)?;
-            fs::create_dir_all(folder)?;
-            papers::certify(folder)?;
-            settings.extend(papers::settings(folder, port));
-            encrypted = Some((port, papers::credulous_connector(folder, "redis")?));
+            fs::create_dir_all(directory)?;
+            certificates::certify(directory)?;
+            settings.extend(certificates::settings(directory, port));
+            encrypted = Some((port, certificates::unverified_connector(directory, "redis")?));
         }
-        let node = Node::server(start.program, folder, ports::free(1)?, &settings)?;
+        let node = Node::server(start.program, directory, ports::free(1)?, &settings)?;
         let mut server = Server { label: start.label, node, replica: None, encrypted };
         if let Some(cpu) = start.replica_cpu {
             pin(cpu)?;
             let settings = ["io-threads 1".to_owned(), "appendonly no".to_owned()];
-            let folder = folder.join("replica");
+            let directory = directory.join("replica");
             let program = start.program.under(AS_BATCH.map(str::to_owned).into());
-            let replica = Node::server(&program, &folder, ports::free(1)?, &settings)?;
+            let replica = Node::server(&program, &directory, ports::free(1)?, &settings)?;
             replica.follow(server.node.port)?;
             server.replica = Some(replica);
         }
         Ok(server)
     }
 
-    /// Where it listens.
+    /// Returns the server's port.
     pub fn port(&self) -> u16 {
         self.node.port
     }
 
-    /// A generator that is connected to it.
+    /// Returns a load generator that is connected to the server.
     ///
     /// # Errors
-    /// When it does not accept the connections.
+    /// Returns an error if a connection fails.
     pub fn generator(&self, load: &Load) -> Outcome<Generator> {
         match &self.encrypted {
             Some((port, connector)) => Generator::connect(*port, Some(connector), load),
@@ -131,35 +131,35 @@ impl Server {
         }
     }
 
-    /// Where it speaks TLS and what connects there, if it does.
+    /// Returns the TLS port and connector, if TLS is enabled.
     pub fn encrypted(&self) -> Option<&(u16, Connector)> {
         self.encrypted.as_ref()
     }
 
-    /// The server itself.
+    /// Returns the server's node.
     pub fn node(&mut self) -> &mut Node {
         &mut self.node
     }
 
-    /// Stops it until [`Server::resume`], when its replica has all it has.
+    /// Waits for the replica to catch up, then suspends both processes until [`Server::resume`].
     ///
     /// # Errors
-    /// When the replica does not catch up.
+    /// Returns an error if the replica does not catch up.
     pub fn pause(&mut self) -> Outcome {
         self.caught_up()?;
         self.signal(Signal::STOP);
         Ok(())
     }
 
-    /// Lets it run.
+    /// Resumes the server and its replica.
     pub fn resume(&mut self) {
         self.signal(Signal::CONT);
     }
 
-    /// Lets it end by itself, and its replica after it.
+    /// Shuts down the server gracefully, and then its replica.
     ///
     /// # Errors
-    /// When one of them does not.
+    /// Returns an error if a process does not exit in time.
     pub fn end(mut self) -> Outcome {
         self.resume();
         for node in [Some(&mut self.node), self.replica.as_mut()].into_iter().flatten() {
@@ -172,7 +172,7 @@ impl Server {
 
     fn caught_up(&self) -> Outcome {
         let Some(replica) = &self.replica else { return Ok(()) };
-        wait::until("a replica that has everything", CATCH_UP_MS, || {
+        wait::until("the replica to catch up", CATCH_UP_MS, || {
             let offset = |node: &Node| node.info("replication", "master_repl_offset");
             let end = offset(&self.node);
             (!end.is_empty() && end == offset(replica)).then_some(())
@@ -187,13 +187,13 @@ impl Server {
         }
     }
 
-    /// Nanoseconds that all its threads ran so far.
+    /// Returns the total CPU time of the server's threads in nanoseconds.
     ///
     /// # Errors
-    /// When the kernel has no scheduler statistics, or the server is gone.
+    /// Returns an error if the kernel has no scheduler statistics or the server has exited.
     pub fn cpu_ns(&mut self) -> Outcome<u64> {
         let id = self.node.process().map(|process| process.id());
-        let id = id.ok_or_else(|| Failure::new("the server is gone"))?;
+        let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
         let mut sum = 0;
         for task in fs::read_dir(format!("/proc/{id}/task"))? {
             let text = fs::read_to_string(task?.path().join("schedstat"))?;

@@ -1,15 +1,15 @@
-//! `cargo xtask bench --turns`: the processor time of the longest turn of the loop while much is
-//! inserted, while much expires at once, and while a large value is deleted.
+//! `cargo xtask bench --turns`: measures the CPU time of the longest event loop iteration during bulk inserts, mass
+//! expiry and the deletion of a large value.
 //!
-//! The server measures it (DEBUG TURN-CPU): what else runs on the machine does not count. What the host of
-//! a virtual machine takes from it does, since the guest does not see it: so the same is measured of a loop of
-//! arithmetic on the same processor, whose pieces are all alike and last as long as a turn.
+//! The server measures thread CPU time (DEBUG TURN-CPU), so other processes do not count. Time stolen by a hypervisor
+//! does count, because the guest cannot see it. As a control, the same is measured for an arithmetic loop on the same
+//! CPU, in identical chunks of about the length of an iteration.
 
 use super::generator::{self, Load};
-use super::report::{float, judge, machine};
-use super::server::{self, Server, Start};
+use super::report::{check_target, float, machine};
+use super::server::{self, Server, ServerConfig};
 use super::workload::{Template, Workload};
-use super::{CONNECTIONS, GENERATOR_CPU, Measuring, REDOUBT, SERVER_CPU};
+use super::{BenchContext, CONNECTIONS, GENERATOR_CPU, REDOUBT, SERVER_CPU};
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::verdicts::Verdicts;
 use crate::wait;
@@ -18,61 +18,65 @@ use std::fmt::Write;
 use std::hint::black_box;
 use std::thread;
 
-/// The most milliseconds of a turn.
+/// The maximum CPU time of an iteration.
 const BAR_MS: f64 = 2.0;
-/// Commands sent at once while keys are inserted.
+/// The pipeline depth for inserts.
 const PIPELINE: usize = 16;
-/// Members that are added with one command.
+/// The number of members that one command adds.
 const MEMBERS_AT_ONCE: u64 = 100;
-/// How many times as long as filling in keys, and another second, saying when they expire may take.
-const PATIENCE: u64 = 2;
-/// Seconds of arithmetic, and the multiplications of a piece of about half a millisecond.
+/// Setting the expiry times may take this many times as long as inserting the keys, plus 1 s.
+const TIME_FACTOR: u64 = 2;
+/// The duration of the arithmetic loop.
 const ARITHMETIC_S: u64 = 30;
-/// See above.
+/// The number of multiplications in one chunk, which takes about 0.5 ms.
 const PIECE_STEPS: u64 = 300_000;
-/// How long freeing or expiring may take.
+/// The timeout for freeing or expiring keys.
 const LIMIT_MS: u64 = 300_000;
 
-/// Measures, and gives the table and the bars. `keys` are inserted, a twentieth of them expire, half as
-/// many are the members of a set.
+/// Runs the benchmark, checks the targets and returns the report. It inserts `keys` keys, expires `keys / 20` keys, and
+/// deletes a set of `keys / 2` members.
 ///
 /// # Errors
-/// When the server does not start or answers wrongly.
-pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+/// Returns an error if the server fails to start or sends an unexpected reply.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let keys = with.plan.keys;
     let (label, program) = &with.programs[REDOUBT];
-    let mut start = Start::new(label, program, SERVER_CPU);
+    let mut start = ServerConfig::new(label, program, SERVER_CPU);
     start.settings.push("enable-debug-command yes".to_owned());
-    let mut server = Server::start(start, &with.folder.join("turns"))?;
+    let mut server = Server::start(start, &with.directory.join("turns"))?;
     server::pin(GENERATOR_CPU)?;
-    server.node().ask(&["DEBUG", "TURN-CPU", "1"])?;
+    server.node().query(&["DEBUG", "TURN-CPU", "1"])?;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`.\n\n| | longest turn, ms of its thread | turns | above 2 ms \
+        "Machine: {}. Command: `cargo xtask {}`.\n\n| | longest iteration, CPU ms | iterations | above 2 ms \
          |\n|---|---|---|---|\n",
         machine(),
-        with.words.join(" ")
+        with.argv.join(" ")
     );
-    let figures = [
+    let results = [
         (format!("{keys} keys inserted, P{PIPELINE}"), insert(&mut server, keys)?),
         (format!("{} keys expire at once", keys / 20), expire(&mut server, keys / 20)?),
         (format!("a set of {} members is deleted", keys / 2), delete(&mut server, keys / 2)?),
     ];
     let machine = arithmetic()?;
-    for (name, Turns { longest_ms, count, long }) in &figures {
+    for (name, IterationStats { longest_ms, count, long }) in &results {
         let _ = writeln!(text, "| {name} | {longest_ms:.2} | {count} | {long} |");
-        judge(verdicts, &format!("bench: longest turn, {name}, in ms"), *longest_ms, BAR_MS);
+        check_target(
+            verdicts,
+            &format!("bench: longest iteration, {name}, in ms"),
+            *longest_ms,
+            BAR_MS,
+        );
     }
-    let Turns { longest_ms, count, long } = machine;
+    let IterationStats { longest_ms, count, long } = machine;
     let _ = writeln!(
         text,
-        "| arithmetic for {ARITHMETIC_S} s, both processors busy | {longest_ms:.2} | {count} | {long} |"
+        "| arithmetic for {ARITHMETIC_S} s, both CPUs busy | {longest_ms:.2} | {count} | {long} |"
     );
     Ok(text)
 }
 
-/// What a loop of arithmetic on the server's processor takes for pieces of half a millisecond, while another
-/// is on the generator's.
-fn arithmetic() -> Outcome<Turns> {
+/// Times 0.5 ms chunks of arithmetic on the server's CPU, while a second loop keeps the generator's CPU busy.
+fn arithmetic() -> Outcome<IterationStats> {
     let ends = clock::monotonic_us() + ARITHMETIC_S * 1_000_000;
     thread::scope(|scope| {
         let other = scope.spawn(|| {
@@ -84,7 +88,7 @@ fn arithmetic() -> Outcome<Turns> {
         });
         let counted = scope.spawn(|| {
             server::pin(SERVER_CPU)?;
-            let mut turns = Turns { longest_ms: 0.0, count: 0, long: 0 };
+            let mut turns = IterationStats { longest_ms: 0.0, count: 0, long: 0 };
             while clock::monotonic_us() < ends {
                 let began_us = clock::thread_cpu_us();
                 black_box(piece(PIECE_STEPS));
@@ -95,44 +99,44 @@ fn arithmetic() -> Outcome<Turns> {
             }
             Outcome::Ok(turns)
         });
-        let ended = |_| Failure::new("a loop of arithmetic panicked");
+        let ended = |_| Failure::new("an arithmetic thread panicked");
         other.join().map_err(ended)??;
         counted.join().map_err(ended)?
     })
 }
 
-/// So many dependent multiplications.
+/// Performs `steps` dependent multiplications.
 fn piece(steps: u64) -> u64 {
     (0..steps).fold(1, |value: u64, step| black_box(value.wrapping_mul(0x9E37_79B9) ^ step))
 }
 
-/// What the server says of its turns.
-struct Turns {
+/// The server's statistics of its event loop iterations.
+struct IterationStats {
     longest_ms: f64,
     count: u64,
-    /// Those above 2 ms.
+    /// The number of iterations above 2 ms.
     long: u64,
 }
 
-fn turns(server: &mut Server) -> Outcome<Turns> {
+fn turns(server: &mut Server) -> Outcome<IterationStats> {
     let mut wire = server.node().wire()?;
     let longest: u64 = wire
         .info("debug", "eventloop_cpu_max")?
         .parse()
-        .during(|| "the longest turn".to_owned())?;
+        .during(|| "the longest iteration".to_owned())?;
     let count = wire.info("stats", "eventloop_cycles")?;
-    let count = count.parse().during(|| "the number of turns".to_owned())?;
+    let count = count.parse().during(|| "the number of iterations".to_owned())?;
     let long = wire.info("debug", "eventloop_cpu_long")?;
-    let long = long.parse().during(|| "the number of long turns".to_owned())?;
-    Ok(Turns { longest_ms: float(longest) / 1000.0, count, long })
+    let long = long.parse().during(|| "the number of long iterations".to_owned())?;
+    Ok(IterationStats { longest_ms: float(longest) / 1000.0, count, long })
 }
 
 fn reset(server: &mut Server) -> Outcome {
-    server.node().ask(&["CONFIG", "RESETSTAT"]).map(drop)
+    server.node().query(&["CONFIG", "RESETSTAT"]).map(drop)
 }
 
-/// Keys that were not there, over many connections.
-fn insert(server: &mut Server, keys: u64) -> Outcome<Turns> {
+/// Inserts new keys over many connections.
+fn insert(server: &mut Server, keys: u64) -> Outcome<IterationStats> {
     const INSERT: Workload = Workload::inserting(&[(10, "SET key:{key} {value}")]);
     eprintln!("inserting {keys} keys");
     let load =
@@ -143,35 +147,35 @@ fn insert(server: &mut Server, keys: u64) -> Outcome<Turns> {
     turns(server)
 }
 
-/// Keys that expire at the same millisecond.
-fn expire(server: &mut Server, keys: u64) -> Outcome<Turns> {
-    server.node().ask(&["FLUSHALL"])?;
+/// Expires many keys in the same millisecond.
+fn expire(server: &mut Server, keys: u64) -> Outcome<IterationStats> {
+    server.node().query(&["FLUSHALL"])?;
     eprintln!("waiting for {keys} keys to expire");
     let began = clock::unix().0;
     generator::fill_with(server.port(), &Template::new("SET key:{key} {value}"), keys)?;
     let filled = clock::unix().0;
-    let at = filled + 1_000 + PATIENCE * (filled - began);
+    let at = filled + 1_000 + TIME_FACTOR * (filled - began);
     let template = Template::new(&format!("PEXPIREAT key:{{key}} {at}"));
     generator::fill_with(server.port(), &template, keys)?;
     ensure(clock::unix().0 < at, || "some keys expired too early; try again".to_owned())?;
     reset(server)?;
     let node = server.node();
-    wait::until("the keys' end", LIMIT_MS, || {
+    wait::until("the keys to expire", LIMIT_MS, || {
         (node.info("stats", "expired_keys").parse() == Ok(keys)).then_some(())
     })?;
     turns(server)
 }
 
-/// A set with very many members.
-fn delete(server: &mut Server, members: u64) -> Outcome<Turns> {
+/// Deletes a set with many members.
+fn delete(server: &mut Server, members: u64) -> Outcome<IterationStats> {
     eprintln!("adding {members} members");
-    let words: Vec<_> = (0..MEMBERS_AT_ONCE).map(|at| format!("{{key}}:{at:02}")).collect();
-    let template = Template::new(&format!("SADD big {}", words.join(" ")));
+    let argv: Vec<_> = (0..MEMBERS_AT_ONCE).map(|at| format!("{{key}}:{at:02}")).collect();
+    let template = Template::new(&format!("SADD big {}", argv.join(" ")));
     generator::fill_with(server.port(), &template, members / MEMBERS_AT_ONCE)?;
     reset(server)?;
     let node = server.node();
-    node.ask(&["DEL", "big"])?;
-    wait::until("the members' end", LIMIT_MS, || {
+    node.query(&["DEL", "big"])?;
+    wait::until("the set to be freed", LIMIT_MS, || {
         (node.info("memory", "lazyfree_pending_objects") == "0").then_some(())
     })?;
     turns(server)

@@ -1,62 +1,62 @@
-//! What is asked: requests as bytes, in which only numbers change, and the data they want.
+//! Benchmark workloads: encoded request templates in which only numbers change, and the data that they need.
 //!
-//! A request is a line of words; within a word stand for
+//! A template is a line of space-separated arguments, with these placeholders:
 //!
 //! ```text
-//! {key}     a number below the number of keys, twelve digits
-//! {tenth}   a tenth of such a number, twelve digits
+//! {key}     a number below the number of keys, 12 digits
+//! {tenth}   such a number divided by 10, 12 digits
 //! {digit}   the last digit of such a number
 //! {value}   64 bytes
 //! {text}    16 bytes
 //! ```
 //!
-//! Each number is drawn anew, or they are all the same one when data is filled in.
+//! Each number is random and independent, except when populating a server, where all numbers of a request are equal.
 
 use base::random::Random;
 
-/// Bytes of `{value}`.
+/// The size of `{value}`.
 pub const VALUE_BYTES: usize = 64;
-/// Bytes of `{text}`.
+/// The size of `{text}`.
 const TEXT_BYTES: usize = 16;
-/// Digits of a key's number.
+/// The number of digits in a key's number.
 const DIGITS: usize = 12;
-/// Pairs of an MSET.
+/// The template of an MSET with 10 pairs.
 const MSET: &str = "MSET key:{key} {value} key:{key} {value} key:{key} {value} key:{key} {value} \
                     key:{key} {value} key:{key} {value} key:{key} {value} key:{key} {value} \
                     key:{key} {value} key:{key} {value}";
 
-/// Data that a workload wants: a request for each number below a count.
+/// Data that a workload needs, created by one request for each number below a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Data {
-    /// The request.
+    /// The request template.
     pub request: &'static str,
-    /// The count; that of the keys if there is none.
+    /// The number of requests, or `None` for the number of keys.
     pub count: Option<u64>,
 }
 
-/// What a list or stream must be before it is measured.
+/// The required state of a list or stream before a measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Before {
-    /// As it is.
+pub enum Precondition {
+    /// No requirement.
     Anything,
-    /// Absent.
+    /// The key does not exist.
     Absent(&'static str),
-    /// So long that it does not run out.
+    /// The list is long enough not to become empty.
     LongList(&'static str),
 }
 
 /// A mix of commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
-    /// The name a table shows.
+    /// The label in tables.
     pub name: &'static str,
-    /// Requests with their shares of ten.
+    /// Request templates with their weights, which add up to 10.
     requests: &'static [(u64, &'static str)],
-    /// What must be there.
+    /// The data that must exist.
     pub data: &'static [Data],
-    /// What is done before each measurement.
-    pub before: Before,
-    /// Numbers count up from zero instead of being drawn.
+    /// The state to establish before each measurement.
+    pub before: Precondition,
+    /// Whether numbers count up from zero instead of being random.
     counts: bool,
 }
 
@@ -69,49 +69,49 @@ impl Workload {
         requests: &'static [(u64, &'static str)],
         data: &'static [Data],
     ) -> Workload {
-        Workload { name, requests, data, before: Before::Anything, counts: false }
+        Workload { name, requests, data, before: Precondition::Anything, counts: false }
     }
 
-    /// Numbers from zero on in the place of drawn ones.
+    /// Creates a workload with sequential instead of random numbers.
     pub const fn inserting(requests: &'static [(u64, &'static str)]) -> Workload {
         Workload { counts: true, ..Workload::new("insert", requests, &[]) }
     }
 
-    const fn with(mut self, before: Before) -> Workload {
+    const fn with(mut self, before: Precondition) -> Workload {
         self.before = before;
         self
     }
 }
 
-/// Reads of keys that exist.
+/// Reads existing keys.
 pub const GET: Workload = Workload::new("GET", &[(10, "GET key:{key}")], &[STRINGS]);
-/// Overwrites of keys that exist.
+/// Overwrites existing keys.
 pub const SET: Workload = Workload::new("SET", &[(10, "SET key:{key} {value}")], &[STRINGS]);
-/// Counters that exist.
+/// Increments existing counters.
 pub const INCR: Workload = Workload::new("INCR", &[(10, "INCR cnt:{key}")], &[COUNTERS]);
-/// Six reads, three overwrites and one counter in ten.
+/// 60% reads, 30% overwrites and 10% increments.
 pub const MIX: Workload = Workload::new(
     "MIX",
     &[(6, "GET key:{key}"), (3, "SET key:{key} {value}"), (1, "INCR cnt:{key}")],
     &[STRINGS, COUNTERS],
 );
 
-/// What touches no key.
+/// A command that accesses no key.
 pub const PING: Workload = Workload::new("PING", &[(10, "PING")], &[]);
-/// Reads of ten keys.
+/// Reads from a set of 10 keys.
 pub const GET_TEN: Workload = Workload::new(
     "GET",
     &[(10, "GET ten:{digit}")],
     &[Data { request: "SET ten:{digit} {value}", count: Some(10) }],
 );
 
-/// Commands of the other types, of which the mean is taken. Hash and set are one large one each, all of
-/// whose members exist; sorted sets are many of ten members; list and stream begin empty, except that
-/// RPOP has enough to take.
+/// Commands of the other data types, which are included in the mean. The hash and the set are single large keys in
+/// which all members exist. There are many sorted sets of 10 members. The list and the stream start empty, except that
+/// RPOP gets a long list.
 pub const COMMANDS: [Workload; 9] = [
     INCR,
-    Workload::new("LPUSH", &[(10, "LPUSH list {text}")], &[]).with(Before::Absent("list")),
-    Workload::new("RPOP", &[(10, "RPOP list")], &[]).with(Before::LongList("list")),
+    Workload::new("LPUSH", &[(10, "LPUSH list {text}")], &[]).with(Precondition::Absent("list")),
+    Workload::new("RPOP", &[(10, "RPOP list")], &[]).with(Precondition::LongList("list")),
     Workload::new(
         "HSET",
         &[(10, "HSET hash element:{key} {value}")],
@@ -128,7 +128,7 @@ pub const COMMANDS: [Workload; 9] = [
         &[Data { request: "ZADD zset:{tenth} {key} member:{digit}", count: None }],
     ),
     Workload::new("XADD", &[(10, "XADD stream * field {text}")], &[])
-        .with(Before::Absent("stream")),
+        .with(Precondition::Absent("stream")),
     Workload::new("MSET (10)", &[(10, MSET)], &[STRINGS]),
     Workload::new(
         "LRANGE 100",
@@ -137,15 +137,15 @@ pub const COMMANDS: [Workload; 9] = [
     ),
 ];
 
-/// New scores for members of one large sorted set.
+/// Updates scores in one large sorted set.
 pub const ZADD_BIG: Workload = Workload::new(
     "ZADD, one big",
     &[(10, "ZADD zset {key} element:{key}")],
     &[Data { request: "ZADD zset {key} element:{key}", count: None }],
 );
 
-/// Scripts by their digests: of one command each, and a limiter of requests, which has two or three. Tabs and line ends
-/// keep their texts one word.
+/// Scripts called by digest: two with one command each, and a rate limiter with one or two. Their sources use tabs and
+/// newlines instead of spaces so that each is a single argument.
 pub const SCRIPTS: [Workload; 3] = [
     Workload::new(
         "EVALSHA GET",
@@ -173,7 +173,7 @@ pub const SCRIPTS: [Workload; 3] = [
     ),
 ];
 
-/// Lets a key be named so often in so many seconds.
+/// A rate limiter that allows `ARGV[1]` calls per key in `ARGV[2]` seconds.
 const LIMITER: &str = "SCRIPT LOAD \
     local\tcurrent=redis.call('INCR',KEYS[1])\n\
     if\tcurrent==1\tthen\n\
@@ -184,7 +184,7 @@ const LIMITER: &str = "SCRIPT LOAD \
     end\n\
     return\t1";
 
-/// What stands for a number, and how many digits it takes.
+/// A numeric placeholder.
 #[derive(Clone, Copy, Debug)]
 enum Number {
     Key,
@@ -206,7 +206,7 @@ impl Number {
     }
 }
 
-/// A request with the places of its numbers.
+/// An encoded request with the offsets of its numeric placeholders.
 #[derive(Clone, Debug)]
 pub struct Template {
     bytes: Vec<u8>,
@@ -214,12 +214,12 @@ pub struct Template {
 }
 
 impl Template {
-    /// The request that `line` says.
+    /// Parses a template line.
     pub fn new(line: &str) -> Template {
-        let words: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
+        let argv: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
         let mut template =
-            Template { bytes: format!("*{}\r\n", words.len()).into_bytes(), places: Vec::new() };
-        for word in words {
+            Template { bytes: format!("*{}\r\n", argv.len()).into_bytes(), places: Vec::new() };
+        for word in argv {
             template.add(word);
         }
         template
@@ -233,7 +233,7 @@ impl Template {
         for (name, number) in
             [("{key}", Number::Key), ("{tenth}", Number::Tenth), ("{digit}", Number::Digit)]
         {
-            // A word holds one number at most.
+            // An argument contains at most one number.
             if let Some(at) = text.find(name) {
                 text = text.replacen(name, &"0".repeat(number.digits()), 1);
                 place = Some((at, number));
@@ -246,7 +246,7 @@ impl Template {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    /// Appends the request with the numbers that `next` gives.
+    /// Appends the request, with numbers returned by `next`.
     pub fn append(&self, to: &mut Vec<u8>, mut next: impl FnMut() -> u64) {
         let start = to.len();
         to.extend_from_slice(&self.bytes);
@@ -260,17 +260,17 @@ impl Template {
     }
 }
 
-/// Writes requests of one workload.
+/// Generates the requests of one workload.
 pub struct Requests {
     templates: Vec<(u64, Template)>,
     keys: u64,
     random: Random,
-    /// The next number, if they count up.
+    /// The next number, if numbers are sequential.
     next: Option<u64>,
 }
 
 impl Requests {
-    /// Requests over so many keys, drawn from `seed`.
+    /// Creates a generator for `keys` keys with the random seed `seed`.
     pub fn new(workload: &Workload, keys: u64, seed: u64) -> Requests {
         let templates = workload.requests.iter();
         Requests {
@@ -284,10 +284,10 @@ impl Requests {
     /// Appends `count` requests to `to`.
     pub fn append(&mut self, to: &mut Vec<u8>, count: usize) {
         for _ in 0..count {
-            let mut drawn = if self.templates.len() > 1 { self.random.below(10) } else { 0 };
+            let mut sampled = if self.templates.len() > 1 { self.random.below(10) } else { 0 };
             let chosen = self.templates.iter().find(|(share, _)| {
-                let here = drawn < *share;
-                drawn = drawn.saturating_sub(*share);
+                let here = sampled < *share;
+                sampled = sampled.saturating_sub(*share);
                 here
             });
             if let Some((_, template)) = chosen {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_kept() {
+    fn requests_follow_their_weights() {
         let mut bytes = Vec::new();
         Requests::new(&MIX, 1, 1).append(&mut bytes, 1000);
         let text = String::from_utf8(bytes).unwrap();

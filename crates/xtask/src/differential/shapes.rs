@@ -1,8 +1,8 @@
-//! What commands look like, type by type.
+//! Command shapes for each data type.
 //!
-//! A shape is words between blanks. `$name` is drawn from a pool (see `draw`); `$name+` is one to four
-//! of them, `$name*` sometimes very many. `(A|B)` is one of several, `[A|B]` one of them or nothing. A
-//! shape may begin with a mark that says how replies are compared.
+//! A shape is a list of space-separated tokens. `$name` is a random value from a pool of the command generator,
+//! `$name+` is 1 to 4 of them, and `$name*` is occasionally very many. `(A|B)` is one of the alternatives, and `[A|B]`
+//! is one of them or nothing. A leading marker specifies how replies are compared.
 
 /// Strings, bitmaps and `HyperLogLog`s.
 pub const STRINGS: &[&str] = &[
@@ -106,7 +106,7 @@ pub const HASHES: &[&str] = &[
     "HINCRBYFLOAT $hash $field $float",
 ];
 
-/// Sorted sets, places included.
+/// Sorted sets, including geospatial commands.
 pub const SORTED_SETS: &[&str] = &[
     "ZADD $zset $scored*",
     "ZADD $zset [NX|XX|GT|LT|XX GT|NX LT] [CH] $scored+",
@@ -152,8 +152,8 @@ pub const SORTED_SETS: &[&str] = &[
     "GEORADIUSBYMEMBER_RO $geo $element $radius $unit [WITHCOORD] (ASC|DESC)",
 ];
 
-/// Streams. Since 7.2 whoever asks in vain is a consumer too, a lag is never negative and errors name
-/// commands in lower case, so what 7.0 says of these is not compared.
+/// Streams. Since Redis 7.2, an empty read also creates a consumer, the lag is never negative, and errors name commands
+/// in lowercase. These are not compared with Redis 7.0.
 pub const STREAMS: &[&str] = &[
     "XADD $stream [NOMKSTREAM] [(MAXLEN|MINID) [=] $seq] $id $pair+",
     "XADD $stream $seq-* $pair+",
@@ -178,8 +178,7 @@ pub const STREAMS: &[&str] = &[
     "~ XINFO GROUPS $stream",
 ];
 
-/// Commands whose replies or effects are of chance or of the clock: what they leave must be the same at
-/// every replica.
+/// Commands whose replies or effects are random or depend on the clock. They must leave the same data on every replica.
 pub const EFFECTS: &[&str] = &[
     "SPOP $set [$count]",
     "XADD $stream [MAXLEN ~ $count] * $pair+",
@@ -197,7 +196,7 @@ pub const EFFECTS: &[&str] = &[
     "(FLUSHDB|PING)",
 ];
 
-/// Commands with effects that stock 7.0 does not know.
+/// Commands with effects that Redis 7.0 does not support.
 pub const NEWER_EFFECTS: &[&str] = &[
     "(HEXPIRE|HPEXPIRE) $hash $span FIELDS 2 $field $field",
     "HPERSIST $hash FIELDS 1 $field",

@@ -1,15 +1,15 @@
-//! Making a sequence that fails shorter while it fails.
+//! Shrinks a failing sequence to a shorter one that still fails.
 
 use crate::failure::Outcome;
 
-/// Trials at most.
+/// The maximum number of attempts.
 const TRIALS_MAX: u32 = 600;
 
-/// A short part of `steps`, in their order, for which `fails` still says true; it must for `steps`.
-/// Tries to leave out ever smaller runs.
+/// Returns a short subsequence of `steps` for which `fails` still returns true, by removing ever smaller runs. `fails`
+/// must return true for `steps`.
 ///
 /// # Errors
-/// Those of `fails`.
+/// Propagates errors from `fails`.
 pub fn shrink<T: Clone>(
     mut steps: Vec<T>,
     mut fails: impl FnMut(&[T]) -> Outcome<bool>,
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_matters_is_kept() {
+    fn shrinks_to_the_failing_steps() {
         let fails = |steps: &[u32]| Ok(steps.contains(&7) && steps.contains(&93));
         assert_eq!(shrink((0..100).collect(), fails).ok().unwrap(), [7, 93]);
     }

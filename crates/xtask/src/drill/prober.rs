@@ -1,4 +1,4 @@
-//! Tries to write to every surviving node every few milliseconds until one accepts.
+//! Attempts a write on every surviving node every 2 ms until one accepts it.
 
 use crate::failure::{Failure, Outcome};
 use crate::wait;
@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-/// Between two rounds over the nodes.
+/// The pause between two passes over the nodes.
 const ROUND_EVERY: Duration = Duration::from_millis(2);
-/// How long a node may take to answer before it counts as refusing.
-const ANSWER_MS: u64 = 200;
+/// The reply timeout, after which a write counts as rejected.
+const REPLY_MS: u64 = 200;
 
 /// A running prober.
 pub struct Prober {
@@ -21,7 +21,7 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Begins to try the servers at `ports`.
+    /// Starts probing the servers at `ports`.
     pub fn start(ports: Vec<u16>, password: Option<String>) -> Prober {
         let (accepted, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let prober = Prober { accepted: Arc::clone(&accepted), stop: Arc::clone(&stop) };
@@ -41,10 +41,10 @@ impl Prober {
         prober
     }
 
-    /// The Unix time in milliseconds of the first accepted write.
+    /// Returns the Unix time in milliseconds of the first accepted write.
     ///
     /// # Errors
-    /// When there was none within `limit_ms`.
+    /// Returns an error if no write is accepted within `limit_ms`.
     pub fn finish(self, limit_ms: u64) -> Outcome<u64> {
         wait::until("a write that any node accepts", limit_ms, || {
             let at = self.accepted.load(SeqCst);
@@ -59,11 +59,11 @@ impl Drop for Prober {
     }
 }
 
-/// One try. A connection that failed is made anew at the next one.
+/// Makes one attempt. A failed connection is reopened on the next attempt.
 fn accepts(port: u16, wire: &mut Option<Wire>, password: Option<&str>) -> bool {
     let answer = match wire {
         None => {
-            Wire::open(port, ANSWER_MS, password).map(|fresh| *wire = Some(fresh)).map(|()| false)
+            Wire::open(port, REPLY_MS, password).map(|fresh| *wire = Some(fresh)).map(|()| false)
         }
         Some(wire) => wire
             .call(&["SET", "drill:probe", "1"])
@@ -75,7 +75,7 @@ fn accepts(port: u16, wire: &mut Option<Wire>, password: Option<&str>) -> bool {
     })
 }
 
-/// A replica's refusal is an answer; any other error makes a new connection.
+/// Treats `READONLY` as a rejected write. Any other error causes a reconnect.
 fn readonly(reply: &resp::Value) -> Outcome<bool> {
     let text = reply.as_error().unwrap_or_default();
     if text.starts_with("READONLY") { Ok(false) } else { Err(Failure::new(text)) }

@@ -1,4 +1,4 @@
-//! The drill's figures, printed as a table of Markdown while they come.
+//! Prints the results of a drill as a Markdown table, one row per run.
 
 use super::writers::Report;
 use super::{Plan, Run};
@@ -15,7 +15,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Prints the head. `clients` are in the order of [`Run::clients_ms`].
+    /// Prints the table header. `clients` are in the order of [`Run::clients_ms`].
     pub fn new(label: &str, plan: Plan, clients: &[Client]) -> Table {
         let fault = if plan.freeze { "links frozen, then kill -9" } else { "kill -9" };
         println!(
@@ -41,7 +41,7 @@ impl Table {
         self.runs.push(run.clone());
     }
 
-    /// Adds what a client reports at its end.
+    /// Adds a client's final report.
     pub fn add(&mut self, report: &Report) {
         self.acknowledged += report.acknowledged;
         self.lost += report.lost;
@@ -60,7 +60,7 @@ impl Table {
         let (p50, max) = self.gap();
         let kind = match () {
             () if self.plan.freeze => " (links frozen)",
-            () if self.plan.mixed => " (with stock in the group)",
+            () if self.plan.mixed => " (with Redis in the group)",
             () => "",
         };
         println!(
@@ -73,22 +73,22 @@ impl Table {
         );
     }
 
-    /// Median and maximum of the time from the kill to the first accepted write.
+    /// Returns the median and the maximum time from a kill to the first accepted write.
     pub fn gap(&self) -> (u64, u64) {
         (median(self.gaps()), maximum(self.gaps()))
     }
 
-    /// The longest time any client took to return.
+    /// Returns the longest recovery time of any client.
     pub fn slowest_client(&self) -> u64 {
         maximum(self.runs.iter().flat_map(|run| run.clients_ms.clone()).collect())
     }
 
-    /// Replicas that had to fetch all data, in all runs.
+    /// Returns the number of full syncs in all runs.
     pub fn full_syncs(&self) -> u64 {
         self.runs.iter().map(|run| run.full_syncs).sum()
     }
 
-    /// Writes lost in all runs.
+    /// Returns the number of lost writes in all runs.
     pub fn lost(&self) -> u64 {
         self.lost
     }

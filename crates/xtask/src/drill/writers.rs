@@ -1,4 +1,4 @@
-//! A client program of `tests/clients/` while it runs: what it prints, read as it comes.
+//! Runs a client application from `tests/clients/` and reads its output as it arrives.
 
 use super::absent;
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -12,43 +12,43 @@ use std::process::Command;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
-/// How long a library may take to its first write.
+/// The timeout for a client's first write.
 const READY_MS: u64 = 40_000;
 
-/// A running client program.
+/// A running client application.
 pub struct Writer {
     process: Process,
     lines: Receiver<String>,
     seen: Vec<String>,
 }
 
-/// The least gap between two acknowledged writes that a client tells of. A failover can be over in
-/// 200 ms, and a client writes every millisecond or two.
+/// The minimum gap between two acknowledged writes that a client reports. A failover can complete in 200 ms, and a
+/// client writes every 1 to 2 ms.
 const GAP_MS: u64 = 20;
-/// A reply may reach the client so long after its server was killed.
+/// The time for which a reply can still be in flight after its server was killed.
 const ON_ITS_WAY_MS: u64 = 50;
 
-/// What it reports at its end.
+/// A client's final report.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Writes tried, those that failed among them.
+    /// The number of attempted writes, including failed ones.
     pub tried: u64,
-    /// Writes acknowledged.
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
-    /// Acknowledged, but not found afterwards.
+    /// The number of acknowledged writes that were missing afterwards.
     pub lost: u64,
     /// The longest time between two acknowledged writes.
     pub longest_gap_ms: u64,
-    /// What the program was told of writes that failed, as JSON.
+    /// The errors that the application received, as JSON.
     pub errors: String,
 }
 
 impl Writer {
-    /// Starts the program against `group`; its errors go to a file in `folder`.
+    /// Starts the application against `group`. Its standard error goes to a file in `directory`.
     ///
     /// # Errors
-    /// When it cannot be started.
-    pub fn start(client: Client, group: &Group, folder: &Path) -> Outcome<Writer> {
+    /// Returns an error if the process cannot be started.
+    pub fn start(client: Client, group: &Group, directory: &Path) -> Outcome<Writer> {
         let mut command = client.command();
         command.args(["--sentinels", &group.sentinels()]);
         command.args(["--label", client.library()]);
@@ -56,23 +56,24 @@ impl Writer {
         for (name, value) in [("--password", server), ("--sentinel-password", sentinel)] {
             command.args(value.map(|value| [name, value]).into_iter().flatten());
         }
-        Writer::of(command, &folder.join(format!("{}.log", client.library())))
+        Writer::of(command, &directory.join(format!("{}.log", client.library())))
     }
 
-    /// Starts the program against `group` with nothing set that its library sets by itself.
+    /// Starts the application against `group` with the default settings of its library.
     ///
     /// # Errors
-    /// When it cannot be started.
-    pub fn with_defaults(client: Client, group: &Group, folder: &Path) -> Outcome<Writer> {
+    /// Returns an error if the process cannot be started.
+    pub fn with_defaults(client: Client, group: &Group, directory: &Path) -> Outcome<Writer> {
         let mut command = client.command();
         command.args(["--defaults", "--sentinels", &group.sentinels()]);
-        Writer::of(command, &folder.join(format!("{}.log", client.library())))
+        Writer::of(command, &directory.join(format!("{}.log", client.library())))
     }
 
-    /// Starts the program by a command that says where the group is; its errors go to `log`.
+    /// Starts the application with a `command` that already contains the servers' addresses. Its standard error goes to
+    /// `log`.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Returns an error if the process cannot be started.
     pub fn of(mut command: Command, log: &Path) -> Outcome<Writer> {
         command.args(["--gap-ms", &GAP_MS.to_string()]);
         let mut process = Process::piped(command, log)?;
@@ -88,38 +89,38 @@ impl Writer {
         Ok(Writer { process, lines, seen: Vec::new() })
     }
 
-    /// Waits for its first acknowledged write.
+    /// Waits for the client's first acknowledged write.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns an error if no write is acknowledged in time.
     pub fn ready(&mut self) -> Outcome {
         self.until("a client's first write", READY_MS, |line| (line == "ready").then_some(()))
     }
 
-    /// The Unix time of its first acknowledged write after the gap that was open at `killed`.
+    /// Returns the Unix time of the first acknowledged write after the gap that contains `killed`.
     ///
     /// # Errors
-    /// When it does not come back.
+    /// Returns an error if the client does not recover within `limit_ms`.
     pub fn returned(&mut self, killed: u64, limit_ms: u64) -> Outcome<u64> {
-        self.until("a client's return", limit_ms, |line| {
-            let mut words = line.strip_prefix("gap ")?.split(' ');
-            let from: u64 = words.next()?.parse().ok()?;
-            let to: u64 = words.next()?.parse().ok()?;
+        self.until("a client to recover", limit_ms, |line| {
+            let mut arguments = line.strip_prefix("gap ")?.split(' ');
+            let from: u64 = arguments.next()?.parse().ok()?;
+            let to: u64 = arguments.next()?.parse().ok()?;
             (from <= killed + ON_ITS_WAY_MS && to > killed).then_some(to)
         })
     }
 
-    /// Stops it and returns its report.
+    /// Stops the client and returns its report.
     ///
     /// # Errors
-    /// When it fails or reports nothing.
+    /// Returns an error if the client fails or prints no report.
     pub fn finish(mut self, limit_ms: u64) -> Outcome<Report> {
         drop(self.process.input());
         let line = self.until("a client's report", limit_ms, |line| {
             line.starts_with('{').then(|| line.to_owned())
         })?;
         let status = self.process.wait(limit_ms)?;
-        ensure(status.success(), || format!("a client ended with {status}"))?;
+        ensure(status.success(), || format!("a client exited with {status}"))?;
         Ok(Report {
             tried: number(&line, "tried")?,
             acknowledged: number(&line, "acknowledged")?,
@@ -129,7 +130,7 @@ impl Writer {
         })
     }
 
-    /// The first line, of those seen and those to come, that `wanted` takes.
+    /// Waits for an output line, past or future, for which `wanted` returns a value.
     fn until<T>(
         &mut self,
         what: &str,
@@ -144,13 +145,13 @@ impl Writer {
             self.process.ended().map(|status| {
                 self.seen.extend(self.lines.try_iter());
                 let found = self.seen.iter().find_map(|line| wanted(line));
-                found.ok_or_else(|| Failure::new(format!("a client ended with {status}")))
+                found.ok_or_else(|| Failure::new(format!("a client exited with {status}")))
             })
         })?
     }
 }
 
-/// The number after `"name":` in a line of JSON.
+/// Parses the number after `"name":` in a line of JSON.
 fn number(line: &str, name: &str) -> Outcome<u64> {
     let (_, rest) = line.split_once(&format!("\"{name}\":")).ok_or_else(|| absent(name))?;
     let digits: String = rest.trim_start().chars().take_while(char::is_ascii_digit).collect();

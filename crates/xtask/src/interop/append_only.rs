@@ -1,13 +1,13 @@
 //! Append-only files in both directions, with a base in RDB format and with a base of commands.
 
-use super::Stage;
+use super::CaseContext;
 use super::{compare, load};
 use crate::failure::{During, Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::setup::peers::Peer;
 use crate::wait;
-use crate::wire::{Reading, shown};
+use crate::wire::{ValueExt, shown};
 use base::random::Random;
 use std::fs;
 
@@ -61,38 +61,38 @@ const FIELD_READS: &[&str] = &["HPEXPIRETIME @fields FIELDS 4 a b c d", "HMGET @
 /// Key prefixes of the data in the base and in the incremental file.
 const PREFIXES: [&str; 2] = ["base:", "incr:"];
 
-/// The peer loads the files of Redoubt.
-pub fn to_peer(stage: &Stage) -> Outcome {
-    let format = (stage.peer == Peer::Valkey9).then(|| "rdb-format valkey".to_owned());
-    moves(stage, (&stage.ours, format.as_slice()), &stage.stock)
+/// Checks that the peer loads the files of Redoubt.
+pub fn to_peer(context: &CaseContext) -> Outcome {
+    let format = (context.peer == Peer::Valkey9).then(|| "rdb-format valkey".to_owned());
+    moves(context, (&context.redoubt, format.as_slice()), &context.redis)
 }
 
-/// Redoubt loads the files of the peer.
-pub fn from_peer(stage: &Stage) -> Outcome {
-    moves(stage, (&stage.stock, &[]), &stage.ours)
+/// Checks that Redoubt loads the files of the peer.
+pub fn from_peer(context: &CaseContext) -> Outcome {
+    moves(context, (&context.redis, &[]), &context.redoubt)
 }
 
-fn moves(stage: &Stage, (from, extra): (&Program, &[String]), to: &Program) -> Outcome {
-    let (writes, reads) = match stage.peer {
+fn moves(context: &CaseContext, (from, extra): (&Program, &[String]), to: &Program) -> Outcome {
+    let (writes, reads) = match context.peer {
         Peer::Redis7 => (WRITES.to_vec(), READS.to_vec()),
         _ => ([WRITES, FIELD_WRITES].concat(), [READS, FIELD_READS].concat()),
     };
     for preamble in ["yes", "no"] {
-        let folder = |name: &str| stage.folder.join(format!("preamble-{preamble}-{name}"));
+        let directory = |name: &str| context.directory.join(format!("preamble-{preamble}-{name}"));
         let settings = ["appendonly yes".to_owned(), format!("aof-use-rdb-preamble {preamble}")];
         let source =
-            Node::server(from, &folder("from"), ports::free(1)?, &[&settings, extra].concat())?;
+            Node::server(from, &directory("from"), ports::free(1)?, &[&settings, extra].concat())?;
         fill(&source, &writes)?;
-        let files = folder("to").join("appendonlydir");
+        let files = directory("to").join("appendonlydir");
         fs::create_dir_all(&files)?;
-        for entry in fs::read_dir(source.folder.join("appendonlydir"))? {
+        for entry in fs::read_dir(source.directory.join("appendonlydir"))? {
             let entry = entry?;
             // The source deletes the files from before the rewrite in the background.
             if let Err(error) = fs::copy(entry.path(), files.join(entry.file_name())) {
                 ensure(!entry.path().exists(), || error.to_string())?;
             }
         }
-        let target = Node::server(to, &folder("to"), ports::free(1)?, &settings)?;
+        let target = Node::server(to, &directory("to"), ports::free(1)?, &settings)?;
         for prefix in PREFIXES {
             let (expected, found) = (run(&source, &reads, prefix)?, run(&target, &reads, prefix)?);
             ensure(expected == found, || {

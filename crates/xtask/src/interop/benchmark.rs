@@ -1,12 +1,12 @@
-//! What the load generators print: ours and stock's, line by line, but for the numbers.
+//! Compares the output of `redoubt benchmark` and redis-benchmark line by line, ignoring numbers.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::run;
 use std::process::Command;
 
-/// Command lines that both are run with.
+/// The command lines that both tools run with.
 const LINES: [&str; 10] = [
     "-n 2000 -t ping,set,get,lrange_300",
     "-n 1000 -P 7 -c 3 -d 9 --threads 2 -t incr,mset",
@@ -20,21 +20,23 @@ const LINES: [&str; 10] = [
     "-n 200 -q -t nope",
 ];
 
-/// Every command line against ours and against stock.
-pub fn lines(stage: &Stage) -> Outcome {
-    let none = || Failure::new("there is no load generator beside the program");
-    for (name, server) in [("ours", &stage.ours), ("stock", &stage.stock)] {
-        let node = Node::server(server, &stage.folder.join(name), ports::free(1)?, &[])?;
+/// Runs every command line against a Redoubt server and a Redis server.
+pub fn lines(context: &CaseContext) -> Outcome {
+    let none = || Failure::new("cannot find redis-benchmark next to the server binary");
+    for (name, server) in [("ours", &context.redoubt), ("stock", &context.redis)] {
+        let node = Node::server(server, &context.directory.join(name), ports::free(1)?, &[])?;
         for line in LINES {
-            let ours = shape(stage.ours.benchmark().ok_or_else(none)?, node.port, line)?;
-            let stock = shape(stage.stock.benchmark().ok_or_else(none)?, node.port, line)?;
-            ensure(ours == stock, || format!("{name}: {line}\n{ours:#?}\nagainst\n{stock:#?}"))?;
+            let redoubt = shape(context.redoubt.benchmark().ok_or_else(none)?, node.port, line)?;
+            let redis = shape(context.redis.benchmark().ok_or_else(none)?, node.port, line)?;
+            ensure(redoubt == redis, || {
+                format!("{name}: {line}\n{redoubt:#?}\nagainst\n{redis:#?}")
+            })?;
         }
     }
     Ok(())
 }
 
-/// The lines of a run, each number as `N`; of equal lines in a row only one.
+/// Returns the output lines of a run with numbers masked and consecutive duplicates removed.
 fn shape(mut command: Command, port: u16, line: &str) -> Outcome<Vec<String>> {
     command.args(["-p", &port.to_string()]).args(line.split(' '));
     let text = run::output(&mut command).during(|| line.to_owned())?;
@@ -43,17 +45,17 @@ fn shape(mut command: Command, port: u16, line: &str) -> Outcome<Vec<String>> {
     Ok(lines)
 }
 
-/// What is left of a line when it is not written over any more, with every number as `N`.
+/// Returns the text after the last carriage return of a line, with every number replaced by `N`.
 fn masked(line: &str) -> String {
     let line = line.rsplit('\r').next().unwrap_or_default();
-    // Stock's clock may not have moved.
+    // redis-benchmark prints `inf` if its clock has not advanced.
     let line = line.replace("inf", "0");
     let mut out = String::new();
-    for letter in line.chars() {
-        match letter {
+    for character in line.chars() {
+        match character {
             '0'..='9' | '.' if out.ends_with('N') => {}
             '0'..='9' | '.' => out.push('N'),
-            // A wider number takes room from the blanks before it.
+            // A wider number has less padding before it.
             ' ' if out.ends_with(' ') => {}
             other => out.push(other),
         }

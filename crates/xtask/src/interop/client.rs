@@ -1,6 +1,6 @@
-//! `redoubt cli` beside redis-cli 7.0.15: what scripts read of it, byte for byte, and the prompt on a terminal.
+//! Compares the output of `redoubt cli` with that of redis-cli 7.0.15 byte for byte, and tests the interactive prompt.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::process::Process;
@@ -12,10 +12,10 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
 
-/// How long the prompt may take to answer.
-const ANSWER_MS: u64 = 10_000;
+/// The timeout for a response from the CLI.
+const REPLY_MS: u64 = 10_000;
 
-/// Each way to write replies is tried with each of these.
+/// The commands that run with each output format.
 const COMMANDS: [&str; 14] = [
     "get s",
     "get none",
@@ -45,7 +45,7 @@ const FORMATS: [&str; 11] = [
     "-3 --no-raw",
     "-2 --json",
 ];
-/// The rest of a shell's line behind the client and its port.
+/// Shell command lines, without the CLI's name and port.
 const LINES: [&str; 56] = [
     "-e incr h",
     "-e get s",
@@ -104,7 +104,7 @@ const LINES: [&str; 56] = [
     "multi",
     "--cluster help",
 ];
-/// What is in the files that they read.
+/// The input files of those command lines.
 const FILES: [(&str, &str); 5] = [
     ("lines", "set in 1\nget in\nincr in\nnone\n\nget \"a b\"\n"),
     ("requests", "*3\r\n$3\r\nSET\r\n$2\r\nin\r\n$1\r\n1\r\n*2\r\n$4\r\nINCR\r\n$2\r\nin\r\n"),
@@ -113,68 +113,73 @@ const FILES: [(&str, &str); 5] = [
     ("refused.lua", "return redis.call('none')"),
 ];
 
-/// Both clients say and end alike, asked one after the other, whichever server they ask.
-pub fn lines(stage: &Stage) -> Outcome {
+/// Checks that both CLIs produce the same output and exit status, against both a Redoubt and a Redis server.
+pub fn lines(context: &CaseContext) -> Outcome {
     for (name, text) in FILES {
-        fs::write(stage.folder.join(name), text)?;
+        fs::write(context.directory.join(name), text)?;
     }
     let replies = FORMATS.iter().flat_map(|format| COMMANDS.map(|line| format!("{format} {line}")));
     let lines: Vec<_> = replies.chain(LINES.map(str::to_owned)).collect();
     let mut findings = Vec::new();
-    for asked in [&stage.ours, &stage.stock] {
-        let server = filled(asked, stage)?;
-        let mut compare = |line: &str, say: &dyn Fn(&Program) -> Outcome<[String; 3]>| -> Outcome {
-            let (stock, ours) = (say(&stage.stock)?, say(&stage.ours)?);
-            if stock != ours {
-                let server = asked.label();
-                findings.push(format!("{line}, of {server}: {ours:?} instead of {stock:?}"));
+    for queried in [&context.redoubt, &context.redis] {
+        let server = filled(queried, context)?;
+        let mut compare = |line: &str,
+                           capture: &dyn Fn(&Program) -> Outcome<[String; 3]>|
+         -> Outcome {
+            let (redis, redoubt) = (capture(&context.redis)?, capture(&context.redoubt)?);
+            if redis != redoubt {
+                let server = queried.label();
+                findings
+                    .push(format!("{line}, against {server}: {redoubt:?} instead of {redis:?}"));
             }
             Ok(())
         };
         for line in &lines {
-            compare(line, &|program| say(program, stage, server.port, line))?;
+            compare(line, &|program| capture(program, context, server.port, line))?;
         }
-        // A snapshot says where in the stream it was cut, and its size is compared. Stock counts from the first replica on.
-        follow(&stage.stock, stage, &server)?;
+        // A snapshot contains its replication offset, and its size is compared. Redis starts counting at its first
+        // replica.
+        follow(&context.redis, context, &server)?;
         server.wire()?.ok(&["SET", "s", &"v".repeat(1 << 16)])?;
         for diskless in ["yes", "no"] {
             server.wire()?.ok(&["CONFIG", "SET", "repl-diskless-sync", diskless])?;
-            compare("--replica", &|program| follow(program, stage, &server))?;
+            compare("--replica", &|program| follow(program, context, &server))?;
         }
     }
     ensure(findings.is_empty(), || findings.join("\n"))
 }
 
-/// What a client ends with and says that is shown what replicas are sent, until the server closes its connection.
-fn follow(program: &Program, stage: &Stage, server: &Node) -> Outcome<[String; 3]> {
+/// Runs the CLI with `--replica` until the server closes the connection. Returns its exit status, output and errors.
+fn follow(program: &Program, context: &CaseContext, server: &Node) -> Outcome<[String; 3]> {
     let mut client = program.client().ok_or_else(|| Failure::new("no redis-cli").missing())?;
-    let [said, errors] = ["said", "errors"].map(|name| stage.folder.join(name));
+    let [printed, errors] = ["said", "errors"].map(|name| context.directory.join(name));
     client.args(["-p", &server.port.to_string(), "--replica"]);
-    client.stdin(Stdio::null()).stdout(File::create(&said)?).stderr(File::create(&errors)?);
+    client.stdin(Stdio::null()).stdout(File::create(&printed)?).stderr(File::create(&errors)?);
     let mut process = Process::spawn(client)?;
-    wait::until("a replica", ANSWER_MS, || {
+    wait::until("a replica", REPLY_MS, || {
         server.info("replication", "slave0").contains("state=online").then_some(())
     })?;
     let mut wire = server.wire()?;
-    for words in [&["SET", "in", "a \"b\""][..], &["SELECT", "3"], &["RPUSH", "last", "1", "2"]] {
-        wire.ok(words)?;
+    for arguments in [&["SET", "in", "a \"b\""][..], &["SELECT", "3"], &["RPUSH", "last", "1", "2"]]
+    {
+        wire.ok(arguments)?;
     }
     wire.ok(&["DEL", "last"])?;
-    let shown = || fs::read_to_string(&said).is_ok_and(|text| text.contains("\"DEL\""));
-    wait::until("the last change", ANSWER_MS, || shown().then_some(()))?;
+    let shown = || fs::read_to_string(&printed).is_ok_and(|text| text.contains("\"DEL\""));
+    wait::until("the last change", REPLY_MS, || shown().then_some(()))?;
     wire.ok(&["CLIENT", "KILL", "TYPE", "replica"])?;
-    let status = process.wait(ANSWER_MS)?;
-    Ok([status.to_string(), fs::read_to_string(said)?, fs::read_to_string(errors)?])
+    let status = process.wait(REPLY_MS)?;
+    Ok([status.to_string(), fs::read_to_string(printed)?, fs::read_to_string(errors)?])
 }
 
-/// A server of `program` with some of everything.
-fn filled(program: &Program, stage: &Stage) -> Outcome<Node> {
-    // Nothing but what is written is told to replicas.
+/// Starts a server of `program` with data of several types.
+fn filled(program: &Program, context: &CaseContext) -> Outcome<Node> {
+    // Without pings, the replication stream contains only the writes.
     let settings =
         ["maxmemory-policy allkeys-lfu", "repl-ping-replica-period 3600"].map(str::to_owned);
-    // Stock takes no name with a blank there.
-    let folder = stage.folder.join(program.label().replace(' ', "-"));
-    let server = Node::server(program, &folder, ports::free(1)?, &settings)?;
+    // The path must not contain a space, which Redis rejects in `dir`.
+    let directory = context.directory.join(program.label().replace(' ', "-"));
+    let server = Node::server(program, &directory, ports::free(1)?, &settings)?;
     let mut wire = server.wire()?;
     for number in 0..60 {
         let (text, many) = (number.to_string(), "v".repeat(number));
@@ -190,36 +195,41 @@ fn filled(program: &Program, stage: &Stage) -> Outcome<Node> {
     Ok(server)
 }
 
-/// What a client ends with and says in a shell. Figures of the moment are taken for alike, and so is the order of lines where
-/// stock's follows from chance.
-fn say(program: &Program, stage: &Stage, port: u16, line: &str) -> Outcome<[String; 3]> {
+/// Runs the CLI in a shell and returns its exit status, output and errors. For modes with variable output, numbers are
+/// masked and lines are sorted.
+fn capture(
+    program: &Program,
+    context: &CaseContext,
+    port: u16,
+    line: &str,
+) -> Outcome<[String; 3]> {
     let client = program.client().ok_or_else(|| Failure::new("no redis-cli").missing())?;
     let mut shell = Command::new("sh");
     let variables = client.get_envs().filter_map(|(name, value)| Some((name, value?)));
     shell.envs(variables).env("PORT", port.to_string());
     shell.args(["-c", &format!("\"$@\" {line}"), "sh"]).arg(client.get_program());
     shell.args(client.get_args()).args(["-p", &port.to_string()]);
-    let output = shell.current_dir(&stage.folder).stdin(Stdio::null()).output()?;
+    let output = shell.current_dir(&context.directory).stdin(Stdio::null()).output()?;
     let texts = [output.stdout, output.stderr].map(|bytes| {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if !line.starts_with("--") || FORMATS[1..6].iter().any(|format| line.starts_with(format)) {
             return text;
         }
-        let mut lines: Vec<String> = text.lines().map(without_figures).collect();
+        let mut lines: Vec<String> = text.lines().map(mask_numbers).collect();
         lines.sort_unstable();
         lines.join("\n")
     });
-    let [said, errors] = texts;
-    Ok([output.status.to_string(), said, errors])
+    let [printed, errors] = texts;
+    Ok([output.status.to_string(), printed, errors])
 }
 
-/// `N` in the place of each number.
-fn without_figures(line: &str) -> String {
+/// Replaces each number with `N`.
+fn mask_numbers(line: &str) -> String {
     let mut text = String::new();
-    for letter in line.chars() {
-        let is_figure = letter.is_ascii_digit() || (letter == '.' && text.ends_with('N'));
-        if !is_figure {
-            text.push(letter);
+    for character in line.chars() {
+        let is_number = character.is_ascii_digit() || (character == '.' && text.ends_with('N'));
+        if !is_number {
+            text.push(character);
         } else if !text.ends_with('N') {
             text.push('N');
         }
@@ -227,7 +237,7 @@ fn without_figures(line: &str) -> String {
     text
 }
 
-/// What is typed, and what must stand on the terminal then.
+/// Keyboard input, and the text that must then appear on the terminal.
 const TYPED: [(&str, &str); 13] = [
     ("set s", "value [NX|XX"),
     (" 1\r", "OK"),
@@ -244,18 +254,18 @@ const TYPED: [(&str, &str); 13] = [
     ("select 3\r", "[3]> "),
 ];
 
-/// On a terminal there are hints, completion, a history that is searched, and a way back from what has no end.
-pub fn prompt(stage: &Stage) -> Outcome {
-    let server = filled(&stage.ours, stage)?;
-    let client = stage.ours.client().ok_or_else(|| Failure::new("no client"))?;
+/// Checks hints, completion, history search, and leaving SUBSCRIBE and MONITOR with Ctrl-C on a terminal.
+pub fn prompt(context: &CaseContext) -> Outcome {
+    let server = filled(&context.redoubt, context)?;
+    let client = context.redoubt.client().ok_or_else(|| Failure::new("cannot find the CLI"))?;
     let program = client.get_program().to_string_lossy().into_owned();
-    // Util-linux's `script` has terminals for others.
+    // `script` from util-linux provides a pseudo-terminal.
     let mut command = Command::new("script");
     let line = format!("exec '{program}' cli -p {}", server.port);
     command.args(["--quiet", "--flush", "--return", "--command", &line, "/dev/null"]);
-    command.env("TERM", "xterm").env("REDISCLI_HISTFILE", stage.folder.join("history"));
-    let mut process = Process::piped(command, &stage.folder.join("terminal.log"))?;
-    let missing = || Failure::new("no pipe");
+    command.env("TERM", "xterm").env("REDISCLI_HISTFILE", context.directory.join("history"));
+    let mut process = Process::piped(command, &context.directory.join("terminal.log"))?;
+    let missing = || Failure::new("the child process has no pipe");
     let mut keys = process.input().ok_or_else(missing)?;
     let mut screen = process.output().ok_or_else(missing)?;
     let (sender, shown) = mpsc::channel();
@@ -271,13 +281,13 @@ pub fn prompt(stage: &Stage) -> Outcome {
         keys.write_all(typed.as_bytes())?;
         keys.flush()?;
         let mut seen = String::new();
-        let found = wait::until(expected, ANSWER_MS, || {
+        let found = wait::until(expected, REPLY_MS, || {
             seen.extend(shown.try_iter());
             seen.contains(expected).then_some(())
         });
         found.map_err(|failure| Failure::new(format!("{typed:?}: {failure}: {seen:?}")))?;
     }
     keys.write_all(b"quit\r")?;
-    let status = process.wait(ANSWER_MS)?;
-    ensure(status.success(), || format!("it ended with {status}"))
+    let status = process.wait(REPLY_MS)?;
+    ensure(status.success(), || format!("the CLI exited with {status}"))
 }

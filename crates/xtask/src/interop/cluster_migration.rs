@@ -2,11 +2,11 @@
 //!
 //! A client writes to every shard throughout. After each direction, the new primaries must have every acknowledged write.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::{Node, REPLY_MS};
 use crate::shards::{self, LIMIT_MS, SHARDS, SLOTS};
-use crate::wire::{Reading, Wire, shown};
+use crate::wire::{ValueExt, Wire, shown};
 use crate::{run, wait};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -39,16 +39,16 @@ struct Writer {
 }
 
 /// Runs the case.
-pub fn there_and_back(stage: &Stage) -> Outcome {
-    let mut old = shards::start(&stage.folder, [&stage.stock; 2 * SHARDS], false)?;
+pub fn there_and_back(context: &CaseContext) -> Outcome {
+    let mut old = shards::start(&context.directory, [&context.redis; 2 * SHARDS], false)?;
     let start = |shard: usize| {
         let port = ports::free(2)?;
-        let directory = stage.folder.join(format!("redoubt-{shard}"));
-        Node::server(&stage.ours, &directory, port, &shards::settings(port + 1))
+        let directory = context.directory.join(format!("redoubt-{shard}"));
+        Node::server(&context.redoubt, &directory, port, &shards::settings(port + 1))
     };
     let new = (0..SHARDS).map(start).collect::<Outcome<Vec<Node>>>()?;
     for node in old.iter().chain(&new) {
-        node.ask(&["CONFIG", "SET", "cluster-node-timeout", NODE_TIMEOUT])?;
+        node.query(&["CONFIG", "SET", "cluster-node-timeout", NODE_TIMEOUT])?;
     }
     samples(&old, |(write, _)| write)?;
     let expected = samples(&old, |(_, read)| read)?;
@@ -60,13 +60,13 @@ pub fn there_and_back(stage: &Stage) -> Outcome {
             scope.spawn(move || writer.run(shard, seeds));
         }
         let outcome = (|| {
-            migrate(stage, &old, &new, &writers).during(|| "to Redoubt".to_owned())?;
+            migrate(context, &old, &new, &writers).during(|| "to Redoubt".to_owned())?;
             verify(&new, &writers, &expected).during(|| "on Redoubt".to_owned())?;
             old.truncate(SHARDS);
             for node in &old {
-                node.ask(&["CLUSTER", "RESET", "HARD"])?;
+                node.query(&["CLUSTER", "RESET", "HARD"])?;
             }
-            migrate(stage, &new, &old, &writers).during(|| "back".to_owned())?;
+            migrate(context, &new, &old, &writers).during(|| "back".to_owned())?;
             verify(&old, &writers, &expected).during(|| "after the way back".to_owned())
         })();
         for writer in &writers {
@@ -77,16 +77,16 @@ pub fn there_and_back(stage: &Stage) -> Outcome {
 }
 
 /// Replaces the nodes `old`, of which the primaries come first, with `new`.
-fn migrate(stage: &Stage, old: &[Node], new: &[Node], writers: &[Writer]) -> Outcome {
-    let id = |node: &Node| node.ask(&["CLUSTER", "MYID"]);
+fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]) -> Outcome {
+    let id = |node: &Node| node.query(&["CLUSTER", "MYID"]);
     let primaries = &old[..SHARDS];
     // Step 1: check the cluster.
-    manage(stage, &["check", &address(&old[0])])?;
+    manage(context, &["check", &address(&old[0])])?;
     // Step 2: add the new nodes as replicas.
     for (primary, replica) in primaries.iter().zip(new) {
         let (joining, member, primary) = (address(replica), address(primary), id(primary)?);
         let role = ["--cluster-slave", "--cluster-master-id", &primary];
-        manage(stage, &[&["add-node", &joining, &member], &role[..]].concat())?;
+        manage(context, &[&["add-node", &joining, &member], &role[..]].concat())?;
     }
     for (primary, replica) in primaries.iter().zip(new) {
         // Step 3: wait until the replica has the data and every primary lists it.
@@ -107,9 +107,9 @@ fn migrate(stage: &Stage, old: &[Node], new: &[Node], writers: &[Writer]) -> Out
         primary.linked()?;
     }
     // Step 5: check again, then remove the old nodes.
-    manage(stage, &["check", &address(&new[0])])?;
+    manage(context, &["check", &address(&new[0])])?;
     for node in old {
-        manage(stage, &["del-node", &address(&new[0]), &id(node)?])?;
+        manage(context, &["del-node", &address(&new[0]), &id(node)?])?;
     }
     shards::serve_everything(new)?;
     await_writes(writers)
@@ -118,7 +118,7 @@ fn migrate(stage: &Stage, old: &[Node], new: &[Node], writers: &[Writer]) -> Out
 /// Sends CLUSTER FAILOVER, and again if it times out.
 fn promote(replica: &Node) -> Outcome {
     let attempt = || {
-        replica.ask(&["CLUSTER", "FAILOVER"])?;
+        replica.query(&["CLUSTER", "FAILOVER"])?;
         wait::until("a promoted replica", FAILOVER_MS, || is_primary(replica).then_some(()))
     };
     attempt().or_else(|_| attempt())
@@ -133,9 +133,9 @@ fn address(node: &Node) -> String {
 }
 
 /// Runs `redoubt cli --cluster`.
-fn manage(stage: &Stage, arguments: &[&str]) -> Outcome {
+fn manage(context: &CaseContext, arguments: &[&str]) -> Outcome {
     let missing = || Failure::new("the program under test has no client");
-    let mut command = stage.ours.client().ok_or_else(missing)?;
+    let mut command = context.redoubt.client().ok_or_else(missing)?;
     run::output(command.arg("--cluster").args(arguments)).map(drop)
 }
 
@@ -162,7 +162,7 @@ fn verify(primaries: &[Node], writers: &[Writer], expected: &[String]) -> Outcom
     for (shard, (node, writer)) in primaries.iter().zip(writers).enumerate() {
         let acknowledged = writer.acknowledged();
         let reply = node.wire()?.ok(&["SMEMBERS", &key(shard)])?;
-        let members: BTreeSet<String> = reply.items().iter().map(Reading::text).collect();
+        let members: BTreeSet<String> = reply.items().iter().map(ValueExt::text).collect();
         let lost =
             (0..acknowledged).filter(|number| !members.contains(&number.to_string())).count();
         ensure(lost == 0, || format!("shard {shard} lost {lost} of {acknowledged} writes"))?;

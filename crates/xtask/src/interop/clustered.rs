@@ -1,39 +1,39 @@
-//! Clusters of stock and Redoubt nodes, and client libraries on a cluster whose primary dies, or whose slots move.
+//! Tests mixed clusters of Redis and Redoubt nodes, and client libraries during cluster failover and slot migration.
 
-use super::Stage;
+use super::CaseContext;
 use crate::drill::writers::Writer;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::setup::clients::{self, Client};
 use crate::shards::{self, LIMIT_MS, SHARDS, SLOTS};
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use crate::{run, wait};
 use base::clock;
 use std::path::Path;
 
-/// Keys written before a primary dies.
+/// The number of keys written before a primary is killed.
 pub(super) const KEYS: u16 = 200;
-/// Slots that change hands at a time: the first ones.
+/// The number of slots that each migration moves, starting at slot 0.
 const MOVED: u32 = 4_096;
-/// So many keys each client writes behind a move at least.
+/// The minimum number of keys that each client writes after a migration.
 const MORE: u32 = 100;
-/// What go-redis says when it happens to ask the node that has left: that knows of no cluster, as with stock.
+/// The error of go-redis when it queries a removed node, which no longer belongs to a cluster. Redis causes it too.
 const LEFT: &str = "cluster has no nodes";
 
-/// Primaries of either kind die, and replicas of the other kind take over with the votes of both.
-pub fn mixed(stage: &Stage) -> Outcome {
-    replaces_each_other(stage, false)
+/// Kills a primary of each product, and checks that a replica of the other product is elected with the votes of both.
+pub fn mixed(context: &CaseContext) -> Outcome {
+    replaces_each_other(context, false)
 }
 
-/// The same with an encrypted bus.
-pub fn mixed_over_tls(stage: &Stage) -> Outcome {
-    replaces_each_other(stage, true)
+/// Like [`mixed`], with TLS on the cluster bus.
+pub fn mixed_over_tls(context: &CaseContext) -> Outcome {
+    replaces_each_other(context, true)
 }
 
-fn replaces_each_other(stage: &Stage, is_encrypted: bool) -> Outcome {
-    let (ours, stock) = (&stage.ours, &stage.stock);
-    let programs = [ours, stock, ours, stock, ours, stock];
-    let mut nodes = shards::start(&stage.folder, programs, is_encrypted)?;
+fn replaces_each_other(context: &CaseContext, is_encrypted: bool) -> Outcome {
+    let (redoubt, redis) = (&context.redoubt, &context.redis);
+    let programs = [redoubt, redis, redoubt, redis, redoubt, redis];
+    let mut nodes = shards::start(&context.directory, programs, is_encrypted)?;
     for shard in 0..2 {
         let tag = SLOTS[shard].2;
         let key = |number: u16| format!("{{{tag}}}{number}");
@@ -41,22 +41,24 @@ fn replaces_each_other(stage: &Stage, is_encrypted: bool) -> Outcome {
         for number in 0..KEYS {
             wire.ok(&["SET", &key(number), &number.to_string()])?;
         }
-        let heard = wire.ok(&["WAIT", "1", "5000"])?.text();
-        ensure(heard == "1", || format!("the replica of shard {shard} does not follow"))?;
+        let acks = wire.ok(&["WAIT", "1", "5000"])?.text();
+        ensure(acks == "1", || {
+            format!("the replica of shard {shard} did not acknowledge the writes")
+        })?;
         nodes[shard].kill();
         let successor = &nodes[SHARDS + shard];
-        wait::until("a successor that serves", LIMIT_MS, || {
-            successor.ask(&["SET", &key(KEYS), "new"]).ok()
+        wait::until("the replica to be promoted", LIMIT_MS, || {
+            successor.query(&["SET", &key(KEYS), "new"]).ok()
         })
         .during(|| format!("shard {shard}"))?;
         for number in 0..KEYS {
-            let value = successor.ask(&["GET", &key(number)])?;
+            let value = successor.query(&["GET", &key(number)])?;
             ensure(value == number.to_string(), || format!("{} is lost", key(number)))?;
         }
         nodes[shard].start()?;
         let (old, successor) = (&nodes[shard], &nodes[SHARDS + shard]);
-        wait::until("the old primary to follow", LIMIT_MS, || {
-            let digest = |node: &Node| node.ask(&["DEBUG", "DIGEST"]).ok();
+        wait::until("the old primary to rejoin as a replica", LIMIT_MS, || {
+            let digest = |node: &Node| node.query(&["DEBUG", "DIGEST"]).ok();
             let follows = old.info("replication", "master_link_status") == "up";
             (follows && digest(old)? == digest(successor)?).then_some(())
         })
@@ -65,13 +67,13 @@ fn replaces_each_other(stage: &Stage, is_encrypted: bool) -> Outcome {
     shards::serve_everything(&nodes)
 }
 
-/// Client libraries write to the shard whose primary is killed. It has a replica that keeps up: what was acknowledged is
-/// there.
-pub fn clients(stage: &Stage) -> Outcome {
+/// Kills the primary of the shard that client libraries write to. Its replica is in sync, so no acknowledged write may
+/// be lost.
+pub fn clients(context: &CaseContext) -> Outcome {
     let clients = clients::present_for_clusters()?;
-    let mut nodes = shards::start(&stage.folder, [&stage.ours; 2 * SHARDS], false)?;
+    let mut nodes = shards::start(&context.directory, [&context.redoubt; 2 * SHARDS], false)?;
     let labels = clients.iter().map(|one| format!("{{{}}}{}", SLOTS[0].2, one.library()));
-    let mut writers = write(&stage.folder, &nodes, &clients, labels)?;
+    let mut writers = write(&context.directory, &nodes, &clients, labels)?;
     let killed = clock::unix().0;
     nodes[0].kill();
     for (library, writer) in &mut writers {
@@ -86,74 +88,74 @@ pub fn clients(stage: &Stage) -> Outcome {
     Ok(())
 }
 
-/// Clients write to slots that move: to another primary, to a node that joins, and away from it before it leaves. Nobody hears
-/// of an error.
-pub fn clients_of_moving_slots(stage: &Stage) -> Outcome {
+/// Migrates slots while clients write to them: to another primary, to a new node, and away from that node before it is
+/// removed. No client may receive an error.
+pub fn clients_of_moving_slots(context: &CaseContext) -> Outcome {
     let clients = clients::present_for_clusters()?;
-    let mut nodes = shards::start(&stage.folder, [&stage.ours; 2 * SHARDS], false)?;
-    // Each has a slot of its own among those that move.
-    let slot = |tag: &u32| nodes[0].ask(&["CLUSTER", "KEYSLOT", &tag.to_string()]);
+    let mut nodes = shards::start(&context.directory, [&context.redoubt; 2 * SHARDS], false)?;
+    // Each client gets its own slot among those that move.
+    let slot = |tag: &u32| nodes[0].query(&["CLUSTER", "KEYSLOT", &tag.to_string()]);
     let moves =
         |tag: &u32| slot(tag).is_ok_and(|slot| slot.parse().is_ok_and(|at: u32| at < MOVED));
     let tags: Vec<u32> = (0..).filter(moves).take(clients.len()).collect();
     let slots = tags.iter().map(slot).collect::<Outcome<Vec<String>>>()?;
     let labels = tags.iter().map(|tag| format!("{{{tag}}}"));
-    let writers = write(&stage.folder, &nodes, &clients, labels)?;
+    let writers = write(&context.directory, &nodes, &clients, labels)?;
     let port = ports::free(2)?;
-    let folder = stage.folder.join("joins");
-    nodes.push(Node::server(&stage.ours, &folder, port, &shards::settings(port + 1))?);
+    let directory = context.directory.join("joins");
+    nodes.push(Node::server(&context.redoubt, &directory, port, &shards::settings(port + 1))?);
     let (first, joining) = (address(&nodes[0]), address(&nodes[2 * SHARDS]));
-    reshard(stage, &nodes, [0, 1], &slots)?;
-    manage(stage, &["add-node", &joining, &first])?;
+    reshard(context, &nodes, [0, 1], &slots)?;
+    manage(context, &["add-node", &joining, &first])?;
     shards::serve_everything(&nodes)?;
-    reshard(stage, &nodes, [1, 2 * SHARDS], &slots)?;
-    reshard(stage, &nodes, [2 * SHARDS, 2], &slots)?;
-    manage(stage, &["del-node", &first, &nodes[2 * SHARDS].ask(&["CLUSTER", "MYID"])?])?;
+    reshard(context, &nodes, [1, 2 * SHARDS], &slots)?;
+    reshard(context, &nodes, [2 * SHARDS, 2], &slots)?;
+    manage(context, &["del-node", &first, &nodes[2 * SHARDS].query(&["CLUSTER", "MYID"])?])?;
     write_on(&nodes[2], &slots)?;
     for (library, writer) in writers {
         let report = writer.finish(LIMIT_MS).during(|| library.to_owned())?;
         let (count, gap) = (report.acknowledged, report.longest_gap_ms);
         println!("  {library}: {count} writes, {gap} ms at most between two");
-        // Each error is of one kind, which is told with its number.
-        let only_asked = report.errors.contains(LEFT) && !report.errors.contains(',');
-        let is_fine = report.lost == 0 && (report.tried == count || only_asked);
+        // The report has one entry with a count for each kind of error.
+        let is_excused = report.errors.contains(LEFT) && !report.errors.contains(',');
+        let is_fine = report.lost == 0 && (report.tried == count || is_excused);
         ensure(is_fine, || format!("{library}: {report:?}"))?;
     }
     Ok(())
 }
 
-/// Has the program's own client do something with a cluster.
-fn manage(stage: &Stage, words: &[&str]) -> Outcome {
-    let none = || Failure::new("there is no client beside the program");
-    let mut command = stage.ours.client().ok_or_else(none)?;
-    run::output(command.arg("--cluster").args(words)).map(drop)
+/// Runs the `--cluster` subcommand of the program's own CLI.
+fn manage(context: &CaseContext, arguments: &[&str]) -> Outcome {
+    let none = || Failure::new("cannot find redis-cli next to the server binary");
+    let mut command = context.redoubt.client().ok_or_else(none)?;
+    run::output(command.arg("--cluster").args(arguments)).map(drop)
 }
 
-/// Moves the first slots from one node to another, and waits until clients write there.
-fn reshard(stage: &Stage, nodes: &[Node], ends: [usize; 2], slots: &[String]) -> Outcome {
-    let [from, to] = ends.map(|at| nodes[at].ask(&["CLUSTER", "MYID"]));
+/// Migrates the first slots from one node to another, and waits until clients write to the target.
+fn reshard(context: &CaseContext, nodes: &[Node], ends: [usize; 2], slots: &[String]) -> Outcome {
+    let [from, to] = ends.map(|at| nodes[at].query(&["CLUSTER", "MYID"]));
     let (at, count) = (address(&nodes[0]), MOVED.to_string());
-    let words = ["reshard", &at, "--cluster-from", &from?, "--cluster-to", &to?];
-    manage(stage, &[&words[..], &["--cluster-slots", &count, "--cluster-yes"]].concat())?;
+    let arguments = ["reshard", &at, "--cluster-from", &from?, "--cluster-to", &to?];
+    manage(context, &[&arguments[..], &["--cluster-slots", &count, "--cluster-yes"]].concat())?;
     write_on(&nodes[ends[1]], slots)
 }
 
-/// Waits until more keys have come to each of the slots, which `node` has.
+/// Waits until each of `slots`, which `node` owns, has received more keys.
 fn write_on(node: &Node, slots: &[String]) -> Outcome {
     for slot in slots {
         let count =
-            || Ok::<u32, Failure>(node.ask(&["CLUSTER", "COUNTKEYSINSLOT", slot])?.parse()?);
+            || Ok::<u32, Failure>(node.query(&["CLUSTER", "COUNTKEYSINSLOT", slot])?.parse()?);
         let before = count()?;
-        ensure(before > 0, || format!("the keys of slot {slot} have not come"))?;
+        ensure(before > 0, || format!("the keys of slot {slot} were not migrated"))?;
         wait::until("more writes", LIMIT_MS, || count().ok().filter(|&keys| keys > before + MORE))
             .during(|| format!("slot {slot}"))?;
     }
     Ok(())
 }
 
-/// Has clients write under their labels; each has done so.
+/// Starts the clients with their labels, and waits for the first write of each.
 fn write(
-    folder: &Path,
+    directory: &Path,
     nodes: &[Node],
     clients: &[Client],
     labels: impl Iterator<Item = String>,
@@ -164,7 +166,7 @@ fn write(
         let library = client.library();
         let mut command = client.command();
         command.args(["--cluster", &addresses, "--label", &label]);
-        writers.push((library, Writer::of(command, &folder.join(format!("{library}.log")))?));
+        writers.push((library, Writer::of(command, &directory.join(format!("{library}.log")))?));
     }
     for (library, writer) in &mut writers {
         writer.ready().during(|| (*library).to_owned())?;

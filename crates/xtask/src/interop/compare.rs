@@ -1,42 +1,42 @@
-//! Two servers hold the same: every key of both databases, its value and its time of expiry.
+//! Compares the data of two servers: every key in both databases, with its value and expiry time.
 
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use resp::Value;
 use std::collections::BTreeMap;
 
-/// Databases that the load writes to.
+/// The number of databases that the load writes to.
 const DATABASES: u32 = 2;
-/// How long a replica may take to hold what its primary holds.
+/// The timeout for a replica to catch up.
 const QUIET_MS: u64 = 60_000;
-/// SCAN needs so many rounds at most.
+/// The maximum number of SCAN calls.
 const ROUNDS_MAX: u32 = 1_000_000;
 
-/// A key's database and name, to its value and expiry.
+/// Maps a database and key to the value and expiry time.
 type Content = BTreeMap<(u32, Vec<u8>), (Vec<u8>, i64)>;
 
-/// Waits until `replica` has applied all that `primary` wrote and all short-lived keys are gone, then
-/// compares. The primary must not be written to.
+/// Waits until `replica` has caught up with `primary` and all short-lived keys have expired, then compares their data.
+/// The primary must not receive writes.
 ///
 /// # Errors
-/// The first difference, or that the replica stays behind.
+/// Returns an error if the data differs or the replica does not catch up.
 pub fn settled(primary: &Node, replica: &Node) -> Outcome {
     wait::until("a replica's offset and number of keys", QUIET_MS, || {
         let there = primary.info("replication", "master_repl_offset");
         let here = replica.info("replication", "slave_repl_offset");
-        let sizes = (primary.ask(&["DBSIZE"]).ok()?, replica.ask(&["DBSIZE"]).ok()?);
+        let sizes = (primary.query(&["DBSIZE"]).ok()?, replica.query(&["DBSIZE"]).ok()?);
         let fine = !there.is_empty() && there == here && sizes.0 == sizes.1;
         (fine && no_short_keys(primary).ok()?).then_some(())
     })?;
     same(&mut primary.wire()?, &mut replica.wire()?)
 }
 
-/// Compares what two servers hold.
+/// Compares the data of two servers.
 ///
 /// # Errors
-/// The first difference.
+/// Returns an error that describes the first difference.
 pub fn same(left: &mut Wire, right: &mut Wire) -> Outcome {
     let (left, right) = (content(left)?, content(right)?);
     let keys = left.keys().chain(right.keys());

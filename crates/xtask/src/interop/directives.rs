@@ -1,10 +1,10 @@
-//! Every directive that a peer reports, and every value of its enumerations, is accepted or refused with a reason.
+//! Checks that every directive of a peer, and every value of its enumerations, is accepted or rejected with a reason.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Kind;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use std::fmt::Write;
 use std::fs;
 
@@ -12,12 +12,13 @@ use std::fs;
 const CHOICES: &str = "must be one of the following: ";
 
 /// Compares Redoubt's settings with `CONFIG GET *` of the peer.
-pub fn all_known(stage: &Stage) -> Outcome {
-    if stage.ours.kind != Kind::Redoubt {
+pub fn all_known(context: &CaseContext) -> Outcome {
+    if context.redoubt.kind != Kind::Redoubt {
         return Ok(());
     }
-    let peer = Node::server(&stage.stock, &stage.folder.join("peer"), ports::free(1)?, &[])?;
-    let redoubt = Node::server(&stage.ours, &stage.folder.join("redoubt"), ports::free(1)?, &[])?;
+    let peer = Node::server(&context.redis, &context.directory.join("peer"), ports::free(1)?, &[])?;
+    let redoubt =
+        Node::server(&context.redoubt, &context.directory.join("redoubt"), ports::free(1)?, &[])?;
     let (mut to_peer, mut to_redoubt) = (peer.wire()?, redoubt.wire()?);
     let (mut file, mut enumerations) = (String::new(), 0);
     for pair in to_peer.ok(&["CONFIG", "GET", "*"])?.items().chunks_exact(2) {
@@ -37,9 +38,10 @@ pub fn all_known(stage: &Stage) -> Outcome {
         }
     }
     ensure(enumerations >= 10, || format!("only {enumerations} enumerations were found"))?;
-    let path = stage.folder.join("defaults.conf");
+    let path = context.directory.join("defaults.conf");
     fs::write(&path, file)?;
-    let output = stage.ours.command().args(["server", "--check-config"]).arg(&path).output()?;
+    let output =
+        context.redoubt.command().args(["server", "--check-config"]).arg(&path).output()?;
     let text = [output.stdout, output.stderr].concat();
     ensure(output.status.success(), || String::from_utf8_lossy(&text).into_owned())
 }

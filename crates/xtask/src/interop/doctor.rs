@@ -1,12 +1,13 @@
-//! `redoubt doctor` on live servers: a trouble is made, the doctor names it, and the commands that it prints mend it.
+//! Tests `redoubt doctor` on live servers: each case causes a problem, which `doctor` must report and its suggested
+//! commands must fix.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::group::{Group, NODES, Options};
 use crate::node::Node;
 use crate::process::Process;
 use crate::program::Program;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use crate::{run, wait};
 use rustix::process::Signal;
 use std::fs;
@@ -14,26 +15,25 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// How long a remedy may take to work.
-/// `repeated-full-syncs` remains until the link has been up for 60 s.
-const MENDED_MS: u64 = 120_000;
-/// How long a trouble may take to come about.
+/// The timeout for a fix to take effect. `repeated-full-syncs` remains until the link has been up for 60 s.
+const FIXED_MS: u64 = 120_000;
+/// The timeout for a problem to appear.
 const TROUBLE_MS: u64 = 30_000;
-/// How long a cluster may take to serve.
+/// The timeout for a cluster to become ready.
 const READY_MS: u64 = 60_000;
-/// Nodes of a cluster.
+/// The number of nodes in a cluster.
 const CLUSTER: u16 = 6;
 
-/// All troubles, with our servers and sentinels.
-pub fn mends_redoubt(stage: &Stage) -> Outcome {
-    let doctor = Doctor::new(stage)?;
-    endless_full_sync(&doctor, &stage.ours)?;
-    of_any_server(&doctor, &stage.ours)
+/// Runs all problems with Redoubt servers and sentinels.
+pub fn fixes_redoubt(context: &CaseContext) -> Outcome {
+    let doctor = Doctor::new(context)?;
+    endless_full_sync(&doctor, &context.redoubt)?;
+    of_any_server(&doctor, &context.redoubt)
 }
 
-/// The troubles that those of stock can be rid of.
-pub fn mends_stock(stage: &Stage) -> Outcome {
-    of_any_server(&Doctor::new(stage)?, &stage.stock)
+/// Runs the problems that can also be fixed on Redis.
+pub fn fixes_redis(context: &CaseContext) -> Outcome {
+    of_any_server(&Doctor::new(context)?, &context.redis)
 }
 
 fn of_any_server(doctor: &Doctor<'_>, servers: &Program) -> Outcome {
@@ -44,28 +44,29 @@ fn of_any_server(doctor: &Doctor<'_>, servers: &Program) -> Outcome {
     lost_primary(doctor, servers)
 }
 
-/// Nothing is wrong with what `redoubt up` makes.
-pub fn finds_nothing_wrong(stage: &Stage) -> Outcome {
-    let doctor = Doctor::new(stage)?;
-    let group = Group::start(&stage.ours, &stage.folder.join("group"), &Options::default())?;
+/// Checks that `doctor` reports nothing for a group or cluster created by `redoubt up`.
+pub fn finds_nothing_wrong(context: &CaseContext) -> Outcome {
+    let doctor = Doctor::new(context)?;
+    let group =
+        Group::start(&context.redoubt, &context.directory.join("group"), &Options::default())?;
     for port in [group.port, group.sentinel_port + 1] {
-        let found = doctor.look(&[port])?;
+        let found = doctor.diagnose(&[port])?;
         ensure(found.is_empty(), || format!("a healthy group: {found:?}"))?;
     }
     drop(group);
     let port = ports::free(CLUSTER)?;
-    let mut command = stage.ours.command();
-    command.args(["up", "--cluster", "--port", &port.to_string()]).current_dir(&stage.folder);
-    let log = stage.folder.join("cluster.log");
-    let _up = Process::start(command, &log)?.asking_first();
+    let mut command = context.redoubt.command();
+    command.args(["up", "--cluster", "--port", &port.to_string()]).current_dir(&context.directory);
+    let log = context.directory.join("cluster.log");
+    let _up = Process::start(command, &log)?.with_graceful_stop();
     wait::until("a cluster", READY_MS, || {
         fs::read_to_string(&log).is_ok_and(|text| text.contains("cluster ready")).then_some(())
     })?;
-    let found = doctor.look(&[port + 4])?;
+    let found = doctor.diagnose(&[port + 4])?;
     ensure(found.is_empty(), || format!("a healthy cluster: {found:?}"))
 }
 
-/// What the doctor has found.
+/// A finding of `doctor`.
 #[derive(Debug)]
 struct Finding {
     name: String,
@@ -74,18 +75,18 @@ struct Finding {
 
 struct Doctor<'s> {
     program: &'s Program,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl<'s> Doctor<'s> {
-    /// Its commands call `redoubt`, which has to be found.
-    fn new(stage: &'s Stage) -> Outcome<Doctor<'s>> {
-        symlink(stage.ours.command().get_program(), stage.folder.join("redoubt"))?;
-        Ok(Doctor { program: &stage.ours, folder: stage.folder.clone() })
+    /// Links `redoubt` into the case's directory, where the suggested commands can find it.
+    fn new(context: &'s CaseContext) -> Outcome<Doctor<'s>> {
+        symlink(context.redoubt.command().get_program(), context.directory.join("redoubt"))?;
+        Ok(Doctor { program: &context.redoubt, directory: context.directory.clone() })
     }
 
-    /// What is wrong with whoever is found through `ports`.
-    fn look(&self, ports: &[u16]) -> Outcome<Vec<Finding>> {
+    /// Runs `doctor` on `ports` and returns its findings.
+    fn diagnose(&self, ports: &[u16]) -> Outcome<Vec<Finding>> {
         let mut command = self.program.command();
         command.args(["doctor", "--json"]);
         command.args(ports.iter().map(|port| format!("127.0.0.1:{port}")));
@@ -97,35 +98,37 @@ impl<'s> Doctor<'s> {
         Ok(findings)
     }
 
-    /// The finding `name`, which must be there.
+    /// Returns the finding `name`, which must be reported.
     fn find(&self, ports: &[u16], name: &str) -> Outcome<Finding> {
-        let found = self.look(ports)?;
-        let told = format!("{name} was not told: {found:?}");
-        found.into_iter().find(|finding| finding.name == name).ok_or_else(|| Failure::new(told))
+        let found = self.diagnose(ports)?;
+        let reply = format!("{name} was not reported: {found:?}");
+        found.into_iter().find(|finding| finding.name == name).ok_or_else(|| Failure::new(reply))
     }
 
-    /// Does what is said of the finding `name`; nothing must be wrong then.
-    fn mend(&self, ports: &[u16], name: &str) -> Outcome {
+    /// Runs the suggested commands of the finding `name`, and waits until no finding remains.
+    fn fix(&self, ports: &[u16], name: &str) -> Outcome {
         for command in self.find(ports, name)?.commands {
             self.follow(&command)?;
         }
-        self.is_well(ports)
+        self.await_healthy(ports)
     }
 
-    /// Runs a command that it has printed.
+    /// Runs a command that `doctor` has suggested.
     fn follow(&self, command: &str) -> Outcome {
         let path = std::env::var("PATH").unwrap_or_default();
         let mut shell = Command::new("sh");
-        shell.args(["-c", command]).current_dir(&self.folder);
-        shell.env("PATH", format!("{}:{path}", self.folder.display()));
-        let told = run::output(&mut shell)?;
-        ensure(!told.starts_with("ERR") && !told.starts_with('-'), || format!("{command}: {told}"))
+        shell.args(["-c", command]).current_dir(&self.directory);
+        shell.env("PATH", format!("{}:{path}", self.directory.display()));
+        let reply = run::output(&mut shell)?;
+        ensure(!reply.starts_with("ERR") && !reply.starts_with('-'), || {
+            format!("{command}: {reply}")
+        })
     }
 
-    fn is_well(&self, ports: &[u16]) -> Outcome {
+    fn await_healthy(&self, ports: &[u16]) -> Outcome {
         let mut last = String::new();
-        let well = wait::until("health", MENDED_MS, || {
-            let found = self.look(ports).ok()?;
+        let well = wait::until("all findings to clear", FIXED_MS, || {
+            let found = self.diagnose(ports).ok()?;
             last = format!("{found:?}");
             // On a loaded host any command can enter the slow log. Only the finding for KEYS has a second command.
             for finding in found.iter().filter(|finding| finding.name == "slow-commands") {
@@ -139,22 +142,24 @@ impl<'s> Doctor<'s> {
     }
 }
 
-/// A finding in the text behind its `"name":`.
+/// Parses a finding from the JSON text after its `"name":`.
 fn finding(text: &str) -> Finding {
     let string = |text: &str| {
-        // Up to the first quote that is not escaped.
-        let mut letters = text.chars().skip(1);
+        // The string ends at the first unescaped quote.
+        let mut characters = text.chars().skip(1);
         let mut word = String::new();
-        while let Some(letter) = letters.next().filter(|letter| *letter != '"') {
-            word.extend(if letter == '\\' { letters.next() } else { Some(letter) });
+        while let Some(character) = characters.next().filter(|character| *character != '"') {
+            word.extend(if character == '\\' { characters.next() } else { Some(character) });
         }
         word
     };
-    let commands = text.split("\"command\":").skip(1).filter(|text| text.starts_with('"'));
+    // The steps are listed twice: under the legacy key and then under `fix`.
+    let steps = text.split_once("\"fix\":").map_or("", |(_, steps)| steps);
+    let commands = steps.split("\"command\":").skip(1).filter(|text| text.starts_with('"'));
     Finding { name: string(text), commands: commands.map(string).collect() }
 }
 
-/// A primary and as many replicas, each with `settings`.
+/// Starts a primary and `replicas` replicas, each with `settings`.
 fn servers(
     doctor: &Doctor<'_>,
     program: &Program,
@@ -164,8 +169,8 @@ fn servers(
 ) -> Outcome<Vec<Node>> {
     let mut nodes: Vec<Node> = Vec::new();
     for number in 0..=replicas {
-        let folder = doctor.folder.join(format!("{name}-{number}"));
-        let node = Node::server(program, &folder, ports::free(1)?, settings)?;
+        let directory = doctor.directory.join(format!("{name}-{number}"));
+        let node = Node::server(program, &directory, ports::free(1)?, settings)?;
         if let Some(primary) = nodes.first() {
             node.follow(primary.port)?;
         }
@@ -174,24 +179,24 @@ fn servers(
     Ok(nodes)
 }
 
-/// A replica was promoted by hand, and the old primary goes on.
+/// A replica is promoted manually while the old primary still accepts writes.
 fn two_primaries(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let nodes = servers(doctor, program, "two", 1, &[])?;
-    let [old, new] = &nodes[..] else { return Err(Failure::new("two servers")) };
-    new.ask(&["REPLICAOF", "NO", "ONE"])?;
+    let [old, new] = &nodes[..] else { return Err(Failure::new("expected two servers")) };
+    new.query(&["REPLICAOF", "NO", "ONE"])?;
     for number in 0..100 {
-        old.ask(&["SET", &format!("lost:{number}"), "v"])?;
+        old.query(&["SET", &format!("lost:{number}"), "v"])?;
     }
-    new.ask(&["SET", "kept", "v"])?;
-    doctor.mend(&[old.port, new.port], "two-primaries")?;
+    new.query(&["SET", "kept", "v"])?;
+    doctor.fix(&[old.port, new.port], "two-primaries")?;
     old.linked()?;
-    let size = old.ask(&["DBSIZE"])?;
+    let size = old.query(&["DBSIZE"])?;
     ensure(size == "1", || format!("the old primary holds {size} keys"))?;
-    let saved = doctor.folder.join(format!("only-127.0.0.1-{}.rdb", old.port));
-    ensure(saved.is_file(), || format!("{} is not there", saved.display()))
+    let saved = doctor.directory.join(format!("only-127.0.0.1-{}.rdb", old.port));
+    ensure(saved.is_file(), || format!("{} does not exist", saved.display()))
 }
 
-/// Two replicas lack more than the primary has kept.
+/// Two replicas fall behind by more than the primary's backlog.
 fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let mut nodes = servers(doctor, program, "syncs", 2, &["repl-backlog-size 16kb".to_owned()])?;
     let (primary, replicas) = nodes.split_at_mut(1);
@@ -226,18 +231,18 @@ fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
         },
     )?;
     nodes[1..].iter().try_for_each(Node::linked)?;
-    doctor.mend(&[nodes[0].port], "full-resyncs")?;
+    doctor.fix(&[nodes[0].port], "full-resyncs")?;
     let name = "repl-backlog-size";
     let size = nodes[1].wire()?.ok(&["CONFIG", "GET", name])?.field(name);
     ensure(size != "16384", || "the replica keeps a small backlog".to_owned())
 }
 
-/// More is written during each full sync than memory may hold for the replica.
+/// The writes during each full sync exceed the replica's output buffer limit.
 fn endless_full_sync(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let settings = [
         "client-output-buffer-limit replica 2mb 0 0",
         "repl-diskless-sync-delay 0",
-        // With a thousand keys no copy ends in time.
+        // With 1,000 keys, no full sync completes in time.
         "rdb-key-save-delay 100000",
     ];
     let primary = servers(doctor, program, "busy", 0, &settings.map(str::to_owned))?.remove(0);
@@ -246,15 +251,15 @@ fn endless_full_sync(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     for number in 0..1000 {
         wire.ok(&["SET", &format!("key:{number}"), "v"])?;
     }
-    replica.ask(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
+    replica.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
     wait::until("a third full sync", TROUBLE_MS, || {
         wire.ok(&["SET", "large", &value]).ok()?;
         (primary.info("stats", "sync_full") == "3").then_some(())
     })?;
-    doctor.mend(&[primary.port], "endless-full-sync")
+    doctor.fix(&[primary.port], "endless-full-sync")
 }
 
-/// Writes are refused for want of memory.
+/// Writes are rejected because `maxmemory` is reached.
 fn full_memory(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let nodes = servers(doctor, program, "memory", 0, &["maxmemory 40mb".to_owned()])?;
     let (mut wire, value) = (nodes[0].wire()?, "v".repeat(100_000));
@@ -264,35 +269,35 @@ fn full_memory(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     });
     let refused = refused.unwrap_or_default();
     ensure(refused.starts_with("OOM"), || format!("the memory is not full: {refused}"))?;
-    doctor.mend(&[nodes[0].port], "memory-full")?;
-    nodes[0].ask(&["SET", "more", &value]).map(drop)
+    doctor.fix(&[nodes[0].port], "memory-full")?;
+    nodes[0].query(&["SET", "more", &value]).map(drop)
 }
 
-/// KEYS over many keys.
+/// KEYS runs over many keys.
 fn slow_commands(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let nodes = servers(doctor, program, "slow", 0, &[])?;
     let mut wire = nodes[0].wire()?;
     for part in 0..500 {
         let pairs = (0..1000).flat_map(|number| [format!("key:{part}:{number}"), "v".to_owned()]);
-        let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
-        wire.pipeline(&[words])?;
+        let arguments: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
+        wire.pipeline(&[arguments])?;
     }
     wire.ok(&["KEYS", "nothing*"])?;
-    doctor.mend(&[nodes[0].port], "slow-commands")?;
+    doctor.fix(&[nodes[0].port], "slow-commands")?;
     let refused = wire.call(&["KEYS", "nothing*"])?;
     ensure(refused.as_error().is_some(), || "KEYS is still allowed".to_owned())
 }
 
-/// A node dies, longer before its sentinels would notice than a test may take.
+/// The primary is killed, and the sentinels' failure detection timeout is longer than the test.
 fn lost_primary(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let options = Options { down_after_ms: 100_000, ..Options::default() };
-    let folder = doctor.folder.join("lost");
-    let mut group = Group::of_parts([program; 3], [program; 3], &folder, &options)?;
+    let directory = doctor.directory.join("lost");
+    let mut group = Group::of_parts([program; 3], [program; 3], &directory, &options)?;
     let old = group.ready()?;
     let mut wire = group.server(old)?;
     wire.ok(&["SET", "k", "v"])?;
     let copies = wire.ok(&["WAIT", "2", "5000"])?.text();
-    ensure(copies == "2", || format!("WAIT 2 answered {copies}"))?;
+    ensure(copies == "2", || format!("WAIT 2 returned {copies}"))?;
     group.kill(old)?;
     let other = (old + 1) % NODES;
     let ports = [group.port + other];
@@ -300,10 +305,10 @@ fn lost_primary(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let command = finding.commands.first().ok_or_else(|| Failure::new("no command"))?;
     doctor.follow(command)?;
     wait::until("another primary", TROUBLE_MS, || {
-        let found = doctor.look(&ports).ok()?;
+        let found = doctor.diagnose(&ports).ok()?;
         found.iter().any(|finding| finding.name == "server-lost").then_some(())
     })?;
-    // What it says first: to start it again.
+    // The first suggested fix is to restart the server.
     group.heal(old)?;
-    doctor.is_well(&ports)
+    doctor.await_healthy(&ports)
 }

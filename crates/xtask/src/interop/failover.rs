@@ -1,6 +1,7 @@
-//! Sentinels of both kinds over servers of both kinds: the primary's node dies, and comes back.
+//! Tests failover with combinations of Redis and Redoubt servers and sentinels. The primary's node is killed and
+//! restarted.
 
-use super::Stage;
+use super::CaseContext;
 use crate::drill::writers::Writer;
 use crate::failure::{Outcome, ensure};
 use crate::group::{Group, NODES, Options};
@@ -8,15 +9,15 @@ use crate::program::Program;
 use crate::setup::clients;
 use crate::setup::peers::Peer;
 use crate::wait;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use resp::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wireclient::{Address, Client};
 
-/// How long sentinels may take to agree on another primary.
+/// The timeout for the sentinels to agree on a new primary.
 const FAILOVER_MS: u64 = 30_000;
-/// What a failover publishes, as the guide's first scenario lists it.
+/// The events of a failover, as listed in the guide's first scenario.
 const EVENTS: [&str; 10] = [
     "+sdown",
     "+odown",
@@ -29,41 +30,41 @@ const EVENTS: [&str; 10] = [
     "+failover-end",
     "+switch-master",
 ];
-/// How long after its predecessor an event may come, once all is over.
+/// The timeout for the next event after the failover has completed.
 const EVENT_WITHIN: Duration = Duration::from_millis(500);
-/// How long a client may take to report.
+/// The timeout for a client's report.
 const REPORT_MS: u64 = 60_000;
-/// How long clients write.
+/// The duration for which clients write.
 const WRITE_FOR: Duration = Duration::from_millis(500);
 
-/// Three stock sentinels over our servers.
-pub fn stock_sentinels(stage: &Stage) -> Outcome {
-    fail_over(stage, &stage.ours, [&stage.stock; 3], &Options::default())
+/// Three Redis sentinels monitor Redoubt servers.
+pub fn redis_sentinels(context: &CaseContext) -> Outcome {
+    fail_over(context, &context.redoubt, [&context.redis; 3], &Options::default())
 }
 
-/// Three of our sentinels over stock servers.
-pub fn stock_servers(stage: &Stage) -> Outcome {
-    fail_over(stage, &stage.stock, [&stage.ours; 3], &Options::default())
+/// Three Redoubt sentinels monitor Redis servers.
+pub fn redis_servers(context: &CaseContext) -> Outcome {
+    fail_over(context, &context.redis, [&context.redoubt; 3], &Options::default())
 }
 
-/// Two of our sentinels and a stock one over our servers. The node that dies takes one of ours with it,
-/// so that ours and the stock one must agree: each needs the other's vote.
-pub fn mixed_quorum(stage: &Stage) -> Outcome {
-    let sentinels = [&stage.ours, &stage.ours, &stage.stock];
-    fail_over(stage, &stage.ours, sentinels, &Options::default())
+/// Two Redoubt sentinels and one Redis sentinel monitor Redoubt servers. The killed node includes a Redoubt sentinel,
+/// so the two remaining sentinels need each other's vote.
+pub fn mixed_quorum(context: &CaseContext) -> Outcome {
+    let sentinels = [&context.redoubt, &context.redoubt, &context.redis];
+    fail_over(context, &context.redoubt, sentinels, &Options::default())
 }
 
 /// A planned failover of Redoubt servers on the peer's sentinels. Valkey's sentinels coordinate it with the primary.
-pub fn planned_by_peer(stage: &Stage) -> Outcome {
-    let directory = stage.folder.join("group");
+pub fn planned_by_peer(context: &CaseContext) -> Outcome {
+    let directory = context.directory.join("group");
     let options = Options::default();
-    let group = Group::of_parts([&stage.ours; 3], [&stage.stock; 3], &directory, &options)?;
+    let group = Group::of_parts([&context.redoubt; 3], [&context.redis; 3], &directory, &options)?;
     let old = group.ready()?;
     let mut primary = group.server(old)?;
     primary.ok(&["SET", "key", "value"])?;
     primary.ok(&["WAIT", "2", "5000"])?;
     let mut command = vec!["SENTINEL", "FAILOVER", "mymaster"];
-    command.extend((stage.peer == Peer::Valkey9).then_some("COORDINATED"));
+    command.extend((context.peer == Peer::Valkey9).then_some("COORDINATED"));
     group.sentinel(old)?.ok(&command)?;
     wait::until("the demotion of the primary", FAILOVER_MS, || {
         (group.server(old).ok()?.info("replication", "role").ok()? == "slave").then_some(())
@@ -74,19 +75,20 @@ pub fn planned_by_peer(stage: &Stage) -> Outcome {
 }
 
 fn fail_over(
-    stage: &Stage,
+    context: &CaseContext,
     servers: &Program,
     sentinels: [&Program; 3],
     options: &Options,
 ) -> Outcome {
-    let mut group = Group::of_parts([servers; 3], sentinels, &stage.folder.join("group"), options)?;
+    let mut group =
+        Group::of_parts([servers; 3], sentinels, &context.directory.join("group"), options)?;
     let old = group.ready()?;
     let mut wire = group.server(old)?;
     for number in 0..100 {
         wire.ok(&["SET", &format!("key:{number}"), "value"])?;
     }
     let copies = wire.ok(&["WAIT", "2", "5000"])?.text();
-    ensure(copies == "2", || format!("WAIT 2 answered {copies}"))?;
+    ensure(copies == "2", || format!("WAIT 2 returned {copies}"))?;
     let mut listeners = listen(&group, old)?;
     group.kill(old)?;
     let others = (0..NODES).filter(|node| *node != old);
@@ -104,10 +106,10 @@ fn fail_over(
         let size = group.server(node)?.ok(&["DBSIZE"])?.text();
         ensure(size == "100", || format!("node {node} holds {size} of 100 keys"))?;
     }
-    heard(&mut listeners)
+    check_events(&mut listeners)
 }
 
-/// Listens to every event of the sentinels that will be left.
+/// Subscribes to all events of the surviving sentinels.
 fn listen(group: &Group, dying: u16) -> Outcome<Vec<Client>> {
     let mut listeners = Vec::new();
     for node in (0..NODES).filter(|node| *node != dying) {
@@ -119,8 +121,8 @@ fn listen(group: &Group, dying: u16) -> Outcome<Vec<Client>> {
     Ok(listeners)
 }
 
-/// Every event of a failover must have been published by one of the sentinels, with stock's form.
-fn heard(listeners: &mut [Client]) -> Outcome {
+/// Checks that some sentinel has published each failover event, in the format of Redis.
+fn check_events(listeners: &mut [Client]) -> Outcome {
     let mut events = BTreeMap::new();
     for listener in listeners {
         while let Ok(message) = listener.receive_next() {
@@ -131,20 +133,21 @@ fn heard(listeners: &mut [Client]) -> Outcome {
     let missing: Vec<_> = EVENTS.iter().filter(|event| !events.contains_key(**event)).collect();
     ensure(missing.is_empty(), || format!("events {missing:?} are missing of {events:?}"))?;
     let switch = events.get("+switch-master").cloned().unwrap_or_default();
-    let words: Vec<&str> = switch.split(' ').collect();
-    let fine = words.len() == 5 && words[0] == "mymaster" && words[2] != words[4];
-    ensure(fine, || format!("+switch-master says `{switch}`"))
+    let arguments: Vec<&str> = switch.split(' ').collect();
+    let fine = arguments.len() == 5 && arguments[0] == "mymaster" && arguments[2] != arguments[4];
+    ensure(fine, || format!("unexpected +switch-master payload `{switch}`"))
 }
 
-/// The guide's clients as they stand: one password for the servers, another for the sentinels.
-pub fn two_passwords(stage: &Stage) -> Outcome {
+/// Runs the guide's clients unchanged, with one password for the servers and another for the sentinels.
+pub fn two_passwords(context: &CaseContext) -> Outcome {
     let passwords = Some(("strong_master_password".to_owned(), "sentinel_password".to_owned()));
     let options = Options { passwords, ..Options::default() };
-    let folder = stage.folder.join("group");
-    let group = Group::of_parts([&stage.ours; 3], [&stage.ours; 3], &folder, &options)?;
+    let directory = context.directory.join("group");
+    let group =
+        Group::of_parts([&context.redoubt; 3], [&context.redoubt; 3], &directory, &options)?;
     let mut writers = Vec::new();
     for client in clients::present()? {
-        writers.push((client, Writer::start(client, &group, &stage.folder)?));
+        writers.push((client, Writer::start(client, &group, &context.directory)?));
     }
     for (_, writer) in &mut writers {
         writer.ready()?;

@@ -1,6 +1,6 @@
 //! `replica-forward` to a Redis or Valkey primary, which cannot enforce the rules of the replica's users.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::wire::{Wire, shown};
@@ -8,12 +8,12 @@ use crate::wire::{Wire, shown};
 const WRITE: &str = "eval return(redis.call('incr',KEYS[1])) 1 app:n";
 
 /// Writes are forwarded, except those for which the primary would have to check a restricted user's permissions.
-pub fn to_peer(stage: &Stage) -> Outcome {
+pub fn to_peer(context: &CaseContext) -> Outcome {
     let start = |program, name: &str, setting: &str| {
-        Node::server(program, &stage.folder.join(name), ports::free(1)?, &[setting.to_owned()])
+        Node::server(program, &context.directory.join(name), ports::free(1)?, &[setting.to_owned()])
     };
-    let primary = start(&stage.stock, "primary", "repl-diskless-sync-delay 0")?;
-    let replica = start(&stage.ours, "replica", "replica-forward yes")?;
+    let primary = start(&context.redis, "primary", "repl-diskless-sync-delay 0")?;
+    let replica = start(&context.redoubt, "replica", "replica-forward yes")?;
     replica.follow(primary.port)?;
     check(&mut primary.wire()?, &[("set secret 98000", "OK"), ("wait 1 0", "1")])?;
     check(

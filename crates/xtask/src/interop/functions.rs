@@ -1,68 +1,69 @@
-//! Function libraries of stock, carried by a replica of ours that cannot run them, and back to stock.
+//! Checks that Redis function libraries survive replication to Redoubt and the way back to Redis.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::wait;
 use std::fs;
 
-/// How long a change may take to reach a replica.
+/// The timeout for a change to reach a replica.
 const REACH_MS: u64 = 10_000;
 
-/// Stock loads a library, our replica follows, saves in every form, and stock finds the library there.
-pub fn carried(stage: &Stage) -> Outcome {
+/// Loads libraries on a Redis primary, saves them in every format on a Redoubt replica, and checks that Redis loads
+/// them.
+pub fn carried(context: &CaseContext) -> Outcome {
     let server = |program: &Program, name: &str, settings: &[String]| {
-        Node::server(program, &stage.folder.join(name), ports::free(1)?, settings)
+        Node::server(program, &context.directory.join(name), ports::free(1)?, settings)
     };
-    let primary = server(&stage.stock, "primary", &[])?;
-    primary.ask(&["FUNCTION", "LOAD", &library("first", 1)])?;
-    let replica = server(&stage.ours, "replica", &[])?;
+    let primary = server(&context.redis, "primary", &[])?;
+    primary.query(&["FUNCTION", "LOAD", &library("first", 1)])?;
+    let replica = server(&context.redoubt, "replica", &[])?;
     replica.follow(primary.port)?;
-    // What comes in the stream, and in a full sync of a replica of the replica.
-    primary.ask(&["FUNCTION", "LOAD", &library("second", 2)])?;
-    primary.ask(&["FUNCTION", "LOAD", &library("third", 3)])?;
-    primary.ask(&["FUNCTION", "DELETE", "third"])?;
-    primary.ask(&["FUNCTION", "LOAD", "REPLACE", &library("second", 4)])?;
+    // These changes travel in the replication stream, and then in the full sync of a chained replica.
+    primary.query(&["FUNCTION", "LOAD", &library("second", 2)])?;
+    primary.query(&["FUNCTION", "LOAD", &library("third", 3)])?;
+    primary.query(&["FUNCTION", "DELETE", "third"])?;
+    primary.query(&["FUNCTION", "LOAD", "REPLACE", &library("second", 4)])?;
     let payload = primary.wire()?.ok(&["FUNCTION", "DUMP"])?;
     let payload = payload.as_bytes().unwrap_or_default().to_vec();
-    let words = [&b"FUNCTION"[..], b"RESTORE", &payload, b"FLUSH"].map(<[u8]>::to_vec);
-    primary.wire()?.bytes(&words)?;
-    primary.ask(&["SET", "last", "word"])?;
-    wait::until("the last word", REACH_MS, || {
-        replica.ask(&["GET", "last"]).ok().filter(|text| text == "word")
+    let arguments = [&b"FUNCTION"[..], b"RESTORE", &payload, b"FLUSH"].map(<[u8]>::to_vec);
+    primary.wire()?.bytes(&arguments)?;
+    primary.query(&["SET", "last", "word"])?;
+    wait::until("the last write", REACH_MS, || {
+        replica.query(&["GET", "last"]).ok().filter(|text| text == "word")
     })?;
-    let below = server(&stage.stock, "below", &[])?;
+    let below = server(&context.redis, "below", &[])?;
     below.follow(replica.port)?;
     answers(&below)?;
-    wait::until("the end of the full sync's child", REACH_MS, || {
+    wait::until("the snapshot of the full sync to finish", REACH_MS, || {
         (replica.info("persistence", "rdb_bgsave_in_progress") == "0").then_some(())
     })?;
-    replica.ask(&["SAVE"])?;
+    replica.query(&["SAVE"])?;
     for name in ["snapshot", "base", "commands"] {
-        let folder = stage.folder.join(name);
-        fs::create_dir_all(&folder)?;
+        let directory = context.directory.join(name);
+        fs::create_dir_all(&directory)?;
         if name == "snapshot" {
-            fs::copy(replica.folder.join("dump.rdb"), folder.join("dump.rdb"))?;
-            answers(&server(&stage.stock, name, &[])?)?;
+            fs::copy(replica.directory.join("dump.rdb"), directory.join("dump.rdb"))?;
+            answers(&server(&context.redis, name, &[])?)?;
             continue;
         }
         let preamble = if name == "base" { "yes" } else { "no" };
         let settings = [format!("aof-use-rdb-preamble {preamble}"), "appendonly yes".to_owned()];
-        let mut from = server(&stage.ours, &format!("{name}-from"), &settings)?;
-        // The data of the primary begins a file of its own, a moment after it is there.
+        let mut from = server(&context.redoubt, &format!("{name}-from"), &settings)?;
+        // A full sync triggers an AOF rewrite shortly after the data is loaded.
         let rewrites = || from.info("persistence", "aof_rewrites").parse().unwrap_or(0);
         let before: u64 = rewrites();
         from.follow(primary.port)?;
         wait::until("the rewrite", REACH_MS, || (rewrites() > before).then_some(()))?;
         from.kill();
-        for entry in fs::read_dir(from.folder.join("appendonlydir"))? {
+        for entry in fs::read_dir(from.directory.join("appendonlydir"))? {
             let entry = entry?;
-            fs::create_dir_all(folder.join("appendonlydir"))?;
-            fs::copy(entry.path(), folder.join("appendonlydir").join(entry.file_name()))?;
+            fs::create_dir_all(directory.join("appendonlydir"))?;
+            fs::copy(entry.path(), directory.join("appendonlydir").join(entry.file_name()))?;
         }
-        answers(&server(&stage.stock, name, &settings)?)?;
-        // And our own start.
+        answers(&server(&context.redis, name, &settings)?)?;
+        // Redoubt must load its own files too.
         from.start()?;
         ensure(from.info("memory", "number_of_libraries") == "2", || {
             format!("the {name} was read without the libraries")
@@ -71,7 +72,7 @@ pub fn carried(stage: &Stage) -> Outcome {
     Ok(())
 }
 
-/// The code of a library with one function of the same name.
+/// Returns the source of a library with one function of the same name.
 fn library(name: &str, answer: u32) -> String {
     format!(
         "#!lua name={name}\nredis.register_function{{function_name='{name}', flags={{'no-writes'}}, \
@@ -79,11 +80,11 @@ fn library(name: &str, answer: u32) -> String {
     )
 }
 
-/// Looks whether stock has the libraries and can run them.
-fn answers(stock: &Node) -> Outcome {
+/// Checks that a Redis server has the libraries and can run them.
+fn answers(redis: &Node) -> Outcome {
     for (name, answer) in [("first", "1"), ("second", "4")] {
-        let found = stock.ask(&["FCALL_RO", name, "0"])?;
-        ensure(found == answer, || format!("{name} answers {found}"))?;
+        let found = redis.query(&["FCALL_RO", name, "0"])?;
+        ensure(found == answer, || format!("{name} returned {found}"))?;
     }
-    ensure(stock.info("memory", "number_of_libraries") == "2", || "other libraries".to_owned())
+    ensure(redis.info("memory", "number_of_libraries") == "2", || "expected 2 libraries".to_owned())
 }

@@ -1,5 +1,5 @@
-//! A writer that runs beside a test: strings, counters, expiries, deletions, transactions, two
-//! databases, big values; drawn from a seed.
+//! A seeded random write load that runs during a test: strings, counters, expiry, deletions, transactions, large values
+//! and two databases.
 
 use crate::failure::Outcome;
 use crate::wire::Wire;
@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 
-/// Commands sent at once.
+/// The pipeline depth.
 const BATCH: u64 = 20;
-/// Keys of one kind.
+/// The number of keys of each kind.
 const KEYS: u64 = 3_000;
-/// The longest value.
+/// The maximum length of a value.
 const VALUE_MAX: u64 = 20_000;
 
 /// A running writer.
@@ -23,7 +23,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Begins to write over `wire`.
+    /// Starts writing over `wire`.
     pub fn start(mut wire: Wire, seed: u64) -> Load {
         let (stop, batches) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let (stopped, count) = (Arc::clone(&stop), Arc::clone(&batches));
@@ -38,15 +38,15 @@ impl Load {
         Load { stop, batches, thread: Some(thread) }
     }
 
-    /// Batches that were acknowledged so far.
+    /// Returns the number of acknowledged batches.
     pub fn batches(&self) -> u64 {
         self.batches.load(SeqCst)
     }
 
-    /// Stops it.
+    /// Stops the load.
     ///
     /// # Errors
-    /// What stopped it before.
+    /// Returns the error that stopped the load earlier, if any.
     pub fn finish(mut self) -> Outcome {
         self.stop.store(true, SeqCst);
         self.thread.take().map_or(Ok(()), |thread| thread.join().unwrap_or(Ok(())))
@@ -62,17 +62,17 @@ impl Drop for Load {
 /// Writes one batch.
 ///
 /// # Errors
-/// When the server refuses anything.
+/// Returns an error if the server rejects a command.
 pub fn write(wire: &mut Wire, random: &mut Random) -> Outcome {
     let commands: Vec<Vec<String>> = (0..BATCH).flat_map(|_| commands(random)).collect();
     wire.pipeline(&commands).map(drop)
 }
 
-/// One thing to do: a command, or several that belong together.
+/// Generates one operation: a command, or several related commands.
 fn commands(random: &mut Random) -> Vec<Vec<String>> {
     let number = random.below(KEYS);
     let key = format!("key:{number}");
-    let one = |words: &[&str]| vec![words.iter().map(ToString::to_string).collect()];
+    let one = |arguments: &[&str]| vec![arguments.iter().map(ToString::to_string).collect()];
     match random.below(12) {
         0..=3 => one(&["SET", &key, &value(random, 200)]),
         4 => one(&["SET", &key, &value(random, VALUE_MAX), "EX", "1000"]),

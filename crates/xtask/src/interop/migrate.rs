@@ -1,13 +1,13 @@
-//! MIGRATE between ours and stock: every type, both ways, and how its replicas hear of it.
+//! Tests MIGRATE between Redoubt and Redis in both directions, with every data type, and its propagation to replicas.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::wait;
-use crate::wire::{Reading, Wire, shown};
+use crate::wire::{ValueExt, Wire, shown};
 
-/// Commands that make a key of every type; the last has an expiry.
+/// Commands that create a key of every type. The last key has an expiry time.
 const KEYS: [&[&str]; 7] = [
     &["SET", "string", "a value"],
     &["RPUSH", "list", "a", "b", "3"],
@@ -18,47 +18,52 @@ const KEYS: [&[&str]; 7] = [
     &["SET", "expires", "soon", "EX", "1000"],
 ];
 
-/// Ours to stock.
-pub fn to_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.ours, &stage.stock)
+/// Migrates keys from Redoubt to Redis.
+pub fn to_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redoubt, &context.redis)
 }
 
-/// Stock to ours.
-pub fn from_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.stock, &stage.ours)
+/// Migrates keys from Redis to Redoubt.
+pub fn from_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redis, &context.redoubt)
 }
 
-fn server(stage: &Stage, program: &Program, name: &str, settings: &[&str]) -> Outcome<Node> {
+fn server(
+    context: &CaseContext,
+    program: &Program,
+    name: &str,
+    settings: &[&str],
+) -> Outcome<Node> {
     let settings: Vec<String> = settings.iter().map(|&line| line.to_owned()).collect();
-    Node::server(program, &stage.folder.join(name), ports::free(1)?, &settings)
+    Node::server(program, &context.directory.join(name), ports::free(1)?, &settings)
 }
 
 fn digest(wire: &mut Wire) -> Outcome<String> {
     let digests: Outcome<Vec<_>> = KEYS
         .iter()
-        .map(|words| Ok(wire.ok(&["DEBUG", "DIGEST-VALUE", words[1]])?.items()[0].text()))
+        .map(|arguments| Ok(wire.ok(&["DEBUG", "DIGEST-VALUE", arguments[1]])?.items()[0].text()))
         .collect();
     Ok(digests?.join(" "))
 }
 
-fn moves(stage: &Stage, from: &Program, to: &Program) -> Outcome {
+fn moves(context: &CaseContext, from: &Program, to: &Program) -> Outcome {
     let debug = "enable-debug-command yes";
-    let from = server(stage, from, "from", &[debug])?;
-    let replica = server(stage, &stage.stock, "replica", &[])?;
+    let from = server(context, from, "from", &[debug])?;
+    let replica = server(context, &context.redis, "replica", &[])?;
     replica.follow(from.port)?;
-    let to = server(stage, to, "to", &[debug, "requirepass secret"])?;
+    let to = server(context, to, "to", &[debug, "requirepass secret"])?;
     let (mut here, mut there) = (from.wire()?, to.wire()?);
-    for words in KEYS {
-        here.ok(words)?;
+    for arguments in KEYS {
+        here.ok(arguments)?;
     }
     let before = digest(&mut here)?;
     let port = to.port.to_string();
-    let names: Vec<&str> = KEYS.iter().map(|words| words[1]).collect();
+    let names: Vec<&str> = KEYS.iter().map(|arguments| arguments[1]).collect();
     let head = ["MIGRATE", "127.0.0.1", &port, "", "1", "5000"];
     let mut check = |options: &[&str], expected: &str| {
-        let words = [&head[..], options, &["KEYS"], &names].concat();
-        let reply = shown(&here.call(&words)?);
-        ensure(reply.contains(expected), || format!("{options:?} gives {reply}"))
+        let arguments = [&head[..], options, &["KEYS"], &names].concat();
+        let reply = shown(&here.call(&arguments)?);
+        ensure(reply.contains(expected), || format!("{options:?} returned {reply}"))
     };
     check(&[], "NOAUTH")?;
     check(&["AUTH", "wrong"], "WRONGPASS")?;
@@ -72,8 +77,8 @@ fn moves(stage: &Stage, from: &Program, to: &Program) -> Outcome {
     let left = there.ok(&["TTL", "expires"])?.as_integer().unwrap_or(0);
     ensure((900..=1000).contains(&left), || format!("{left} seconds are left"))?;
     let size = here.ok(&["DBSIZE"])?.text();
-    ensure(size == "0", || format!("{size} keys stayed"))?;
+    ensure(size == "0", || format!("{size} keys remain on the source"))?;
     wait::until("a replica without the keys", 10_000, || {
-        (replica.ask(&["DBSIZE"]).ok()? == "0").then_some(())
+        (replica.query(&["DBSIZE"]).ok()? == "0").then_some(())
     })
 }

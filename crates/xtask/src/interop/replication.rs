@@ -1,6 +1,6 @@
-//! PSYNC with stock at either end, under load, over a link that breaks.
+//! Tests PSYNC with Redis as primary or replica, under load and over an unreliable link.
 
-use super::Stage;
+use super::CaseContext;
 use super::compare;
 use super::load::{self, Load};
 use crate::failure::{Outcome, ensure};
@@ -10,38 +10,38 @@ use crate::proxy::Proxy;
 use crate::wait;
 use base::random::Random;
 
-/// Batches that a load must bring through before and after an event.
+/// The number of batches that the load must complete before and after an event.
 const BATCHES: u64 = 150;
-/// How long they may take.
+/// The timeout for those batches.
 const LOAD_MS: u64 = 30_000;
-/// What every chunk waits on a slow link.
+/// The delay of each chunk on a slow link.
 const SLOW_MS: u64 = 5;
-/// Batches written while a link is cut.
+/// The number of batches written while the link is down.
 const MISSED: u32 = 40;
 
-/// A stock replica of our primary.
-pub fn stock_follows(stage: &Stage) -> Outcome {
-    under_load(stage, &stage.ours, &stage.stock)
+/// A Redis replica replicates from a Redoubt primary.
+pub fn redis_replica(context: &CaseContext) -> Outcome {
+    under_load(context, &context.redoubt, &context.redis)
 }
 
-/// Our replica of a stock primary.
-pub fn follows_stock(stage: &Stage) -> Outcome {
-    under_load(stage, &stage.stock, &stage.ours)
+/// A Redoubt replica replicates from a Redis primary.
+pub fn redis_primary(context: &CaseContext) -> Outcome {
+    under_load(context, &context.redis, &context.redoubt)
 }
 
-/// Our replica of our primary.
-pub fn follows_itself(stage: &Stage) -> Outcome {
-    under_load(stage, &stage.ours, &stage.ours)
+/// A Redoubt replica replicates from a Redoubt primary.
+pub fn redoubt_only(context: &CaseContext) -> Outcome {
+    under_load(context, &context.redoubt, &context.redoubt)
 }
 
-fn server(stage: &Stage, program: &Program, name: &str) -> Outcome<Node> {
-    Node::server(program, &stage.folder.join(name), ports::free(1)?, &[])
+fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node> {
+    Node::server(program, &context.directory.join(name), ports::free(1)?, &[])
 }
 
-/// A replica joins while the primary is written to: the full sync meets a moving target.
-fn under_load(stage: &Stage, primary: &Program, replica: &Program) -> Outcome {
-    let primary = server(stage, primary, "primary")?;
-    let replica = server(stage, replica, "replica")?;
+/// Attaches a replica while the primary receives writes, so that the data changes during the full sync.
+fn under_load(context: &CaseContext, primary: &Program, replica: &Program) -> Outcome {
+    let primary = server(context, primary, "primary")?;
+    let replica = server(context, replica, "replica")?;
     let load = Load::start(primary.wire()?, 1);
     progress(&load)?;
     replica.follow(primary.port)?;
@@ -51,15 +51,15 @@ fn under_load(stage: &Stage, primary: &Program, replica: &Program) -> Outcome {
     refuses_writes(&replica)
 }
 
-/// A full sync whose every chunk waits: the primary goes on serving, and nothing is lost meanwhile.
-pub fn slow_link(stage: &Stage) -> Outcome {
-    let primary = server(stage, &stage.ours, "primary")?;
-    let replica = server(stage, &stage.ours, "replica")?;
+/// Checks that the primary keeps serving and no write is lost during a full sync over a slow link.
+pub fn slow_link(context: &CaseContext) -> Outcome {
+    let primary = server(context, &context.redoubt, "primary")?;
+    let replica = server(context, &context.redoubt, "replica")?;
     let proxy = Proxy::start(primary.port)?;
     let load = Load::start(primary.wire()?, 5);
     progress(&load)?;
     proxy.delay(SLOW_MS);
-    replica.ask(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()])?;
+    replica.query(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()])?;
     progress(&load)?;
     replica.linked()?;
     load.finish()?;
@@ -77,15 +77,15 @@ fn refuses_writes(replica: &Node) -> Outcome {
     let reply = replica.wire()?.call(&["SET", "a", "b"])?;
     let text = reply.as_error().unwrap_or_default().into_owned();
     ensure(text == "READONLY You can't write against a read only replica.", || {
-        format!("a replica answered a write with `{text}`")
+        format!("a replica replied to a write with `{text}`")
     })
 }
 
-/// Stock follows ours follows stock: what ours passes on is what it got, byte by byte.
-pub fn chain(stage: &Stage) -> Outcome {
-    let top = server(stage, &stage.stock, "top")?;
-    let middle = server(stage, &stage.ours, "middle")?;
-    let bottom = server(stage, &stage.stock, "bottom")?;
+/// Replicates from Redis through Redoubt to Redis. Redoubt must forward the stream byte for byte.
+pub fn chain(context: &CaseContext) -> Outcome {
+    let top = server(context, &context.redis, "top")?;
+    let middle = server(context, &context.redoubt, "middle")?;
+    let bottom = server(context, &context.redis, "bottom")?;
     let load = Load::start(top.wire()?, 2);
     middle.follow(top.port)?;
     bottom.follow(middle.port)?;
@@ -95,27 +95,28 @@ pub fn chain(stage: &Stage) -> Outcome {
     compare::settled(&middle, &bottom)
 }
 
-/// Ours with ours over a link that is cut.
-pub fn partial_resync(stage: &Stage) -> Outcome {
-    over_a_cut_link(stage, &stage.ours, &stage.ours)
+/// Interrupts the link between two Redoubt servers.
+pub fn partial_resync(context: &CaseContext) -> Outcome {
+    over_a_cut_link(context, &context.redoubt, &context.redoubt)
 }
 
-/// Our primary with a stock replica over a link that is cut.
-pub fn partial_resync_of_stock(stage: &Stage) -> Outcome {
-    over_a_cut_link(stage, &stage.ours, &stage.stock)
+/// Interrupts the link between a Redoubt primary and a Redis replica.
+pub fn partial_resync_redis_replica(context: &CaseContext) -> Outcome {
+    over_a_cut_link(context, &context.redoubt, &context.redis)
 }
 
-/// A stock primary with our replica over a link that is cut.
-pub fn partial_resync_with_stock(stage: &Stage) -> Outcome {
-    over_a_cut_link(stage, &stage.stock, &stage.ours)
+/// Interrupts the link between a Redis primary and a Redoubt replica.
+pub fn partial_resync_redis_primary(context: &CaseContext) -> Outcome {
+    over_a_cut_link(context, &context.redis, &context.redoubt)
 }
 
-/// What was missed comes from the backlog, counted as such, and no second full sync happens.
-fn over_a_cut_link(stage: &Stage, primary: &Program, replica: &Program) -> Outcome {
+/// Checks that the missed writes come from the backlog, that a partial resync is counted, and that no second full sync
+/// occurs.
+fn over_a_cut_link(context: &CaseContext, primary: &Program, replica: &Program) -> Outcome {
     let backlog = ["repl-backlog-size 64mb".to_owned()];
-    let folder = stage.folder.join("primary");
-    let primary = Node::server(primary, &folder, ports::free(1)?, &backlog)?;
-    let replica = server(stage, replica, "replica")?;
+    let directory = context.directory.join("primary");
+    let primary = Node::server(primary, &directory, ports::free(1)?, &backlog)?;
+    let replica = server(context, replica, "replica")?;
     let proxy = Proxy::start(primary.port)?;
     let mut random = Random::from_seed(3);
     let mut wire = primary.wire()?;

@@ -1,12 +1,12 @@
-//! The same commands to ours and to stock, and the same replies from both, errors included.
+//! Sends the same commands to Redoubt and Redis, and compares the replies, including errors.
 //!
-//! Commands come from the files in `tests/interop/commands/`, one a line, each file on empty servers;
-//! those for sentinels are in `tests/interop/sentinel/`. Drawn commands are the business of
-//! `differential`. A line may begin with a mark: `~` runs the command and compares only
-//! whether it failed, `=` compares arrays without their order, `%` compares names in an array of names
-//! and values.
+//! The commands are in `tests/interop/commands/`, one per line, and each file starts with empty servers. Sentinel
+//! commands are in `tests/interop/sentinel/`. Random commands are covered by `differential`.
+//!
+//! A line may start with a marker: `~` compares only whether the command failed, `=` ignores the order of array
+//! elements, and `%` compares only the names in an array of names and values.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
@@ -17,79 +17,80 @@ use std::collections::VecDeque;
 use std::fs;
 use std::path::Path;
 
-/// Differences that are shown before the case gives up.
+/// The number of differences after which the case stops.
 const SHOWN_MAX: usize = 25;
 
-/// Commands that are remembered.
+/// The number of recent commands that are retained for reports.
 const BEFORE_MAX: usize = 12;
 
 /// How a line's replies are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum CompareMode {
     Exact,
     Failed,
     Unordered,
     Names,
 }
 
-/// Ours and stock, side by side.
+/// Connections to Redoubt and to Redis.
 struct Pair {
-    ours: Wire,
-    stock: Wire,
+    redoubt: Wire,
+    redis: Wire,
     differences: Vec<String>,
-    /// The latest commands, of which a difference names those on the same key.
+    /// The most recent commands. A reported difference lists those that used the same key.
     before: VecDeque<String>,
     _nodes: Vec<Node>,
 }
 
 impl Pair {
-    fn start(stage: &Stage) -> Outcome<Pair> {
+    fn start(context: &CaseContext) -> Outcome<Pair> {
         let server = |program: &Program, name: &str| {
             let settings = ["enable-debug-command yes".to_owned()];
-            Node::server(program, &stage.folder.join(name), ports::free(1)?, &settings)
+            Node::server(program, &context.directory.join(name), ports::free(1)?, &settings)
         };
-        let nodes = vec![server(&stage.ours, "ours")?, server(&stage.stock, "stock")?];
-        let (ours, stock) = (nodes[0].wire()?, nodes[1].wire()?);
-        Ok(Pair { ours, stock, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
+        let nodes = vec![server(&context.redoubt, "ours")?, server(&context.redis, "stock")?];
+        let (redoubt, redis) = (nodes[0].wire()?, nodes[1].wire()?);
+        Ok(Pair { redoubt, redis, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
     }
 
-    /// Two sentinels, each over a stock server of its own, so that they do not find each other.
-    fn sentinels(stage: &Stage) -> Outcome<Pair> {
+    /// Starts two sentinels. Each monitors its own Redis server, so that they do not discover each other.
+    fn sentinels(context: &CaseContext) -> Outcome<Pair> {
         let mut nodes = Vec::new();
-        for (name, program) in [("ours", &stage.ours), ("stock", &stage.stock)] {
-            let folder = stage.folder.join(name);
-            let server = Node::server(&stage.stock, &folder, ports::free(1)?, &[])?;
+        for (name, program) in [("ours", &context.redoubt), ("stock", &context.redis)] {
+            let directory = context.directory.join(name);
+            let server = Node::server(&context.redis, &directory, ports::free(1)?, &[])?;
             let settings = [format!("sentinel monitor mymaster 127.0.0.1 {} 1", server.port)];
-            nodes.push(Node::sentinel(program, &folder, ports::free(1)?, &settings)?);
+            nodes.push(Node::sentinel(program, &directory, ports::free(1)?, &settings)?);
             nodes.push(server);
         }
-        let (ours, stock) = (nodes[0].wire()?, nodes[2].wire()?);
-        Ok(Pair { ours, stock, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
+        let (redoubt, redis) = (nodes[0].wire()?, nodes[2].wire()?);
+        Ok(Pair { redoubt, redis, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
     }
 
-    /// Sends one command to both.
-    fn compare(&mut self, mark: Mark, words: &[String], place: &str) -> Outcome {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let stock = self.stock.call(&words).during(|| format!("{place}: stock"))?;
-        let ours = self.ours.call(&words).during(|| format!("{place}: {}", words.join(" ")))?;
+    /// Sends one command to both servers and records any difference.
+    fn compare(&mut self, mark: CompareMode, arguments: &[String], place: &str) -> Outcome {
+        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let redis = self.redis.call(&arguments).during(|| format!("{place}: Redis"))?;
+        let redoubt =
+            self.redoubt.call(&arguments).during(|| format!("{place}: {}", arguments.join(" ")))?;
         let equal = match mark {
-            Mark::Exact => ours == stock,
-            Mark::Failed => ours.is_error() == stock.is_error(),
-            Mark::Unordered => sorted(&ours) == sorted(&stock),
-            Mark::Names => names(&ours) == names(&stock),
+            CompareMode::Exact => redoubt == redis,
+            CompareMode::Failed => redoubt.is_error() == redis.is_error(),
+            CompareMode::Unordered => sorted(&redoubt) == sorted(&redis),
+            CompareMode::Names => names(&redoubt) == names(&redis),
         };
         if !equal {
-            let text = words.join(" ");
+            let text = arguments.join(" ");
             let text: String = text.chars().take(120).collect();
-            let (ours, stock) = (shown(&ours), shown(&stock));
-            let before = self.before.iter().filter(|past| related(past, &words));
+            let (redoubt, redis) = (shown(&redoubt), shown(&redis));
+            let before = self.before.iter().filter(|past| related(past, &arguments));
             let before: Vec<&str> = before.map(String::as_str).collect();
             self.differences.push(format!(
-                "{place}: {text}\n    ours   {ours}\n    stock  {stock}\n    after  {}",
+                "{place}: {text}\n    Redoubt  {redoubt}\n    Redis    {redis}\n    after    {}",
                 before.join("; ")
             ));
         }
-        self.before.push_back(words.join(" "));
+        self.before.push_back(arguments.join(" "));
         if self.before.len() > BEFORE_MAX {
             self.before.pop_front();
         }
@@ -105,9 +106,9 @@ impl Pair {
     }
 }
 
-/// Whether an earlier command has a word in common with the arguments of this one.
-fn related(past: &str, words: &[&str]) -> bool {
-    past.split(' ').skip(1).any(|word| words.iter().skip(1).any(|other| *other == word))
+/// Returns whether an earlier command shares an argument with the current one.
+fn related(past: &str, arguments: &[&str]) -> bool {
+    past.split(' ').skip(1).any(|word| arguments.iter().skip(1).any(|other| *other == word))
 }
 
 fn sorted(value: &Value) -> Vec<String> {
@@ -122,73 +123,73 @@ fn names(value: &Value) -> Vec<String> {
     value.as_array().unwrap_or_default().iter().step_by(2).map(|name| format!("{name:?}")).collect()
 }
 
-/// Every line of every file.
-pub fn listed(stage: &Stage) -> Outcome {
-    let folder = workspace::root().join("tests/interop/commands");
-    let mut paths: Vec<_> = fs::read_dir(&folder)?.flatten().map(|entry| entry.path()).collect();
+/// Compares the replies to every line of every file.
+pub fn listed(context: &CaseContext) -> Outcome {
+    let directory = workspace::root().join("tests/interop/commands");
+    let mut paths: Vec<_> = fs::read_dir(&directory)?.flatten().map(|entry| entry.path()).collect();
     paths.sort();
-    let mut pair = Pair::start(stage)?;
+    let mut pair = Pair::start(context)?;
     for path in paths {
-        for words in [&["RESET"][..], &["FLUSHALL"]] {
-            pair.ours.call(words)?;
-            pair.stock.call(words)?;
+        for arguments in [&["RESET"][..], &["FLUSHALL"]] {
+            pair.redoubt.call(arguments)?;
+            pair.redis.call(arguments)?;
         }
-        play(&mut pair, &path)?;
+        execute(&mut pair, &path)?;
     }
     pair.verdict()
 }
 
-/// What sentinels answer.
-pub fn sentinel(stage: &Stage) -> Outcome {
-    let mut pair = Pair::sentinels(stage)?;
-    play(&mut pair, &workspace::root().join("tests/interop/sentinel/commands.txt"))?;
+/// Compares the replies of sentinels.
+pub fn sentinel(context: &CaseContext) -> Outcome {
+    let mut pair = Pair::sentinels(context)?;
+    execute(&mut pair, &workspace::root().join("tests/interop/sentinel/commands.txt"))?;
     pair.verdict()
 }
 
-fn play(pair: &mut Pair, path: &Path) -> Outcome {
+fn execute(pair: &mut Pair, path: &Path) -> Outcome {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = name.unwrap_or_default();
     for (number, line) in fs::read_to_string(path)?.lines().enumerate() {
         let place = format!("{name}:{}", number + 1);
         let (mark, rest) = match line.as_bytes().first() {
             None | Some(b'#') => continue,
-            Some(b'~') => (Mark::Failed, &line[1..]),
-            Some(b'=') => (Mark::Unordered, &line[1..]),
-            Some(b'%') => (Mark::Names, &line[1..]),
-            Some(_) => (Mark::Exact, line),
+            Some(b'~') => (CompareMode::Failed, &line[1..]),
+            Some(b'=') => (CompareMode::Unordered, &line[1..]),
+            Some(b'%') => (CompareMode::Names, &line[1..]),
+            Some(_) => (CompareMode::Exact, line),
         };
-        let words = split(rest).during(|| place.clone())?;
-        pair.compare(mark, &words, &place)?;
+        let arguments = split(rest).during(|| place.clone())?;
+        pair.compare(mark, &arguments, &place)?;
     }
     Ok(())
 }
 
-/// Words at blanks; double quotes hold blanks and `\n`, `\r`, `\"`, `\\`.
+/// Splits a line at spaces. Double quotes can enclose spaces and the escapes `\n`, `\r`, `\"` and `\\`.
 fn split(line: &str) -> Outcome<Vec<String>> {
-    let (mut words, mut word, mut quoted) = (Vec::new(), None::<String>, false);
-    let mut letters = line.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
+    let (mut arguments, mut word, mut quoted) = (Vec::new(), None::<String>, false);
+    let mut characters = line.chars();
+    while let Some(character) = characters.next() {
+        match character {
             '"' => {
                 quoted = !quoted;
                 word.get_or_insert_default();
             }
-            ' ' if !quoted => words.extend(word.take()),
+            ' ' if !quoted => arguments.extend(word.take()),
             '\\' if quoted => {
-                let escaped = match letters.next() {
+                let escaped = match characters.next() {
                     Some('n') => '\n',
                     Some('r') => '\r',
                     Some(other) => other,
-                    None => return Err(Failure::new("a backslash at the end")),
+                    None => return Err(Failure::new("trailing backslash")),
                 };
                 word.get_or_insert_default().push(escaped);
             }
             other => word.get_or_insert_default().push(other),
         }
     }
-    words.extend(word);
-    ensure(!quoted, || "an open quote".to_owned())?;
-    Ok(words)
+    arguments.extend(word);
+    ensure(!quoted, || "unterminated quote".to_owned())?;
+    Ok(arguments)
 }
 
 #[cfg(test)]
@@ -196,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_split_into_words() {
+    fn lines_are_split_into_arguments() {
         let rows: [(&str, &[&str]); 4] = [
             ("SET a b", &["SET", "a", "b"]),
             ("  ECHO  \"a b\\r\\n\" ", &["ECHO", "a b\r\n"]),

@@ -3,14 +3,14 @@
 //! In each case one program writes the file, the other starts from it and rewrites it, and the first starts again.
 //! Redoubt and the peer each go first once.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Outcome, ensure};
 use crate::node::{Node, START_MS};
 use crate::process::Process;
 use crate::program::Program;
 use crate::setup::peers::Peer;
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -47,24 +47,28 @@ const SETTINGS: [(&str, &str); 9] = [
 ];
 
 /// Users survive ACL SAVE and a start of the other program.
-pub fn acl_files(stage: &Stage) -> Outcome {
-    in_both_directions(stage, |programs, directory| {
+pub fn acl_files(context: &CaseContext) -> Outcome {
+    in_both_directions(context, |programs, directory| {
         let file = directory.join("users.acl");
         fs::write(&file, "")?;
-        servers(stage, programs, directory, &format!("aclfile {}", file.display()))
+        servers(context, programs, directory, &format!("aclfile {}", file.display()))
     })
 }
 
 /// Users and settings survive CONFIG REWRITE and a start of the other program.
-pub fn server_configuration(stage: &Stage) -> Outcome {
-    in_both_directions(stage, |programs, directory| servers(stage, programs, directory, ""))
+pub fn server_configuration(context: &CaseContext) -> Outcome {
+    in_both_directions(context, |programs, directory| servers(context, programs, directory, ""))
 }
 
 /// Identity, groups, settings and users of a sentinel survive a start of the other program.
-pub fn sentinel_configuration(stage: &Stage) -> Outcome {
+pub fn sentinel_configuration(context: &CaseContext) -> Outcome {
     let password = ["requirepass secret".to_owned()];
-    let server =
-        Node::server(&stage.stock, &stage.folder.join("server"), ports::free(1)?, &password)?;
+    let server = Node::server(
+        &context.redis,
+        &context.directory.join("server"),
+        ports::free(1)?,
+        &password,
+    )?;
     let monitor = format!("SENTINEL MONITOR g 127.0.0.1 {} 2", server.port);
     let changes = [
         monitor.as_str(),
@@ -72,7 +76,7 @@ pub fn sentinel_configuration(stage: &Stage) -> Outcome {
         "SENTINEL CONFIG SET announce-port 1234",
         "SENTINEL CONFIG SET sentinel-pass peers",
     ];
-    in_both_directions(stage, |programs, directory| {
+    in_both_directions(context, |programs, directory| {
         let (path, port) = (directory.join("sentinel.conf"), ports::free(1)?);
         let user = "user viewer on >pw +ping +sentinel|masters";
         fs::write(
@@ -92,12 +96,15 @@ pub fn sentinel_configuration(stage: &Stage) -> Outcome {
     })
 }
 
-fn in_both_directions(stage: &Stage, run: impl Fn([&Program; 3], &Path) -> Outcome) -> Outcome {
-    let (redoubt, peer) = (&stage.ours, &stage.stock);
+fn in_both_directions(
+    context: &CaseContext,
+    run: impl Fn([&Program; 3], &Path) -> Outcome,
+) -> Outcome {
+    let (redoubt, peer) = (&context.redoubt, &context.redis);
     for (name, programs) in
         [("peer-first", [peer, redoubt, peer]), ("redoubt-first", [redoubt, peer, redoubt])]
     {
-        let directory = stage.folder.join(name);
+        let directory = context.directory.join(name);
         fs::create_dir_all(&directory)?;
         run(programs, &directory).during(|| format!("see {}", directory.display()))?;
     }
@@ -105,15 +112,20 @@ fn in_both_directions(stage: &Stage, run: impl Fn([&Program; 3], &Path) -> Outco
 }
 
 /// Runs the programs in turn on one configuration file that contains the line `acl_file`, which may be empty.
-fn servers(stage: &Stage, programs: [&Program; 3], directory: &Path, acl_file: &str) -> Outcome {
+fn servers(
+    context: &CaseContext,
+    programs: [&Program; 3],
+    directory: &Path,
+    acl_file: &str,
+) -> Outcome {
     let (path, port) = (directory.join("redis.conf"), ports::free(1)?);
     let head = format!("port {port}\nbind 127.0.0.1\ndir {}\n", directory.display());
     fs::write(&path, format!("{head}{acl_file}\n"))?;
     let mut users: Vec<String> = USERS.map(str::to_owned).into();
-    if stage.peer == Peer::Valkey9 {
+    if context.peer == Peer::Valkey9 {
         users.extend(USERS_OF_VALKEY.map(str::to_owned));
     }
-    users.push(user_with_every_name(stage, directory)?);
+    users.push(user_with_every_name(context, directory)?);
     let (mut expected, mut rules) = (None, None);
     for (turn, program) in programs.into_iter().enumerate() {
         let (_process, mut wire) = start(program.server(&path), directory, turn, port)?;
@@ -127,7 +139,7 @@ fn servers(stage: &Stage, programs: [&Program; 3], directory: &Path, acl_file: &
         }
         same_as_first(&mut expected, server_state(&mut wire, port, &users)?, turn)?;
         // Only the same program describes a user with the same text, and Redis 7.0 saves an equivalent text of its own.
-        if turn != 1 && stage.peer != Peer::Redis7 {
+        if turn != 1 && context.peer != Peer::Redis7 {
             same_as_first(&mut rules, command_rules(&mut wire, &users)?, turn)?;
         }
         wire.ok(&["CONFIG", "REWRITE"])?;
@@ -138,8 +150,8 @@ fn servers(stage: &Stage, programs: [&Program; 3], directory: &Path, acl_file: &
     Ok(())
 }
 
-/// Returns a user whose rules name every category, and every command that the peer has and Redoubt lacks.
-fn user_with_every_name(stage: &Stage, directory: &Path) -> Outcome<String> {
+/// Returns a user whose rules name every category, and every command of the peer that Redoubt does not implement.
+fn user_with_every_name(context: &CaseContext, directory: &Path) -> Outcome<String> {
     let names = |program, role: &str| {
         let node = Node::server(program, &directory.join(role), ports::free(1)?, &[])?;
         let mut wire = node.wire()?;
@@ -147,8 +159,8 @@ fn user_with_every_name(stage: &Stage, directory: &Path) -> Outcome<String> {
         let commands = texts(&mut wire, &["COMMAND", "LIST"])?;
         Outcome::Ok((categories, commands))
     };
-    let (categories, commands) = names(&stage.stock, "peer")?;
-    let (_, implemented) = names(&stage.ours, "redoubt")?;
+    let (categories, commands) = names(&context.redis, "peer")?;
+    let (_, implemented) = names(&context.redoubt, "redoubt")?;
     let missing = commands.iter().filter(|name| !implemented.contains(name));
     let rules: Vec<String> = (categories.iter().map(|name| format!("-@{name}")))
         .chain(missing.map(|name| format!("+{name}")))
@@ -228,7 +240,7 @@ fn same_as_first(first: &mut Option<Vec<String>>, state: Vec<String>, turn: usiz
 }
 
 fn texts(wire: &mut Wire, request: &[&str]) -> Outcome<Vec<String>> {
-    Ok(wire.ok(request)?.items().iter().map(Reading::text).collect())
+    Ok(wire.ok(request)?.items().iter().map(ValueExt::text).collect())
 }
 
 fn words(line: &str) -> Vec<&str> {

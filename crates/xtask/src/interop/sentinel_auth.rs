@@ -1,25 +1,25 @@
 //! Elections between an embedded sentinel that `requirepass` protects and a peer's sentinel that sends it no password.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{During, Outcome};
 use crate::node::Node;
 use crate::wait;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 
 const TIMEOUT_MS: u64 = 60_000;
 
 /// Each of the two sentinels wins an election with the other's vote.
-pub fn elections(stage: &Stage) -> Outcome {
+pub fn elections(context: &CaseContext) -> Outcome {
     // A sentinel with a quorum of 3 votes, but never becomes a candidate.
-    fail_over(stage, "peer-leads", 2, 3).during(|| "the peer is the candidate".to_owned())?;
-    fail_over(stage, "redoubt-leads", 3, 2).during(|| "Redoubt is the candidate".to_owned())
+    fail_over(context, "peer-leads", 2, 3).during(|| "the peer is the candidate".to_owned())?;
+    fail_over(context, "redoubt-leads", 3, 2).during(|| "Redoubt is the candidate".to_owned())
 }
 
-fn fail_over(stage: &Stage, name: &str, peer_quorum: u8, embedded_quorum: u8) -> Outcome {
-    let directory = stage.folder.join(name);
+fn fail_over(context: &CaseContext, name: &str, peer_quorum: u8, embedded_quorum: u8) -> Outcome {
+    let directory = context.directory.join(name);
     let passwords = vec!["requirepass secret".to_owned(), "masterauth secret".to_owned()];
     let mut primary =
-        Node::server(&stage.ours, &directory.join("primary"), ports::free(1)?, &passwords)?;
+        Node::server(&context.redoubt, &directory.join("primary"), ports::free(1)?, &passwords)?;
     let monitor = |quorum| {
         vec![
             format!("sentinel monitor g 127.0.0.1 {} {quorum}", primary.port),
@@ -33,10 +33,10 @@ fn fail_over(stage: &Stage, name: &str, peer_quorum: u8, embedded_quorum: u8) ->
         vec![format!("replicaof 127.0.0.1 {}", primary.port), format!("sentinel-port {embedded}")];
     let settings = [passwords, own, monitor(embedded_quorum)].concat();
     let replica =
-        Node::server(&stage.ours, &directory.join("replica"), ports::free(1)?, &settings)?;
+        Node::server(&context.redoubt, &directory.join("replica"), ports::free(1)?, &settings)?;
     replica.linked()?;
     let peer = Node::sentinel(
-        &stage.stock,
+        &context.redis,
         &directory.join("peer"),
         ports::free(1)?,
         &monitor(peer_quorum),

@@ -1,19 +1,19 @@
-//! The snapshot file: over a kill, to stock, and from stock.
+//! Tests RDB files: across a kill, from Redoubt to Redis, and from Redis to Redoubt.
 
-use super::Stage;
+use super::CaseContext;
 use super::compare;
 use super::load;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use base::random::Random;
 use resp::Value;
 use std::fs;
 
-/// Members of each large value, and how many are added at once.
+/// The number of members of each large value.
 const LARGE_MEMBERS: u32 = 200_000;
-/// See above.
+/// The number of members that one command adds.
 const LARGE_BATCH: u32 = 500;
 
 /// The deadline of a reply that covers a large value, such as its digest.
@@ -21,14 +21,14 @@ const LARGE_REPLY_MS: u64 = 120_000;
 
 /// The round of changes in which values are renamed, deleted and overwritten.
 const GONE_ROUND: u32 = 3;
-/// Microseconds for which the save rests at each key until then.
+/// The save's delay per key until that round.
 const HELD_US: u32 = 500_000;
 
-/// Batches that are written before the snapshot.
+/// The number of batches written before the snapshot.
 const BATCHES: u32 = 60;
 
-fn server(stage: &Stage, program: &Program, name: &str) -> Outcome<Node> {
-    Node::server(program, &stage.folder.join(name), ports::free(1)?, &[])
+fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node> {
+    Node::server(program, &context.directory.join(name), ports::free(1)?, &[])
 }
 
 fn fill(node: &Node) -> Outcome {
@@ -36,7 +36,7 @@ fn fill(node: &Node) -> Outcome {
     for _ in 0..BATCHES {
         load::write(&mut wire, &mut random)?;
     }
-    // Keys about to expire would differ between two looks at them.
+    // Keys that are about to expire would differ between two reads.
     for _ in 0..2 {
         let keys: Vec<Vec<String>> =
             (0..3000).map(|number| vec!["DEL".to_owned(), format!("short:{number}")]).collect();
@@ -45,38 +45,39 @@ fn fill(node: &Node) -> Outcome {
     Ok(())
 }
 
-/// SAVE, kill -9, start: everything saved is there; what was written after SAVE is not.
-pub fn after_kill(stage: &Stage) -> Outcome {
-    let mut node = server(stage, &stage.ours, "node")?;
+/// Checks that after SAVE, SIGKILL and a restart, all saved keys exist and later writes do not.
+pub fn after_kill(context: &CaseContext) -> Outcome {
+    let mut node = server(context, &context.redoubt, "node")?;
     fill(&node)?;
-    let twin = server(stage, &stage.stock, "twin")?;
+    let twin = server(context, &context.redis, "twin")?;
     twin.follow(node.port)?;
     compare::settled(&node, &twin)?;
-    twin.ask(&["REPLICAOF", "NO", "ONE"])?;
-    node.ask(&["SAVE"])?;
-    node.ask(&["SET", "after", "the snapshot"])?;
+    twin.query(&["REPLICAOF", "NO", "ONE"])?;
+    node.query(&["SAVE"])?;
+    node.query(&["SET", "after", "the snapshot"])?;
     node.kill();
     node.start()?;
-    let after = node.ask(&["EXISTS", "after"])?;
+    let after = node.query(&["EXISTS", "after"])?;
     ensure(after == "0", || "a key survived that was never saved".to_owned())?;
     compare::same(&mut node.wire()?, &mut twin.wire()?)
 }
 
-/// A snapshot of ours loads in stock.
-pub fn to_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.ours, &stage.stock)
+/// Checks that Redis loads a snapshot of Redoubt.
+pub fn to_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redoubt, &context.redis)
 }
 
-/// Large values that are changed, renamed and deleted while they are saved load in stock as they were.
-pub fn large_to_stock(stage: &Stage) -> Outcome {
+/// Changes, renames and deletes large values during a save, and checks that Redis loads their original contents.
+pub fn large_to_redis(context: &CaseContext) -> Outcome {
     let debug = ["enable-debug-command yes".to_owned()];
-    let from = Node::server(&stage.ours, &stage.folder.join("from"), ports::free(1)?, &debug)?;
+    let from =
+        Node::server(&context.redoubt, &context.directory.join("from"), ports::free(1)?, &debug)?;
     let mut wire = Wire::open(from.port, LARGE_REPLY_MS, None)?;
     for number in 0..LARGE_MEMBERS / LARGE_BATCH {
         wire.pipeline(&grow(number))?;
     }
     let before = digests(&mut wire)?;
-    // The save waits at the first key until they have gone.
+    // The save stalls at the first key until the values have been removed.
     wire.ok(&["CONFIG", "SET", "rdb-key-save-delay", &HELD_US.to_string()])?;
     wire.ok(&["BGSAVE"])?;
     let (mut random, mut rounds) = (Random::from_seed(6), 0);
@@ -90,46 +91,46 @@ pub fn large_to_stock(stage: &Stage) -> Outcome {
             wire.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"])?;
         }
     }
-    ensure(rounds >= GONE_ROUND, || format!("the save was over after {rounds} rounds"))?;
+    ensure(rounds >= GONE_ROUND, || format!("the save finished after only {rounds} rounds"))?;
     let status = wire.info("persistence", "rdb_last_bgsave_status")?;
-    ensure(status == "ok", || format!("the save ended with {status}"))?;
-    let folder = stage.folder.join("to");
-    fs::create_dir_all(&folder)?;
-    fs::copy(from.folder.join("dump.rdb"), folder.join("dump.rdb"))?;
-    let to = Node::server(&stage.stock, &folder, ports::free(1)?, &debug)?;
+    ensure(status == "ok", || format!("the save finished with status {status}"))?;
+    let directory = context.directory.join("to");
+    fs::create_dir_all(&directory)?;
+    fs::copy(from.directory.join("dump.rdb"), directory.join("dump.rdb"))?;
+    let to = Node::server(&context.redis, &directory, ports::free(1)?, &debug)?;
     let after = digests(&mut Wire::open(to.port, LARGE_REPLY_MS, None)?)?;
     ensure(before == after, || format!("{before:?} was saved as {after:?} in {rounds} rounds"))
 }
 
-/// A batch of commands that make one large value of each type longer.
+/// Returns a batch of commands that grow one large value of each type.
 fn grow(number: u32) -> Vec<Vec<String>> {
-    let (mut commands, words) = (Vec::new(), |words: &[&str]| {
-        words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>()
+    let (mut commands, arguments) = (Vec::new(), |arguments: &[&str]| {
+        arguments.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>()
     });
     let [mut zset, mut hash, mut list, mut set] =
         [["ZADD", "zset"], ["HSET", "hash"], ["RPUSH", "list"], ["SADD", "set"]]
-            .map(|one| words(&one));
+            .map(|one| arguments(&one));
     for member in number * LARGE_BATCH..(number + 1) * LARGE_BATCH {
         let name = format!("member:{member:08}");
         zset.extend([(member % 1013).to_string(), name.clone()]);
         hash.extend([name.clone(), format!("value {member}")]);
         list.push(format!("{name} of a list"));
         set.push(name.clone());
-        commands.push(words(&["XADD", "stream", &format!("{}-1", member + 1), "name", &name]));
+        commands.push(arguments(&["XADD", "stream", &format!("{}-1", member + 1), "name", &name]));
     }
     let text = format!("{number:08}").repeat(1 << 10);
-    commands.extend([zset, hash, list, set, words(&["APPEND", "string", &text])]);
+    commands.extend([zset, hash, list, set, arguments(&["APPEND", "string", &text])]);
     commands
 }
 
-/// Commands that change the large values here and there.
+/// Returns commands that modify the large values at random positions.
 fn spoil(random: &mut Random) -> Vec<Vec<String>> {
     let mut commands = Vec::new();
     for _ in 0..20 {
         let member = format!("member:{:08}", random.below(LARGE_MEMBERS.into()));
         let number = random.below(LARGE_MEMBERS.into()).to_string();
         let entry = format!("{number}-1");
-        for words in [
+        for arguments in [
             &["ZADD", "zset", "-5", &member][..],
             &["ZREM", "zset", &format!("member:{:08}", random.below(LARGE_MEMBERS.into()))],
             &["ZADD", "moved", "7", &member],
@@ -142,7 +143,7 @@ fn spoil(random: &mut Random) -> Vec<Vec<String>> {
             &["SETRANGE", "string", &number, "another"],
             &["APPEND", "string", "another"],
         ] {
-            commands.push(words.iter().map(|word| (*word).to_owned()).collect());
+            commands.push(arguments.iter().map(|word| (*word).to_owned()).collect());
         }
     }
     commands
@@ -157,18 +158,18 @@ fn digests(wire: &mut Wire) -> Outcome<Vec<String>> {
     Ok(digests)
 }
 
-/// A snapshot of stock loads in ours.
-pub fn from_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.stock, &stage.ours)
+/// Checks that Redoubt loads a snapshot of Redis.
+pub fn from_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redis, &context.redoubt)
 }
 
-fn moves(stage: &Stage, from: &Program, to: &Program) -> Outcome {
-    let from = server(stage, from, "from")?;
+fn moves(context: &CaseContext, from: &Program, to: &Program) -> Outcome {
+    let from = server(context, from, "from")?;
     fill(&from)?;
-    from.ask(&["SAVE"])?;
-    let folder = stage.folder.join("to");
-    fs::create_dir_all(&folder)?;
-    fs::copy(from.folder.join("dump.rdb"), folder.join("dump.rdb"))?;
-    let to = server(stage, to, "to")?;
+    from.query(&["SAVE"])?;
+    let directory = context.directory.join("to");
+    fs::create_dir_all(&directory)?;
+    fs::copy(from.directory.join("dump.rdb"), directory.join("dump.rdb"))?;
+    let to = server(context, to, "to")?;
     compare::same(&mut from.wire()?, &mut to.wire()?)
 }

@@ -1,32 +1,32 @@
-//! What tools read by name: INFO's fields, settings, the rows of COMMAND, the fields of CLIENT LIST.
-//! Whatever stock 7.0.15 has and is built here must be there under the same name.
+//! Checks the names that tools depend on: INFO fields, settings, COMMAND entries and CLIENT LIST fields. Each name in
+//! Redis 7.0.15 must exist in Redoubt if the feature is implemented.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
-use crate::wire::{Reading, Wire};
+use crate::wire::{ValueExt, Wire};
 use resp::Value;
 use std::collections::BTreeSet;
 
-/// Fields of INFO that speak of what Redoubt does not have: a child process, modules, a compiler.
-const INFO_NOT_OURS: [&str; 2] = ["gcc_version", "monotonic_clock"];
+/// INFO fields that do not apply to Redoubt.
+const INFO_NOT_APPLICABLE: [&str; 2] = ["gcc_version", "monotonic_clock"];
 
-fn both(stage: &Stage) -> Outcome<[Node; 2]> {
+fn both(context: &CaseContext) -> Outcome<[Node; 2]> {
     let server = |program: &Program, name: &str| {
-        Node::server(program, &stage.folder.join(name), ports::free(1)?, &[])
+        Node::server(program, &context.directory.join(name), ports::free(1)?, &[])
     };
-    Ok([server(&stage.ours, "ours")?, server(&stage.stock, "stock")?])
+    Ok([server(&context.redoubt, "ours")?, server(&context.redis, "stock")?])
 }
 
-fn nothing_missing(ours: &BTreeSet<String>, stock: &BTreeSet<String>) -> Outcome {
-    let missing: Vec<&String> = stock.difference(ours).collect();
-    ensure(!stock.is_empty() && missing.is_empty(), || format!("missing: {missing:?}"))
+fn nothing_missing(redoubt: &BTreeSet<String>, redis: &BTreeSet<String>) -> Outcome {
+    let missing: Vec<&String> = redis.difference(redoubt).collect();
+    ensure(!redis.is_empty() && missing.is_empty(), || format!("missing: {missing:?}"))
 }
 
-/// Every field of every section of INFO.
-pub fn info(stage: &Stage) -> Outcome {
-    let [ours, stock] = both(stage)?;
+/// Compares the fields of every INFO section.
+pub fn info(context: &CaseContext) -> Outcome {
+    let [redoubt, redis] = both(context)?;
     let fields = |node: &Node| -> Outcome<BTreeSet<String>> {
         let mut wire = node.wire()?;
         wire.ok(&["SET", "a", "1", "EX", "1000"])?;
@@ -36,56 +36,59 @@ pub fn info(stage: &Stage) -> Outcome {
             if let Some(name) = line.strip_prefix("# ") {
                 name.trim_end().clone_into(&mut section);
             } else if let Some((name, _)) = line.split_once(':') {
-                // Rows per command are there for commands that were called.
+                // Per-command lines exist only for commands that have been called.
                 let is_fixed = !name.starts_with("cmdstat_") && !name.starts_with("latency_perc");
-                if is_fixed && !INFO_NOT_OURS.contains(&name) {
+                if is_fixed && !INFO_NOT_APPLICABLE.contains(&name) {
                     fields.insert(format!("{section}: {name}"));
                 }
             }
         }
         Ok(fields)
     };
-    nothing_missing(&fields(&ours)?, &fields(&stock)?)
+    nothing_missing(&fields(&redoubt)?, &fields(&redis)?)
 }
 
-/// Every setting.
-pub fn settings(stage: &Stage) -> Outcome {
-    let [ours, stock] = both(stage)?;
+/// Compares the names of all settings.
+pub fn settings(context: &CaseContext) -> Outcome {
+    let [redoubt, redis] = both(context)?;
     let names = |node: &Node| -> Outcome<BTreeSet<String>> {
         let reply = node.wire()?.ok(&["CONFIG", "GET", "*"])?;
         Ok(reply.items().chunks(2).map(|pair| pair[0].text()).collect())
     };
-    nothing_missing(&names(&ours)?, &names(&stock)?)
+    nothing_missing(&names(&redoubt)?, &names(&redis)?)
 }
 
-/// Every field of a line of CLIENT LIST.
-pub fn client_list(stage: &Stage) -> Outcome {
-    let [ours, stock] = both(stage)?;
+/// Compares the fields of CLIENT LIST.
+pub fn client_list(context: &CaseContext) -> Outcome {
+    let [redoubt, redis] = both(context)?;
     let names = |node: &Node| -> Outcome<BTreeSet<String>> {
-        let text = node.ask(&["CLIENT", "LIST"])?;
-        let words = text.lines().next().unwrap_or_default().split(' ');
-        Ok(words.filter_map(|word| word.split_once('=')).map(|(name, _)| name.to_owned()).collect())
+        let text = node.query(&["CLIENT", "LIST"])?;
+        let arguments = text.lines().next().unwrap_or_default().split(' ');
+        Ok(arguments
+            .filter_map(|word| word.split_once('='))
+            .map(|(name, _)| name.to_owned())
+            .collect())
     };
-    nothing_missing(&names(&ours)?, &names(&stock)?)
+    nothing_missing(&names(&redoubt)?, &names(&redis)?)
 }
 
-/// Commands that 7.2 gave an option (WITHSCORE), so that their arity is open.
+/// Commands whose arity became variable when Redis 7.2 added WITHSCORE.
 const GREW: [&str; 2] = ["zrank", "zrevrank"];
 
-/// Arity, flags and key positions of every command that both have.
-pub fn commands(stage: &Stage) -> Outcome {
-    let [ours, stock] = both(stage)?;
+/// Compares the arity, flags and key positions of every command that both servers have.
+pub fn commands(context: &CaseContext) -> Outcome {
+    let [redoubt, redis] = both(context)?;
     let names = |node: &Node| -> Outcome<BTreeSet<String>> {
         Ok(node.wire()?.ok(&["COMMAND", "LIST"])?.items().iter().map(Value::text).collect())
     };
-    let (here, there) = (names(&ours)?, names(&stock)?);
-    let (mut ours, mut stock) = (ours.wire()?, stock.wire()?);
+    let (here, there) = (names(&redoubt)?, names(&redis)?);
+    let (mut redoubt, mut redis) = (redoubt.wire()?, redis.wire()?);
     let mut differences = Vec::new();
     for name in here.intersection(&there).filter(|name| !name.contains('|')) {
         if GREW.contains(&name.as_str()) {
             continue;
         }
-        let (a, b) = (row(&mut ours, name)?, row(&mut stock, name)?);
+        let (a, b) = (row(&mut redoubt, name)?, row(&mut redis, name)?);
         if a != b {
             differences.push(format!("{name}: {a} against {b}"));
         }

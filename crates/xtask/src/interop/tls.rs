@@ -1,8 +1,8 @@
-//! Encrypted links: stock and Redoubt at their two ends, and client libraries that go through a failover.
+//! Tests TLS: replication between Redis and Redoubt, and client libraries during a failover.
 
 use super::load::Load;
 use super::replication::progress;
-use super::{Stage, compare, up};
+use super::{CaseContext, compare, up};
 use crate::drill::writers::Writer;
 use crate::failure::{During, Outcome, ensure};
 use crate::group::{self, NODES};
@@ -10,15 +10,15 @@ use crate::node::{self, Node};
 use crate::program::Program;
 use crate::setup::clients;
 use crate::wire::Wire;
-use crate::{papers, process, wait};
+use crate::{certificates, process, wait};
 use base::clock;
 use rustix::process::Signal;
 
-/// How long a client may take to write again, and to report.
+/// The timeout for a client to recover, and to report.
 const LIMIT_MS: u64 = 30_000;
 /// The password of servers and sentinels.
 const PASSWORD: &str = "group_password";
-/// The user of the clients, and what it may.
+/// The clients' ACL user and its rules.
 const USER: [&str; 9] = [
     "app",
     "on",
@@ -30,25 +30,25 @@ const USER: [&str; 9] = [
     "-@dangerous",
     "+info",
 ];
-/// The password of that.
+/// The password of that user.
 const USER_PASSWORD: &str = "app_password";
-/// Who signs the certificates of a group of `redoubt up`.
+/// The name of the CA that `redoubt up` creates for a group.
 const AUTHORITY: &str = "authority of mymaster";
 
-/// A stock replica of our primary.
-pub fn stock_follows(stage: &Stage) -> Outcome {
-    replicates(stage, &stage.ours, &stage.stock)
+/// A Redis replica replicates from a Redoubt primary.
+pub fn redis_replica(context: &CaseContext) -> Outcome {
+    replicates(context, &context.redoubt, &context.redis)
 }
 
-/// Our replica of a stock primary.
-pub fn follows_stock(stage: &Stage) -> Outcome {
-    replicates(stage, &stage.stock, &stage.ours)
+/// A Redoubt replica replicates from a Redis primary.
+pub fn redis_primary(context: &CaseContext) -> Outcome {
+    replicates(context, &context.redis, &context.redoubt)
 }
 
-fn replicates(stage: &Stage, primary: &Program, replica: &Program) -> Outcome {
-    papers::certify(&stage.folder)?;
-    let (primary, tls_port) = server(stage, primary, "primary")?;
-    let (replica, _) = server(stage, replica, "replica")?;
+fn replicates(context: &CaseContext, primary: &Program, replica: &Program) -> Outcome {
+    certificates::certify(&context.directory)?;
+    let (primary, tls_port) = server(context, primary, "primary")?;
+    let (replica, _) = server(context, replica, "replica")?;
     let load = Load::start(primary.wire()?, 1);
     replica.follow(tls_port)?;
     progress(&load)?;
@@ -56,24 +56,24 @@ fn replicates(stage: &Stage, primary: &Program, replica: &Program) -> Outcome {
     compare::settled(&primary, &replica)
 }
 
-/// A server that can be asked at its plain port, and its port for encrypted links.
-fn server(stage: &Stage, program: &Program, name: &str) -> Outcome<(Node, u16)> {
+/// Starts a server with a plaintext port and a TLS port. Returns the server and the TLS port.
+fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<(Node, u16)> {
     let (port, tls_port) = (ports::free(1)?, ports::free(1)?);
-    let mut settings = papers::settings(&stage.folder, tls_port);
+    let mut settings = certificates::settings(&context.directory, tls_port);
     settings.push("tls-replication yes".to_owned());
-    Ok((Node::server(program, &stage.folder.join(name), port, &settings)?, tls_port))
+    Ok((Node::server(program, &context.directory.join(name), port, &settings)?, tls_port))
 }
 
-/// Clients in three languages that show certificates to sentinels and servers, and may do no more than their user. They
-/// write on while all certificates are replaced, and lose nothing when the primary dies.
-pub fn clients(stage: &Stage) -> Outcome {
+/// Runs clients in three languages with client certificates and a restricted ACL user. They must keep writing while all
+/// certificates are rotated, and lose no write when the primary is killed.
+pub fn clients(context: &CaseContext) -> Outcome {
     let clients = clients::present()?;
-    let folder = stage.folder.join("group");
-    let certificates = folder.join("tls");
+    let directory = context.directory.join("group");
+    let certificates = directory.join("tls");
     let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
     let options = ["--tls", "--password", PASSWORD];
-    let _group = up::started(stage, &folder, (port, sentinel_port), &options)?;
-    let connector = papers::connector(&certificates, "client")?;
+    let _group = up::started(context, &directory, (port, sentinel_port), &options)?;
+    let connector = certificates::connector(&certificates, "client")?;
     let open =
         |node| Wire::open_over(port + node, node::REPLY_MS, Some(PASSWORD), Some(&connector));
     for node in 0..NODES {
@@ -85,7 +85,7 @@ pub fn clients(stage: &Stage) -> Outcome {
         command.args(["--sentinels", &format!("127.0.0.1:{sentinel_port}"), "--tls"]);
         command.arg(&certificates).args(["--user", USER[0], "--password", USER_PASSWORD]);
         command.args(["--sentinel-password", PASSWORD]);
-        let log = stage.folder.join(format!("{}.log", client.library()));
+        let log = context.directory.join(format!("{}.log", client.library()));
         writers.push((client.library(), Writer::of(command, &log)?));
     }
     for (library, writer) in &mut writers {
@@ -96,14 +96,15 @@ pub fn clients(stage: &Stage) -> Outcome {
     };
     let before = serials()?;
     for name in ["node", "client"] {
-        papers::renew(&certificates, AUTHORITY, name)?;
+        certificates::renew(&certificates, AUTHORITY, name)?;
     }
     wait::until("new certificates at every node", LIMIT_MS, || {
         let now = serials().ok()?;
         now.iter().zip(&before).all(|(now, before)| now != before).then_some(())
     })?;
-    // The primary of a new group is its first node. Whoever goes to another meets the new certificates.
-    let primary = group::pid_of(&folder, port)?;
+    // The primary of a new group is its first node. Clients that reconnect to another node receive the new
+    // certificates.
+    let primary = group::pid_of(&directory, port)?;
     let killed = clock::unix().0;
     ensure(process::signal_process(primary, Signal::KILL), || format!("no process {primary}"))?;
     for (library, writer) in &mut writers {

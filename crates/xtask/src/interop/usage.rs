@@ -1,70 +1,71 @@
-//! How long keys have not been used, and how often they are: in snapshots and full syncs, both ways with stock.
+//! Checks that LRU idle times and LFU counters survive snapshots and full syncs between Redoubt and Redis, in both
+//! directions.
 
-use super::Stage;
+use super::CaseContext;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use resp::Value;
 use std::fs;
 
-/// Fields of the large value, which is saved in fragments.
+/// The number of fields of the large value, which is saved in fragments.
 const LARGE_FIELDS: u32 = 5_000;
-/// Seconds that may pass between two looks.
+/// The tolerance for idle times.
 const PASSED_S: i64 = 600;
 
-/// A policy, the word of RESTORE that says how a key was used, and what OBJECT calls it.
+/// An eviction policy, with the matching option of RESTORE and subcommand of OBJECT.
 const POLICIES: [(&str, &str, &str); 2] =
     [("allkeys-lru", "IDLETIME", "IDLETIME"), ("volatile-lfu", "FREQ", "FREQ")];
 
-/// What ours says of keys is stock's to read.
-pub fn to_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.ours, &stage.stock)
+/// Checks that Redis reads the access statistics of Redoubt.
+pub fn to_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redoubt, &context.redis)
 }
 
-/// And the other way round.
-pub fn from_stock(stage: &Stage) -> Outcome {
-    moves(stage, &stage.stock, &stage.ours)
+/// Checks that Redoubt reads the access statistics of Redis.
+pub fn from_redis(context: &CaseContext) -> Outcome {
+    moves(context, &context.redis, &context.redoubt)
 }
 
-fn moves(stage: &Stage, from: &Program, to: &Program) -> Outcome {
+fn moves(context: &CaseContext, from: &Program, to: &Program) -> Outcome {
     for (policy, option, question) in POLICIES {
         let settings = [format!("maxmemory-policy {policy}"), "lfu-decay-time 0".to_owned()];
-        let place = |name: &str| stage.folder.join(format!("{policy}-{name}"));
+        let place = |name: &str| context.directory.join(format!("{policy}-{name}"));
         let server = |program: &Program, name: &str| {
             Node::server(program, &place(name), ports::free(1)?, &settings)
         };
         let from = server(from, "from")?;
         let keys = fill(&from, option)?;
-        from.ask(&["SAVE"])?;
+        from.query(&["SAVE"])?;
         fs::create_dir_all(place("to"))?;
-        fs::copy(from.folder.join("dump.rdb"), place("to").join("dump.rdb"))?;
+        fs::copy(from.directory.join("dump.rdb"), place("to").join("dump.rdb"))?;
         let loaded = server(to, "to")?;
-        told(&loaded, question, &keys)?;
+        check_usage(&loaded, question, &keys)?;
         let replica = server(to, "replica")?;
         replica.follow(from.port)?;
-        told(&replica, question, &keys)?;
+        check_usage(&replica, question, &keys)?;
     }
     Ok(())
 }
 
-/// Makes keys, small and large, that have been used in ways of their own.
+/// Creates small and large keys with distinct access statistics.
 fn fill(node: &Node, option: &str) -> Outcome<Vec<(String, i64)>> {
     let mut wire = node.wire()?;
     wire.ok(&["SET", "small", "value"])?;
     let fields = (0..LARGE_FIELDS).flat_map(|field| [format!("field:{field}"), "v".to_owned()]);
-    let words: Vec<String> =
+    let arguments: Vec<String> =
         ["HSET", "large"].map(str::to_owned).into_iter().chain(fields).collect();
-    wire.pipeline(&[words])?;
+    wire.pipeline(&[arguments])?;
     let mut keys = Vec::new();
     for from in ["small", "large"] {
         let payload = wire.ok(&["DUMP", from])?;
         let payload = payload.as_bytes().unwrap_or_default().to_vec();
         for used in [0_u8, 3, 100, 255] {
             let (key, amount) = (format!("{from}:{used}"), (i64::from(used) * step(option)));
-            let words = ["RESTORE", &key, "0"].map(|word| word.as_bytes().to_vec());
+            let arguments = ["RESTORE", &key, "0"].map(|word| word.as_bytes().to_vec());
             let tail = [payload.clone(), option.into(), amount.to_string().into_bytes()];
-            let reply = wire.bytes(&[&words[..], &tail[..]].concat())?;
+            let reply = wire.bytes(&[&arguments[..], &tail[..]].concat())?;
             ensure(reply == Value::Simple("OK".into()), || format!("RESTORE: {reply:?}"))?;
             keys.push((key, amount));
         }
@@ -72,13 +73,13 @@ fn fill(node: &Node, option: &str) -> Outcome<Vec<(String, i64)>> {
     Ok(keys)
 }
 
-/// Idle times lie so far apart that a slow test does not mix them up.
+/// Returns the spacing of the values. Idle times are far enough apart that a slow test cannot confuse them.
 fn step(option: &str) -> i64 {
     if option == "IDLETIME" { 2 * PASSED_S } else { 1 }
 }
 
-/// Looks whether the keys are known as they were used.
-fn told(node: &Node, question: &str, keys: &[(String, i64)]) -> Outcome {
+/// Checks that the keys have the expected access statistics.
+fn check_usage(node: &Node, question: &str, keys: &[(String, i64)]) -> Outcome {
     let mut wire = node.wire()?;
     let passed = if question == "IDLETIME" { PASSED_S } else { 0 };
     for (key, amount) in keys {

@@ -1,143 +1,152 @@
-//! Groups whose backups lie in a claim are deleted with their data, and others begin with them.
+//! Backup and restore scenarios: a group is deleted with its volumes, and a new group is restored from its backup.
 
 use super::login::Login;
-use super::space::{READY_MS, Space};
-use super::writer::{Way, Writer, Written};
-use super::{cluster, drills, mortal, operator};
-use crate::backups::place::{Kind, Place};
+use super::namespace::{Namespace, READY_MS};
+use super::writer::{Route, WriteLog, Writer};
+use super::{cluster, drills, operator, operator_crashes};
+use crate::backups::store::{Kind, Store};
 use crate::failure::{Failure, Outcome, ensure};
-use crate::{page, wait, workspace};
+use crate::{http, wait, workspace};
 use base::clock;
 use std::thread;
 
-/// How long it may take until a new group has its backup.
+/// The timeout for a new group to restore its backup.
 const RESTORED_MS: u64 = 480_000;
-/// Nothing happens to the group before it is deleted.
+/// The maximum write gap of an undisturbed group.
 const GAP_MS_MAX: u64 = 1_000;
-/// A shard elects a new primary within that.
+/// The maximum write gap during a shard failover.
 const SHARD_GAP_MS_MAX: u64 = 10_000;
-/// The pods of the group that has backups.
+/// The label selector for the pods of the group that is backed up.
 const SHOP: &str = "redoubt.io/group=shop";
 
-/// Every write is there again, in a group without shards and in one with some.
+/// Restores a backup on a PVC into an unsharded and a sharded group.
 ///
 /// # Errors
-/// When it is not.
-pub fn restored(space: &Space) -> Outcome {
-    space.apply(include_str!("manifests/backup.yaml"))?;
-    space.ready(SHOP, 3, READY_MS)?;
-    let writer = Writer::start(&space.name, Way::Service("shop", 6379), space.login("shop")?)?;
-    is_kept(space)?;
+/// Returns an error if a write is missing.
+pub fn restored(namespace: &Namespace) -> Outcome {
+    namespace.apply(include_str!("manifests/backup.yaml"))?;
+    namespace.ready(SHOP, 3, READY_MS)?;
+    let writer =
+        Writer::start(&namespace.name, Route::Service("shop", 6379), namespace.login("shop")?)?;
+    await_backup(namespace)?;
     let written = writer.written();
-    writer.finish(GAP_MS_MAX * space.patience)?;
+    writer.finish(GAP_MS_MAX * namespace.gap_factor)?;
     let count = |login: &Login, service: &str| {
-        login.ask(&format!("{service}.{}.svc.cluster.local", space.name), &["DBSIZE"])
+        login.query(&format!("{service}.{}.svc.cluster.local", namespace.name), &["DBSIZE"])
     };
-    let all = count(&space.login("shop")?, "shop")?;
-    has_everything(space)?;
-    let events = space.kubectl(&["get", "events", "-o=jsonpath={.items[*].reason}"])?;
-    ensure(events.contains("BackedUp"), || format!("no event tells of the backup: {events}"))?;
-    is_lost(space)?;
-    space.apply(include_str!("manifests/restore.yaml"))?;
-    space.ready("redoubt.io/group=again", 3, READY_MS)?;
-    let found = count(&space.login("again")?, "again")?;
-    ensure(found == all, || format!("of {all} keys there are {found}"))?;
-    let policy = space.field("networkpolicy/again-redoubt", "{.spec.policyTypes}");
+    let all = count(&namespace.login("shop")?, "shop")?;
+    await_caught_up(namespace)?;
+    let events = namespace.kubectl(&["get", "events", "-o=jsonpath={.items[*].reason}"])?;
+    ensure(events.contains("BackedUp"), || format!("no event reports the backup: {events}"))?;
+    delete_group(namespace)?;
+    namespace.apply(include_str!("manifests/restore.yaml"))?;
+    namespace.ready("redoubt.io/group=again", 3, READY_MS)?;
+    let found = count(&namespace.login("again")?, "again")?;
+    ensure(found == all, || format!("expected {all} keys, found {found}"))?;
+    let policy = namespace.field("networkpolicy/again-redoubt", "{.spec.policyTypes}");
     ensure(policy.contains("Ingress"), || "there is no network policy".to_owned())?;
     let spread = include_str!("manifests/restore.yaml").replace("name: again", "name: spread");
-    space.apply(&spread.replace("spec:", "spec:\n  shards: 3\n  servers: 1"))?;
-    space.until(
+    namespace.apply(&spread.replace("spec:", "spec:\n  shards: 3\n  servers: 1"))?;
+    namespace.until(
         "a restored backup",
         READY_MS,
         "redoubt/spread",
         &condition("Restored"),
         is_true,
     )?;
-    written.is_at(Way::Service("spread", 6379), space.login("spread")?, READY_MS)
+    written.verify_at(Route::Service("spread", 6379), namespace.login("spread")?, READY_MS)
 }
 
-/// Backup to an S3 server and restore from it, with a service account as for workload identity.
+/// Backs up to an S3 server and restores from it, with a service account as for workload identity.
 ///
 /// # Errors
-/// When a write is missing.
-pub fn in_object_store(space: &Space) -> Outcome {
-    let place = Place::start_at(Kind::S3, &workspace::scratch("kubernetes-s3")?, cluster::ADDRESS)?;
+/// Returns an error if a write is missing.
+pub fn in_object_store(namespace: &Namespace) -> Outcome {
+    let bucket =
+        Store::start_at(Kind::S3, &workspace::scratch("kubernetes-s3")?, cluster::ADDRESS)?;
     let variables: Vec<String> =
-        place.variables().iter().map(|(name, value)| format!("{name}: '{value}'")).collect();
-    space.object("v1", "Secret", "s3", &format!("stringData: {{{}}}", variables.join(", ")))?;
-    space.kubectl(&["create", "serviceaccount", "cloud"])?;
-    let store = format!("{{store: '{}', access: s3, serviceAccountName: cloud}}", place.name());
-    space.group("shop", &format!("servers: 2, storage: {{size: 1Gi}}, backup: {store}"))?;
-    space.condition("redoubt/shop", "Ready", "True")?;
-    let writer = Writer::start(&space.name, Way::Service("shop", 6379), space.login("shop")?)?;
-    is_kept(space)?;
+        bucket.variables().iter().map(|(name, value)| format!("{name}: '{value}'")).collect();
+    namespace.object("v1", "Secret", "s3", &format!("stringData: {{{}}}", variables.join(", ")))?;
+    namespace.kubectl(&["create", "serviceaccount", "cloud"])?;
+    let store = format!("{{store: '{}', access: s3, serviceAccountName: cloud}}", bucket.name());
+    namespace.group("shop", &format!("servers: 2, storage: {{size: 1Gi}}, backup: {store}"))?;
+    namespace.condition("redoubt/shop", "Ready", "True")?;
+    let writer =
+        Writer::start(&namespace.name, Route::Service("shop", 6379), namespace.login("shop")?)?;
+    await_backup(namespace)?;
     let written = writer.written();
-    writer.finish(GAP_MS_MAX * space.patience)?;
-    has_everything(space)?;
-    is_lost(space)?;
-    space.group("again", &format!("storage: {{size: 1Gi}}, restore: {store}"))?;
-    space.condition("redoubt/again", "Ready", "True")?;
-    written.is_at(Way::Service("again", 6379), space.login("again")?, READY_MS)
+    writer.finish(GAP_MS_MAX * namespace.gap_factor)?;
+    await_caught_up(namespace)?;
+    delete_group(namespace)?;
+    namespace.group("again", &format!("storage: {{size: 1Gi}}, restore: {store}"))?;
+    namespace.condition("redoubt/again", "Ready", "True")?;
+    written.verify_at(Route::Service("again", 6379), namespace.login("again")?, READY_MS)
 }
 
-/// A group with shards loses a primary and gets another shard while clients write. A new one with fewer shards begins with its
-/// backup, made by operators that die behind each of their calls, and by a pod that dies as well. Clients find all data at once.
+/// Fails over a shard and adds another while clients write, then restores the backup into a group with fewer shards.
+/// During the restore, the operator keeps exiting after its API calls and the restore pod is deleted. Clients must see
+/// all data from their first read.
 ///
 /// # Errors
-/// When something is not there, or not at once.
-pub fn resharded(space: &Space) -> Outcome {
-    space.apply(include_str!("manifests/shards.yaml"))?;
-    space.ready(SHOP, 6, READY_MS)?;
-    let authority = space.file("ca.crt", &space.secret("shop-tls", "ca.crt")?)?;
-    let name = Some(format!("shop.{}.svc", space.name));
-    let known = Login { authority: Some(authority), name, ..space.login("shop")? };
-    let ways = ["shop", "shop-master", "shop-replicas"].map(|service| Way::Service(service, 6379));
-    let writers = ways.map(|way| Writer::start(&space.name, way, known.clone()));
+/// Returns an error if data is missing, or clients are admitted before the restore is complete.
+pub fn resharded(namespace: &Namespace) -> Outcome {
+    namespace.apply(include_str!("manifests/shards.yaml"))?;
+    namespace.ready(SHOP, 6, READY_MS)?;
+    let authority = namespace.file("ca.crt", &namespace.secret("shop-tls", "ca.crt")?)?;
+    let name = Some(format!("shop.{}.svc", namespace.name));
+    let known = Login { authority: Some(authority), name, ..namespace.login("shop")? };
+    let routes =
+        ["shop", "shop-master", "shop-replicas"].map(|service| Route::Service(service, 6379));
+    let writers = routes.map(|route| Writer::start(&namespace.name, route, known.clone()));
     let writers = writers.into_iter().collect::<Outcome<Vec<_>>>()?;
-    is_kept(space)?;
+    await_backup(namespace)?;
     let primaries = format!("--selector={SHOP},redoubt.io/role=primary");
     let first = "-o=jsonpath={.items[0].metadata.name}";
-    drills::kill(space, &space.kubectl(&["get", "pods", &primaries, first])?)?;
+    drills::kill(namespace, &namespace.kubectl(&["get", "pods", &primaries, first])?)?;
     let change = r#"{"spec":{"shards":4}}"#;
-    space.kubectl(&["patch", "redoubt/shop", "--type=merge", "--patch", change])?;
-    space.ready(SHOP, 8, READY_MS)?;
+    namespace.kubectl(&["patch", "redoubt/shop", "--type=merge", "--patch", change])?;
+    namespace.ready(SHOP, 8, READY_MS)?;
     let progress = condition("Progressing");
-    space.until("slots at their place", READY_MS, "redoubt/shop", &progress, |on| on == "False")?;
-    let written: Vec<Written> = writers.iter().map(Writer::written).collect();
+    namespace
+        .until("the end of resharding", READY_MS, "redoubt/shop", &progress, |on| on == "False")?;
+    let written: Vec<WriteLog> = writers.iter().map(Writer::written).collect();
     for writer in writers {
-        writer.goes_on(READY_MS)?;
-        writer.finish(SHARD_GAP_MS_MAX * space.patience)?;
+        writer.await_writes(READY_MS)?;
+        writer.finish(SHARD_GAP_MS_MAX * namespace.gap_factor)?;
     }
-    has_everything(space)?;
-    is_lost(space)?;
-    operator::send_away()?;
+    await_caught_up(namespace)?;
+    delete_group(namespace)?;
+    operator::stop()?;
     let restored = thread::scope(|scope| {
-        let find = |written: &Written| {
-            written.is_at(Way::Service("again", 6379), Login::default(), RESTORED_MS)
+        let find = |written: &WriteLog| {
+            written.verify_at(Route::Service("again", 6379), Login::default(), RESTORED_MS)
         };
         let finding: Vec<_> = written.iter().map(|one| scope.spawn(move || find(one))).collect();
-        restored_by_mortals(space)?;
+        restore_with_crashes(namespace)?;
         finding.into_iter().try_for_each(|found| {
             found.join().map_err(|_| Failure::new("a client panicked")).flatten()
         })
     });
-    operator::bring_back()?;
+    operator::restart()?;
     restored?;
-    // Nobody could load it as the data of one server.
+    // A cluster backup cannot be restored into an unsharded group.
     let one = include_str!("manifests/reshard.yaml").replace("shards: 3", "shards: 1");
-    space.apply(&one.replace("name: again", "name: one"))?;
+    namespace.apply(&one.replace("name: again", "name: one"))?;
     let message = "{.status.conditions[?(@.type=='Progressing')].message}";
-    space
-        .until("a refusal", READY_MS, "redoubt/one", message, |why| why.contains("holds a cluster"))
+    namespace.until("the restore to be rejected", READY_MS, "redoubt/one", message, |why| {
+        why.contains("holds a cluster")
+    })
 }
 
-fn restored_by_mortals(space: &Space) -> Outcome {
-    space.apply(include_str!("manifests/reshard.yaml"))?;
-    let is_there = || !space.field("pod/again-restore", "{.status.startTime}").is_empty();
-    mortal::follow(space, "a pod that restores the backup", is_there)?;
-    space.kubectl(&["delete", "pod/again-restore", "--ignore-not-found"])?;
+fn restore_with_crashes(namespace: &Namespace) -> Outcome {
+    namespace.apply(include_str!("manifests/reshard.yaml"))?;
+    let is_there = || !namespace.field("pod/again-restore", "{.status.startTime}").is_empty();
+    operator_crashes::run_until(namespace, "a pod that restores the backup", is_there)?;
+    namespace.kubectl(&["delete", "pod/again-restore", "--ignore-not-found"])?;
     let restored = condition("Restored");
-    mortal::follow(space, "a restored backup", || is_true(&space.field("redoubt/again", &restored)))
+    operator_crashes::run_until(namespace, "a restored backup", || {
+        is_true(&namespace.field("redoubt/again", &restored))
+    })
 }
 
 fn is_true(status: &str) -> bool {
@@ -148,27 +157,30 @@ fn condition(kind: &str) -> String {
     format!("{{.status.conditions[?(@.type=='{kind}')].status}}")
 }
 
-/// Waits until there is a backup of the group.
-fn is_kept(space: &Space) -> Outcome {
+/// Waits until the group has a backup.
+fn await_backup(namespace: &Namespace) -> Outcome {
     let shop = "redoubt/shop";
-    space.until("a backup", READY_MS, shop, "{.status.lastBackup}", |name| !name.is_empty())?;
-    space.until("its condition", READY_MS, shop, &condition("BackedUp"), is_true)
+    namespace.until("a backup", READY_MS, shop, "{.status.lastBackup}", |name| !name.is_empty())?;
+    namespace.until("the BackedUp condition", READY_MS, shop, &condition("BackedUp"), is_true)
 }
 
-/// Nothing is left of the group but the backup.
-fn is_lost(space: &Space) -> Outcome {
-    space.kubectl(&["delete", "redoubt/shop"])?;
-    space.kubectl(&["delete", "persistentvolumeclaims", &format!("--selector={SHOP}")]).map(drop)
+/// Deletes the group and its PVCs, leaving only the backup.
+fn delete_group(namespace: &Namespace) -> Outcome {
+    namespace.kubectl(&["delete", "redoubt/shop"])?;
+    namespace
+        .kubectl(&["delete", "persistentvolumeclaims", &format!("--selector={SHOP}")])
+        .map(drop)
 }
 
-/// Waits until everything is kept that was written up to now.
-fn has_everything(space: &Space) -> Outcome {
+/// Waits until all writes so far are in the backup.
+fn await_caught_up(namespace: &Namespace) -> Outcome {
     let now = clock::unix().0 / 1000 + 1;
     let path = "-o=jsonpath={.items[*].status.podIP}";
-    let keeper = space.kubectl(&["get", "pods", "--selector=redoubt.io/backup-of=shop", path])?;
-    wait::until("everything in the backup", READY_MS, || {
-        let (_, told) = page::ask(keeper.trim(), 8181, "GET /status").ok()?;
-        let until = told.split_once("\"kept_until\":")?.1.trim_end().strip_suffix('}')?;
+    let backup_ip =
+        namespace.kubectl(&["get", "pods", "--selector=redoubt.io/backup-of=shop", path])?;
+    wait::until("the backup to catch up", READY_MS, || {
+        let (_, reply) = http::query(backup_ip.trim(), 8181, "GET /status").ok()?;
+        let until = reply.split_once("\"kept_until\":")?.1.trim_end().strip_suffix('}')?;
         (until.parse::<u64>().ok()? >= now).then_some(())
     })
 }

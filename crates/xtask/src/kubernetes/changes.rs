@@ -1,8 +1,8 @@
-//! Changes to a manifest that must not hurt running pods.
+//! Manifest changes that must not disrupt running pods.
 
 use super::login::Login;
-use super::space::{READY_MS, Space};
-use super::writer::{Way, Writer};
+use super::namespace::{Namespace, READY_MS};
+use super::writer::{Route, Writer};
 use crate::failure::{Outcome, ensure};
 use crate::process::Process;
 use crate::{wait, workspace};
@@ -11,54 +11,60 @@ use std::process::Command;
 const SHOP: &str = "redoubt/shop";
 const PODS: &str = "redoubt.io/group=shop";
 const NO_PASSWORD: &str = "password: {enabled: false}";
-/// How long a client may wait while its slot moves.
+/// The maximum write gap while a client's slot is migrated.
 const GAP_MS_MAX: u64 = 5_000;
 
 /// The number of shards grows and shrinks while a client writes.
 ///
 /// # Errors
-/// When a write is lost.
-pub fn shards(space: &Space) -> Outcome {
-    space
+/// Returns an error if a write is lost.
+pub fn shards(namespace: &Namespace) -> Outcome {
+    namespace
         .group("shop", &format!("shards: 3, servers: 1, storage: {{size: 1Gi}}, {NO_PASSWORD}"))?;
-    space.condition(SHOP, "Ready", "True")?;
+    namespace.condition(SHOP, "Ready", "True")?;
     let writers = ["shop", "shop-master"]
-        .map(|name| Writer::start(&space.name, Way::Service(name, 6379), Login::default()));
+        .map(|name| Writer::start(&namespace.name, Route::Service(name, 6379), Login::default()));
     for count in [5, 3] {
-        space.patch(SHOP, &format!("{{spec: {{shards: {count}}}}}"))?;
-        space.ready(PODS, count, READY_MS)?;
-        space.condition(SHOP, "Progressing", "False")?;
+        namespace.patch(SHOP, &format!("{{spec: {{shards: {count}}}}}"))?;
+        namespace.ready(PODS, count, READY_MS)?;
+        namespace.condition(SHOP, "Progressing", "False")?;
     }
-    writers.into_iter().try_for_each(|writer| writer?.finish(GAP_MS_MAX * space.patience).map(drop))
+    writers
+        .into_iter()
+        .try_for_each(|writer| writer?.finish(GAP_MS_MAX * namespace.gap_factor).map(drop))
 }
 
 /// A volume that cannot grow is reported, and does not block a rollout.
 ///
 /// # Errors
-/// When it is not reported, or the pod is not replaced.
-pub fn fixed_volume(space: &Space) -> Outcome {
-    space.group("shop", "servers: 1, storage: {size: 1Gi, storageClassName: fixed}")?;
-    space.condition(SHOP, "Progressing", "False")?;
-    space.patch(SHOP, "{spec: {storage: {size: 2Gi}, image: 'redoubt:next'}}")?;
-    space.condition(SHOP, "VolumeExpansionFailed", "True cannot expand data-shop-0")?;
-    space.until("a new pod", READY_MS, "pod/shop-0", "{.spec.containers[0].image}", |image| {
-        image == "redoubt:next"
-    })?;
-    space.condition(SHOP, "Ready", "True")
+/// Returns an error if the failure is not reported or the pod is not replaced.
+pub fn fixed_volume(namespace: &Namespace) -> Outcome {
+    namespace.group("shop", "servers: 1, storage: {size: 1Gi, storageClassName: fixed}")?;
+    namespace.condition(SHOP, "Progressing", "False")?;
+    namespace.patch(SHOP, "{spec: {storage: {size: 2Gi}, image: 'redoubt:next'}}")?;
+    namespace.condition(SHOP, "VolumeExpansionFailed", "True cannot expand data-shop-0")?;
+    namespace.until(
+        "a new pod",
+        READY_MS,
+        "pod/shop-0",
+        "{.spec.containers[0].image}",
+        |image| image == "redoubt:next",
+    )?;
+    namespace.condition(SHOP, "Ready", "True")
 }
 
 /// The memory limit of a full cache is raised under steady writes.
 ///
 /// # Errors
-/// When a server is killed, or the rollout stalls.
-pub fn memory_limit(space: &Space) -> Outcome {
+/// Returns an error if a server is killed, or the rollout stalls.
+pub fn memory_limit(namespace: &Namespace) -> Outcome {
     let cache = "storage: {size: 2Gi}, settings: {maxmemory-policy: allkeys-lru}";
-    space.group(
+    namespace.group(
         "shop",
         &format!("{cache}, resources: {{limits: {{memory: 128Mi}}}}, {NO_PASSWORD}"),
     )?;
-    space.condition(SHOP, "Progressing", "False")?;
-    let host = space.host("shop");
+    namespace.condition(SHOP, "Progressing", "False")?;
+    let host = namespace.host("shop");
     let mut load = Command::new(workspace::target().join("debug/redoubt"));
     load.args(["cli", "-h", &host, "-r", "-1", "-i", "0.01", "EVAL"]);
     load.args([
@@ -72,23 +78,24 @@ pub fn memory_limit(space: &Space) -> Outcome {
         "load",
     ]);
     shell.arg(load.get_program()).args(load.get_args());
-    let _load = Process::start(shell, &space.file("load", "")?)?.asking_first();
+    let _load = Process::start(shell, &namespace.file("load", "")?)?.with_graceful_stop();
     wait::until("evictions", READY_MS, || {
-        let info = Login::default().ask(&host, &["INFO", "stats"]).ok()?;
+        let info = Login::default().query(&host, &["INFO", "stats"]).ok()?;
         (!info.contains("evicted_keys:0")).then_some(())
     })?;
-    space.patch(SHOP, "{spec: {resources: {limits: {memory: 512Mi}}}}")?;
+    namespace.patch(SHOP, "{spec: {resources: {limits: {memory: 512Mi}}}}")?;
     let mut crash = None;
     wait::until("three pods with the new limit", READY_MS, || {
-        let log = space
+        let log = namespace
             .kubectl(&["logs", "--selector", PODS, "--tail=-1", "--ignore-errors"])
             .unwrap_or_default();
         crash =
             crash.take().or(log.lines().find(|line| line.contains("signal 9")).map(str::to_owned));
-        let limits = space.field("pods", "{.items[*].spec.containers[0].resources.limits.memory}");
-        (limits == "512Mi 512Mi 512Mi" && space.is_ready(PODS, 3)).then_some(())
+        let limits =
+            namespace.field("pods", "{.items[*].spec.containers[0].resources.limits.memory}");
+        (limits == "512Mi 512Mi 512Mi" && namespace.is_ready(PODS, 3)).then_some(())
     })?;
     ensure(crash.is_none(), || format!("a server was killed: {crash:?}"))?;
-    let maxmemory = Login::default().ask(&host, &["CONFIG", "GET", "maxmemory"])?;
+    let maxmemory = Login::default().query(&host, &["CONFIG", "GET", "maxmemory"])?;
     ensure(maxmemory.contains(&(384 << 20).to_string()), || maxmemory)
 }

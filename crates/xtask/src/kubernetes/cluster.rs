@@ -1,6 +1,6 @@
 //! Starts and stops the test cluster of `tests/kubernetes`, and injects faults into its nodes.
 //!
-//! The cluster has real kubelets, containerd, kube-proxy and `CoreDNS`. It runs in namespaces and in a cgroup of its own, and
+//! The cluster has real kubelets, containerd, kube-proxy and `CoreDNS`. It runs in its own namespaces and cgroup, and
 //! changes none of the host's kernel parameters, mounts or other cgroups.
 
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -25,10 +25,10 @@ const CPU_SHARES: &str = "4096";
 pub struct Cgroups(Vec<PathBuf>);
 
 impl Cgroups {
-    /// Creates them below the cgroups of this process.
+    /// Creates the cgroups below those of this process.
     ///
     /// # Errors
-    /// When this machine cannot run the cluster, in which case the scenarios are skipped.
+    /// Returns an error if this host cannot run the cluster, in which case the scenarios are skipped.
     pub fn create() -> Outcome<Cgroups> {
         let (own, mut cgroups) = (fs::read_to_string("/proc/self/cgroup")?, Cgroups(Vec::new()));
         for controller in CONTROLLERS {
@@ -69,7 +69,7 @@ impl Cgroups {
 impl Drop for Cgroups {
     fn drop(&mut self) {
         for path in &self.0 {
-            // The kernel is still ending the cluster's processes.
+            // The kernel may still be terminating the cluster's processes.
             if let Err(failure) = wait::until("an empty cgroup", 30_000, || remove(path).ok()) {
                 println!("  cannot remove {}: {failure}", path.display());
             }
@@ -93,7 +93,7 @@ fn remove_abandoned(own: &Path) {
         let id =
             entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse().ok());
         if id.is_some_and(|id| !is_alive(id)) {
-            // One that is still in use stays.
+            // Removal fails for a cgroup that is still in use.
             let _ = remove(&entry.path());
         }
     }
@@ -102,7 +102,7 @@ fn remove_abandoned(own: &Path) {
 /// Starts the cluster, runs `command` in it, and stops it. The registry serves `images` by name.
 ///
 /// # Errors
-/// When the cluster does not start or the command fails.
+/// Returns an error if the cluster does not start or the command fails.
 pub fn run(cgroups: &Cgroups, images: &[(String, PathBuf)], command: &[String]) -> Outcome {
     setup::nftables()?;
     let programs = setup::kubernetes::find()?;
@@ -139,10 +139,10 @@ fn script(name: &str) -> PathBuf {
     workspace::root().join("tests/kubernetes").join(name)
 }
 
-/// The directory with the cluster's logs and volumes.
+/// Returns the directory with the cluster's logs and volumes.
 ///
 /// # Errors
-/// Outside the cluster.
+/// Returns an error if called outside the cluster.
 pub fn state() -> Outcome<PathBuf> {
     Ok(env::var("STATE")?.into())
 }
@@ -154,18 +154,18 @@ fn process_id(file: &str) -> Outcome<i32> {
 /// A fault of a node.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
-    /// All its processes die. Its volumes survive.
+    /// All processes of the node are killed. Its volumes survive.
     Crash,
-    /// It runs on without a network.
+    /// The node keeps running without a network.
     Partition,
-    /// Its pods cannot reach the API server.
+    /// The node's pods cannot reach the API server.
     NoApiServer,
 }
 
 /// Injects a fault into the nodes while `body` runs.
 ///
 /// # Errors
-/// When `body` fails, or the fault cannot be injected or repaired.
+/// Returns an error if `body` fails, or the fault cannot be injected or repaired.
 pub fn with_fault(nodes: &[&str], fault: Fault, body: impl FnOnce() -> Outcome) -> Outcome {
     const BLOCK: &str = "table ip fault { chain out { type filter hook forward priority 0; tcp dport 6443 drop; }; }";
     let nft = |node: &str, rules: &str| {
@@ -198,7 +198,7 @@ pub fn with_fault(nodes: &[&str], fault: Fault, body: impl FnOnce() -> Outcome) 
 /// Makes the nodes hand out their lowest free pod addresses next.
 ///
 /// # Errors
-/// Outside the cluster.
+/// Returns an error if called outside the cluster.
 pub fn reuse_addresses() -> Outcome {
     for node in 1..=3 {
         // A node that has had no pod has no such file.
@@ -212,7 +212,7 @@ pub fn reuse_addresses() -> Outcome {
 /// Sends a signal to the API server.
 ///
 /// # Errors
-/// When it is not running.
+/// Returns an error if the API server is not running.
 pub fn signal_api_server(signal: Signal) -> Outcome {
     ensure(signal_process(process_id("apiserver.pid")?, signal), || {
         "there is no API server".to_owned()
@@ -222,7 +222,7 @@ pub fn signal_api_server(signal: Signal) -> Outcome {
 /// Sends a signal to the processes of a pod whose command line starts with `program`, without involving Kubernetes.
 ///
 /// # Errors
-/// When the pod has none.
+/// Returns an error if the pod has no such process.
 pub fn signal_pod(namespace: &str, pod: &str, program: &str, signal: Signal) -> Outcome {
     let variables = [format!("POD_NAME={pod}"), format!("POD_NAMESPACE={namespace}")];
     let mut count = 0;

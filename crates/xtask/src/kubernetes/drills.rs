@@ -1,158 +1,163 @@
-//! What happens to groups in the field, each time with clients that write: one through the service of the primary, one
-//! that asks the sentinels. Nothing that they were told is written may be lost, and no claim may go.
+//! Failure and maintenance scenarios. Two clients write throughout: one through the primary's Service and one through
+//! Sentinel. No acknowledged write may be lost, and no PVC may be deleted.
 
 use super::cluster::{self, Fault, signal_api_server, signal_pod};
 use super::login::Login;
+use super::namespace::{Namespace, READY_MS};
 use super::operator;
-use super::space::{READY_MS, Space};
-use super::writer::{Way, Writer};
+use super::writer::{Route, Writer};
 use crate::failure::{Outcome, ensure};
 use crate::wait;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// A group of three, which the drills use.
+/// The group of three servers that the scenarios use.
 pub const MANIFEST: &str = include_str!("manifests/drill.yaml");
-/// The group, as `kubectl` names it.
+/// The group's resource name for `kubectl`.
 const GROUP: &str = "redisfailover/drill";
-/// Of all pods with data.
+/// The label selector for all server pods.
 pub const SERVERS: &str =
     "app.kubernetes.io/component=redis,redisfailovers.databases.spotahome.com/name=drill";
-/// Of the pod that takes writes.
+/// The label selector for the primary's pod.
 const PRIMARY: &str = "redisfailovers-role=master";
-/// How long it may take until the pod of the new primary is labelled as that.
+/// The timeout for the new primary's pod to be labeled.
 const LABELLED_MS: u64 = 60_000;
 
-/// Clients write to three servers while `happens`. Who uses the service never waits for longer than the first of `gaps_ms_max`,
-/// who asks sentinels for longer than the second.
-fn drill(space: &Space, gaps_ms_max: [u64; 2], happens: impl FnOnce() -> Outcome) -> Outcome {
-    space.apply(MANIFEST)?;
-    space.ready(SERVERS, 3, READY_MS)?;
-    let claims = claims(space)?;
-    let ways = [Way::Service("rfrm-drill", 6379), Way::Sentinel("rfs-drill", "mymaster")];
-    let writers = ways.into_iter().map(|way| Writer::start(&space.name, way, Login::default()));
+/// Runs `happens` while clients write to a group of three servers. `gaps_ms_max` contains the maximum write gap of the
+/// Service client and of the Sentinel client.
+fn drill(
+    namespace: &Namespace,
+    gaps_ms_max: [u64; 2],
+    happens: impl FnOnce() -> Outcome,
+) -> Outcome {
+    namespace.apply(MANIFEST)?;
+    namespace.ready(SERVERS, 3, READY_MS)?;
+    let claims = claims(namespace)?;
+    let routes = [Route::Service("rfrm-drill", 6379), Route::Sentinel("rfs-drill", "mymaster")];
+    let writers =
+        routes.into_iter().map(|route| Writer::start(&namespace.name, route, Login::default()));
     let writers = writers.collect::<Outcome<Vec<_>>>()?;
     happens()?;
     for writer in &writers {
-        writer.goes_on(READY_MS)?;
+        writer.await_writes(READY_MS)?;
     }
     for (writer, gap_ms_max) in writers.into_iter().zip(gaps_ms_max) {
-        writer.finish(gap_ms_max * space.patience)?;
+        writer.finish(gap_ms_max * namespace.gap_factor)?;
     }
-    are_left(space, &claims)
+    check_claims(namespace, &claims)
 }
 
-/// Finds all of these claims.
+/// Checks that all of `claims` still exist.
 ///
 /// # Errors
-/// When one has gone.
-pub fn are_left(space: &Space, claims: &[String]) -> Outcome {
-    let left = self::claims(space)?;
+/// Returns an error if a PVC has been deleted.
+pub fn check_claims(namespace: &Namespace, claims: &[String]) -> Outcome {
+    let left = self::claims(namespace)?;
     let stays = claims.iter().all(|claim| left.contains(claim));
     ensure(stays, || format!("of {claims:?} only {left:?} are left"))
 }
 
-/// The claims with their identities.
+/// Returns the name and UID of each PVC.
 ///
 /// # Errors
-/// When the API server does not answer.
-pub fn claims(space: &Space) -> Outcome<Vec<String>> {
+/// Returns an error if the API server does not respond.
+pub fn claims(namespace: &Namespace) -> Outcome<Vec<String>> {
     let path = "-o=jsonpath={range .items[*]}{.metadata.name}/{.metadata.uid} {end}";
-    let found = space.kubectl(&["get", "persistentvolumeclaims", path])?;
+    let found = namespace.kubectl(&["get", "persistentvolumeclaims", path])?;
     Ok(found.split_whitespace().map(ToOwned::to_owned).collect())
 }
 
-/// The pod that takes writes, as the services see it.
+/// Returns the pod that is labeled as the primary.
 ///
 /// # Errors
-/// When there is none, or more than one.
-pub fn primary(space: &Space) -> Outcome<String> {
-    space.pod(PRIMARY)
+/// Returns an error if there is not exactly one such pod.
+pub fn primary(namespace: &Namespace) -> Outcome<String> {
+    namespace.pod(PRIMARY)
 }
 
-/// Waits until another pod than `old` takes writes, and all are there.
-fn replaced(space: &Space, old: &str) -> Outcome {
+/// Waits until a pod other than `old` is the primary and all pods are ready.
+fn replaced(namespace: &Namespace, old: &str) -> Outcome {
     wait::until("another primary", LABELLED_MS, || {
-        primary(space).ok().filter(|new| new != old).map(drop)
+        primary(namespace).ok().filter(|new| new != old).map(drop)
     })?;
-    space.ready(SERVERS, 3, READY_MS)
+    namespace.ready(SERVERS, 3, READY_MS)
 }
 
-/// Tells a run of a pod's programs from an earlier one.
-fn life(space: &Space, pod: &str) -> String {
+/// Returns a string that changes when the pod is recreated or one of its containers restarts.
+fn incarnation(namespace: &Namespace, pod: &str) -> String {
     let path = "{.metadata.uid} {.status.containerStatuses[*].restartCount}";
-    space.field(&format!("pod/{pod}"), path)
+    namespace.field(&format!("pod/{pod}"), path)
 }
 
-/// Kills the primary's programs by `kills`, and waits until there is a primary again: another one, or that pod if it came
-/// back before anybody was elected.
-fn survived(space: &Space, kills: impl FnOnce(&str) -> Outcome) -> Outcome {
-    let old = primary(space)?;
-    let before = life(space, &old);
+/// Kills the primary with `kills` and waits for a primary: either another pod, or the same one if it restarted before a
+/// failover.
+fn survived(namespace: &Namespace, kills: impl FnOnce(&str) -> Outcome) -> Outcome {
+    let old = primary(namespace)?;
+    let before = incarnation(namespace, &old);
     kills(&old)?;
     wait::until("a primary", LABELLED_MS, || {
-        let now = life(space, &primary(space).ok()?);
-        // A pod that goes while it is looked at has none.
+        let now = incarnation(namespace, &primary(namespace).ok()?);
+        // The string is empty for a pod that was deleted during the query.
         (!now.is_empty() && now != before).then_some(())
     })?;
-    space.ready(SERVERS, 3, READY_MS)
+    namespace.ready(SERVERS, 3, READY_MS)
 }
 
-/// Kills a pod without a word to anybody.
+/// Force-deletes a pod without a grace period.
 ///
 /// # Errors
-/// When there is none of that name.
-pub fn kill(space: &Space, pod: &str) -> Outcome {
-    space.kubectl(&["delete", "pod", pod, "--force", "--grace-period=0"]).map(drop)
+/// Returns an error if the pod does not exist.
+pub fn kill(namespace: &Namespace, pod: &str) -> Outcome {
+    namespace.kubectl(&["delete", "pod", pod, "--force", "--grace-period=0"]).map(drop)
 }
 
-/// The primary's pod is killed.
+/// Kills the primary's pod.
 ///
 /// # Errors
-/// As all here: when something is lost, or it takes too long.
-pub fn killed(space: &Space) -> Outcome {
-    drill(space, [2_000; 2], || survived(space, |old| kill(space, old)))
+/// Returns an error if a write is lost or a write gap is too long.
+pub fn killed(namespace: &Namespace) -> Outcome {
+    drill(namespace, [2_000; 2], || survived(namespace, |old| kill(namespace, old)))
 }
 
-/// The primary's pod is deleted, as who drains a node does.
+/// Deletes the primary's pod gracefully, as a node drain does.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn deleted(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
-        let old = primary(space)?;
-        space.kubectl(&["delete", "pod", &old, "--wait=false"])?;
-        replaced(space, &old)
+pub fn deleted(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
+        let old = primary(namespace)?;
+        namespace.kubectl(&["delete", "pod", &old, "--wait=false"])?;
+        replaced(namespace, &old)
     })
 }
 
-/// The primary's node dies, and comes back when another has long taken over.
+/// Crashes the primary's node, and restarts it well after the failover.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn node_lost(space: &Space) -> Outcome {
-    without_node(space, Fault::Crash)
+pub fn node_lost(namespace: &Namespace) -> Outcome {
+    without_node(namespace, Fault::Crash)
 }
 
-/// Nobody hears from the primary's node for a while, though it runs.
+/// Temporarily partitions the primary's node from the network.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn node_silent(space: &Space) -> Outcome {
-    without_node(space, Fault::Partition)
+pub fn node_silent(namespace: &Namespace) -> Outcome {
+    without_node(namespace, Fault::Partition)
 }
 
-fn without_node(space: &Space, fault: Fault) -> Outcome {
-    drill(space, [10_000; 2], || {
-        let old = primary(space)?;
-        let node = space.field(&format!("pod/{old}"), "{.spec.nodeName}");
+fn without_node(namespace: &Namespace, fault: Fault) -> Outcome {
+    drill(namespace, [10_000; 2], || {
+        let old = primary(namespace)?;
+        let node = namespace.field(&format!("pod/{old}"), "{.spec.nodeName}");
         cluster::with_fault(&[&node], fault, || {
             wait::until("another primary", READY_MS, || {
-                primary(space).ok().filter(|new| *new != old)
+                primary(namespace).ok().filter(|new| *new != old)
             })?;
-            // Until the control plane has noticed.
+            // Wait until the control plane has detected the fault.
             let ready = "{.status.conditions[?(@.type=='Ready')].status}";
-            space.until(
+            namespace.until(
                 "a pod that is not ready",
                 READY_MS,
                 &format!("pod/{old}"),
@@ -160,193 +165,194 @@ fn without_node(space: &Space, fault: Fault) -> Outcome {
                 |status| status != "True",
             )
         })?;
-        space.ready(SERVERS, 3, READY_MS)
+        namespace.ready(SERVERS, 3, READY_MS)
     })
 }
 
-/// The operator is away while the primary is killed.
+/// Kills the primary while the operator is stopped.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn without_operator(space: &Space) -> Outcome {
-    drill(space, [2_000; 2], || {
-        operator::send_away()?;
-        // Its container is started again by its node; nobody else would make it a new pod.
-        let survived = survived(space, |old| signal_pod(&space.name, old, "", Signal::KILL));
-        operator::bring_back()?;
+pub fn without_operator(namespace: &Namespace) -> Outcome {
+    drill(namespace, [2_000; 2], || {
+        operator::stop()?;
+        // The kubelet restarts the container. Without the operator, a deleted pod would not be recreated.
+        let survived =
+            survived(namespace, |old| signal_pod(&namespace.name, old, "", Signal::KILL));
+        operator::restart()?;
         survived
     })
 }
 
-/// The API server stands still for a minute, and so does the primary.
+/// Suspends the API server and the primary for 1 minute.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn without_api_server(space: &Space) -> Outcome {
-    silence(space, Duration::from_mins(1))
+pub fn without_api_server(namespace: &Namespace) -> Outcome {
+    silence(namespace, Duration::from_mins(1))
 }
 
-/// The same for some seconds.
+/// Suspends the API server and the primary for 10 s.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn without_api_server_for_a_moment(space: &Space) -> Outcome {
-    silence(space, Duration::from_secs(10))
+pub fn without_api_server_for_a_moment(namespace: &Namespace) -> Outcome {
+    silence(namespace, Duration::from_secs(10))
 }
 
-fn silence(space: &Space, span: Duration) -> Outcome {
-    // Services know of the new primary as soon as the API server does.
+fn silence(namespace: &Namespace, span: Duration) -> Outcome {
+    // Services can point to the new primary only once the API server has resumed.
     let span_ms = u64::try_from(span.as_millis())?;
-    drill(space, [span_ms + 10_000, 5_000], || {
-        let old = primary(space)?;
+    drill(namespace, [span_ms + 10_000, 5_000], || {
+        let old = primary(namespace)?;
         signal_api_server(Signal::STOP)?;
-        let stopped = signal_pod(&space.name, &old, "", Signal::STOP);
+        let stopped = signal_pod(&namespace.name, &old, "", Signal::STOP);
         wait::pause(span);
         signal_api_server(Signal::CONT)?;
         stopped?;
-        signal_pod(&space.name, &old, "", Signal::CONT)?;
-        replaced(space, &old)
+        signal_pod(&namespace.name, &old, "", Signal::CONT)?;
+        replaced(namespace, &old)
     })
 }
 
-/// The API server stands still for half a minute, and the primary's server is killed. It comes back as a replica, to which the
-/// service leads all the while: who uses that goes on there.
+/// Suspends the API server for 30 s and kills the primary. The pod restarts as a replica while the Service still points
+/// to it, so it must forward the client's writes.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn passed_on(space: &Space) -> Outcome {
-    drill(space, [10_000, 5_000], || {
-        let old = primary(space)?;
+pub fn forwarded(namespace: &Namespace) -> Outcome {
+    drill(namespace, [10_000, 5_000], || {
+        let old = primary(namespace)?;
         signal_api_server(Signal::STOP)?;
-        let killed = signal_pod(&space.name, &old, "", Signal::KILL);
+        let killed = signal_pod(&namespace.name, &old, "", Signal::KILL);
         wait::pause(Duration::from_secs(30));
         signal_api_server(Signal::CONT)?;
         killed?;
-        replaced(space, &old)
+        replaced(namespace, &old)
     })
 }
 
-/// The primary's server hangs. Another one takes over, and the kubelet restarts it.
+/// Suspends the primary's server process. A replica is promoted, and the kubelet restarts the container.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn hung(space: &Space) -> Outcome {
-    drill(space, [10_000; 2], || {
-        let old = primary(space)?;
-        signal_pod(&space.name, &old, "/usr/bin/redoubt ", Signal::STOP)?;
+pub fn hung(namespace: &Namespace) -> Outcome {
+    drill(namespace, [10_000; 2], || {
+        let old = primary(namespace)?;
+        signal_pod(&namespace.name, &old, "/usr/bin/redoubt ", Signal::STOP)?;
         let restarts = "{.status.containerStatuses[0].restartCount}";
-        space
+        namespace
             .until("a restart", READY_MS, &format!("pod/{old}"), restarts, |count| count == "1")?;
-        replaced(space, &old)
+        replaced(namespace, &old)
     })
 }
 
-/// All pods are deleted at once.
+/// Deletes all pods at once.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn all_deleted(space: &Space) -> Outcome {
-    drill(space, [60_000; 2], || {
-        space.kubectl(&["delete", "pods", "--all", "--force", "--grace-period=0"])?;
-        space.ready(SERVERS, 3, READY_MS)
+pub fn all_deleted(namespace: &Namespace) -> Outcome {
+    drill(namespace, [60_000; 2], || {
+        namespace.kubectl(&["delete", "pods", "--all", "--force", "--grace-period=0"])?;
+        namespace.ready(SERVERS, 3, READY_MS)
     })
 }
 
-/// All pods get another image, one after the other.
+/// Performs a rolling update to a new image.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn rolled(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
-        patch(space, r#"{"spec":{"redis":{"image":"redoubt:next"}}}"#)?;
-        images(space, "redoubt:next", 3)?;
-        space.ready(SERVERS, 3, READY_MS)
+pub fn rolled(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
+        patch(namespace, r#"{"spec":{"redis":{"image":"redoubt:next"}}}"#)?;
+        images(namespace, "redoubt:next", 3)?;
+        namespace.ready(SERVERS, 3, READY_MS)
     })
 }
 
-/// Another image does not start: one pod has it, until the old one is wanted again.
+/// Rolls out an image that does not start. Only one pod may use it until the change is reverted.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn rolled_badly(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
-        patch(space, r#"{"spec":{"redis":{"image":"redoubt:broken"}}}"#)?;
-        images(space, "redoubt:broken", 1)?;
-        patch(space, r#"{"spec":{"redis":{"image":null}}}"#)?;
-        images(space, "redoubt:broken", 0)?;
-        space.ready(SERVERS, 3, READY_MS)
+pub fn rolled_badly(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
+        patch(namespace, r#"{"spec":{"redis":{"image":"redoubt:broken"}}}"#)?;
+        images(namespace, "redoubt:broken", 1)?;
+        patch(namespace, r#"{"spec":{"redis":{"image":null}}}"#)?;
+        images(namespace, "redoubt:broken", 0)?;
+        namespace.ready(SERVERS, 3, READY_MS)
     })
 }
 
-/// Changes the manifest.
+/// Applies a merge patch to the group.
 ///
 /// # Errors
-/// When the API server refuses.
-pub fn patch(space: &Space, change: &str) -> Outcome {
-    space.kubectl(&["patch", GROUP, "--type=merge", "--patch", change]).map(drop)
+/// Returns an error if the API server rejects the request.
+pub fn patch(namespace: &Namespace, change: &str) -> Outcome {
+    namespace.kubectl(&["patch", GROUP, "--type=merge", "--patch", change]).map(drop)
 }
 
-/// Waits until so many servers have this image.
-fn images(space: &Space, image: &str, count: usize) -> Outcome {
+/// Waits until `count` servers use `image`.
+fn images(namespace: &Namespace, image: &str, count: usize) -> Outcome {
     wait::until(&format!("{count} pods with {image}"), READY_MS, || {
-        (having(space, image).ok()? == count).then_some(())
+        (having(namespace, image).ok()? == count).then_some(())
     })
 }
 
-/// How many servers have this image.
+/// Returns the number of servers that use `image`.
 ///
 /// # Errors
-/// When the API server does not answer.
-pub fn having(space: &Space, image: &str) -> Outcome<usize> {
+/// Returns an error if the API server does not respond.
+pub fn having(namespace: &Namespace, image: &str) -> Outcome<usize> {
     let path = "-o=jsonpath={.items[*].spec.containers[?(@.name=='redis')].image}";
-    let found = space.kubectl(&["get", "pods", "--selector", SERVERS, path])?;
+    let found = namespace.kubectl(&["get", "pods", "--selector", SERVERS, path])?;
     Ok(found.split_whitespace().filter(|found| *found == image).count())
 }
 
-/// A setting changes, without a restart.
+/// Changes a setting, which must not restart any pod.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn set(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
+pub fn set(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
         let path = "{.items[*].metadata.uid}";
-        let pods = || space.field("pods", path);
+        let pods = || namespace.field("pods", path);
         let before = pods();
-        patch(space, r#"{"spec":{"redis":{"customConfig":{"maxmemory":"77mb"}}}}"#)?;
-        let host = format!("rfrm-drill.{}.svc.cluster.local", space.name);
+        patch(namespace, r#"{"spec":{"redis":{"customConfig":{"maxmemory":"77mb"}}}}"#)?;
+        let host = format!("rfrm-drill.{}.svc.cluster.local", namespace.name);
         wait::until("the new setting", READY_MS, || {
-            let got = Login::default().ask(&host, &["CONFIG", "GET", "maxmemory"]).ok()?;
+            let got = Login::default().query(&host, &["CONFIG", "GET", "maxmemory"]).ok()?;
             got.contains("80740352").then_some(())
         })?;
         ensure(before == pods(), || "pods were replaced".to_owned())
     })
 }
 
-/// Volumes grow.
+/// Expands the volumes.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn grown(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
+pub fn grown(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
         let wanted = r#"{"resources":{"requests":{"storage":"2Gi"}}}"#;
         let claim = format!(r#"{{"persistentVolumeClaim":{{"spec":{wanted}}}}}"#);
-        patch(space, &format!(r#"{{"spec":{{"redis":{{"storage":{claim}}}}}}}"#))?;
+        patch(namespace, &format!(r#"{{"spec":{{"redis":{{"storage":{claim}}}}}}}"#))?;
         let path = "{.items[*].status.capacity.storage}";
-        space.until("larger volumes", READY_MS, "persistentvolumeclaims", path, |sizes| {
+        namespace.until("larger volumes", READY_MS, "persistentvolumeclaims", path, |sizes| {
             sizes == "2Gi 2Gi 2Gi"
         })
     })
 }
 
-/// Three servers become five, and three again.
+/// Scales from 3 servers to 5 and back.
 ///
 /// # Errors
 /// See [`killed`].
-pub fn scaled(space: &Space) -> Outcome {
-    drill(space, [1_000; 2], || {
+pub fn scaled(namespace: &Namespace) -> Outcome {
+    drill(namespace, [1_000; 2], || {
         for count in [5, 3] {
-            patch(space, &format!(r#"{{"spec":{{"redis":{{"replicas":{count}}}}}}}"#))?;
-            space.ready(SERVERS, count, READY_MS)?;
+            patch(namespace, &format!(r#"{{"spec":{{"redis":{{"replicas":{count}}}}}}}"#))?;
+            namespace.ready(SERVERS, count, READY_MS)?;
         }
         Ok(())
     })

@@ -3,7 +3,7 @@
 use crate::failure::Outcome;
 use crate::package::layout::{self, Image};
 use crate::package::tree::Tree;
-use crate::setup::stock::Stock;
+use crate::setup::redis::Redis;
 use crate::{run, setup, workspace};
 use serde_json::json;
 use std::fs;
@@ -13,17 +13,17 @@ use std::process::Command;
 /// Returns each image's name and archive. `redoubt` is the archive of `cargo xtask image`.
 ///
 /// # Errors
-/// When a program cannot be fetched or an archive cannot be written.
+/// Returns an error if a program cannot be fetched or an archive cannot be written.
 pub fn all(redoubt: &Path) -> Outcome<Vec<(String, PathBuf)>> {
-    let folder = workspace::scratch("kubernetes-images")?;
-    let (debian, stock) = (setup::kubernetes::find()?.debian, Stock::find()?);
+    let directory = workspace::scratch("kubernetes-images")?;
+    let (debian, installation) = (setup::kubernetes::find()?.debian, Redis::find()?);
     let write = |name: &str, programs: &[PathBuf], entrypoint: &[&str]| -> Outcome<PathBuf> {
-        let tree = Tree::new(&folder.join(name), 0)?;
-        tree.open_folder("tmp")?;
+        let tree = Tree::new(&directory.join(name), 0)?;
+        tree.open_directory("tmp")?;
         for program in programs {
             let file = program.file_name().unwrap_or_default().display();
             tree.program(&format!("bin/{file}"), fs::read(program)?)?;
-            tree.libraries_of(program, &stock.library_path())?;
+            tree.libraries_of(program, &installation.library_path())?;
         }
         let busybox = programs.iter().find(|program| program.ends_with("busybox"));
         let applets =
@@ -33,14 +33,14 @@ pub fn all(redoubt: &Path) -> Outcome<Vec<(String, PathBuf)>> {
         }
         let config = json!({ "Entrypoint": entrypoint, "Env": ["PATH=/bin"], "User": "65535" });
         let image = Image { name, architecture: "amd64", created: "1970-01-01T00:00:00Z", config };
-        let archive = folder.join(format!("{name}.tar"));
+        let archive = directory.join(format!("{name}.tar"));
         layout::write(&image, &tree, &["tmp"], 0, &archive).map(|()| archive)
     };
     let busybox = debian.join("bin/busybox");
     let pause = write("pause", std::slice::from_ref(&busybox), &["sleep", "infinity"])?;
     let redis = write(
         "redis",
-        &[busybox, stock.server(), stock.server().with_file_name("redis-cli")],
+        &[busybox, installation.server(), installation.server().with_file_name("redis-cli")],
         &[],
     )?;
     let program = "prometheus-redis-exporter";

@@ -1,75 +1,75 @@
-//! What servers want to see of their clients, and what clients want to see of them.
+//! Client credentials and TLS verification settings.
 
 use crate::failure::{Failure, Outcome};
 use crate::wire::shown;
 use resp::Value;
 use std::path::PathBuf;
 use std::time::Duration;
-use wireclient::{Address, Client, Secure};
+use wireclient::{Address, Client, TlsOptions};
 
-/// How long a client waits for a reply, and for a connection.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout for connecting and for a reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a client knows.
+/// The credentials and TLS settings of a client.
 #[derive(Clone, Debug, Default)]
 pub struct Login {
     /// The user, if not `default`.
     pub user: Option<&'static str>,
-    /// Its password.
+    /// The user's password.
     pub password: Option<String>,
-    /// The file with the authority of the servers' certificates, if connections are encrypted.
+    /// The CA certificate file, if connections use TLS.
     pub authority: Option<PathBuf>,
-    /// A name that the servers' certificates have to bear.
+    /// A name that the server certificate must contain.
     pub name: Option<String>,
-    /// It logs in for each write anew.
-    pub is_anew: bool,
-    /// What its user tells it instead once servers refuse this.
+    /// Whether the client reconnects and authenticates for each write.
+    pub reconnects: bool,
+    /// The credentials to switch to once a server rejects these.
     pub later: Option<Box<Login>>,
 }
 
 impl Login {
-    /// A connection to a server, logged in.
+    /// Connects to a server and authenticates.
     ///
     /// # Errors
-    /// When there is no server, or it refuses, or is not the one that is meant.
+    /// Returns an error if the connection, certificate verification or authentication fails.
     pub fn enter(&self, host: &str, port: u16) -> Outcome<Client> {
         let mut client = self.open(host, port)?;
         if let Some(password) = &self.password {
-            let words: Vec<&str> =
+            let arguments: Vec<&str> =
                 ["AUTH"].into_iter().chain(self.user).chain([password.as_str()]).collect();
-            accepted(client.call(&words)?)?;
+            accepted(client.call(&arguments)?)?;
         }
         Ok(client)
     }
 
-    /// The same without a password, which sentinels do not ask for.
+    /// Connects without authenticating, as for a sentinel without a password.
     ///
     /// # Errors
     /// See [`Login::enter`].
     pub fn open(&self, host: &str, port: u16) -> Outcome<Client> {
-        let mut secure = Secure::default();
+        let mut secure = TlsOptions::default();
         if let Some(authority) = &self.authority {
             secure.set_flag("--tls");
             secure.set_value("--cacert", &authority.display().to_string());
         }
         let connector = secure.connector().map_err(Failure::new)?;
         let tls = connector.as_ref().map(|connector| (connector, self.name.as_deref()));
-        Ok(Client::connect_over(&Address::tcp(host, port), PATIENCE, tls)?)
+        Ok(Client::connect_over(&Address::tcp(host, port), TIMEOUT, tls)?)
     }
 
-    /// What the server at `host` answers, as text.
+    /// Sends a command to the server at `host` and returns the reply as text.
     ///
     /// # Errors
     /// See [`Login::enter`].
-    pub fn ask(&self, host: &str, words: &[&str]) -> Outcome<String> {
-        Ok(shown(&accepted(self.enter(host, 6379)?.call(words)?)?))
+    pub fn query(&self, host: &str, arguments: &[&str]) -> Outcome<String> {
+        Ok(shown(&accepted(self.enter(host, 6379)?.call(arguments)?)?))
     }
 }
 
-/// A reply that is no error.
+/// Converts an error reply to a failure.
 ///
 /// # Errors
-/// The error that it is.
+/// Returns an error if `reply` is an error reply.
 pub fn accepted(reply: Value) -> Outcome<Value> {
     match reply.as_error() {
         Some(text) => Err(Failure::new(text)),

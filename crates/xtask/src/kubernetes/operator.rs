@@ -1,25 +1,25 @@
-//! The operator, installed as a user does, and sent away.
+//! Installs, stops and restarts the operator.
 
-use super::space::{READY_MS, kubectl};
+use super::namespace::{READY_MS, kubectl};
 use crate::failure::Outcome;
 use crate::{run, wait, workspace};
 use std::process::Command;
 
-/// Where it is, and what it is called there.
+/// The `kubectl` option that selects the operator's namespace.
 const SPACE: &str = "--namespace=redoubt-system";
 const NAME: &str = "redoubt-operator";
-/// One works, the other waits.
+/// The number of operator pods: a leader and a standby.
 const PODS: usize = 2;
 
-/// Installs it with Helm, and waits until it is there.
+/// Installs the operator with Helm and waits until it is ready.
 ///
 /// # Errors
-/// When the chart is refused, or its pods do not start.
+/// Returns an error if the chart is rejected or the pods do not start.
 pub fn install() -> Outcome {
     deploy(env!("CARGO_PKG_VERSION"))
 }
 
-/// Installs or upgrades it with the image of this tag.
+/// Installs or upgrades the operator with the image tag `tag`.
 ///
 /// # Errors
 /// See [`install`].
@@ -32,10 +32,10 @@ pub fn deploy(tag: &str) -> Outcome {
     running(PODS)
 }
 
-/// The restart counts of its pods.
+/// Returns the restart counts of the operator's pods.
 ///
 /// # Errors
-/// When the API server does not answer.
+/// Returns an error if the API server does not respond.
 pub fn restarts() -> Outcome<String> {
     kubectl(&[
         SPACE,
@@ -45,19 +45,19 @@ pub fn restarts() -> Outcome<String> {
     ])
 }
 
-/// Ends all of its pods.
+/// Scales the operator to zero.
 ///
 /// # Errors
-/// When they stay.
-pub fn send_away() -> Outcome {
+/// Returns an error if the pods do not terminate in time.
+pub fn stop() -> Outcome {
     scale(0)
 }
 
-/// Starts them again.
+/// Scales the operator back up.
 ///
 /// # Errors
-/// When they do not come.
-pub fn bring_back() -> Outcome {
+/// Returns an error if the pods do not become ready in time.
+pub fn restart() -> Outcome {
     scale(PODS)
 }
 

@@ -1,26 +1,26 @@
-//! Servers as people run them without an operator: a set of pods with claims, a service, probes.
+//! Tests a deployment without the operator: a `StatefulSet` with PVCs, a Service and probes.
 
 use super::login::Login;
-use super::space::{READY_MS, Space};
-use super::writer::{Way, Writer};
+use super::namespace::{Namespace, READY_MS};
+use super::writer::{Route, Writer};
 use crate::failure::Outcome;
 
-/// A server whose data outlive its pod.
+/// A single server with persistent storage.
 const MANIFEST: &str = include_str!("manifests/plain.yaml");
 
 /// A client writes through a service while the only pod is replaced.
 ///
 /// # Errors
-/// When something is lost, or the server does not come back.
-pub fn serve(space: &Space) -> Outcome {
-    space.apply(MANIFEST)?;
-    space.ready("app=redis", 1, READY_MS)?;
-    let writer = Writer::start(&space.name, Way::Service("redis", 6379), Login::default())?;
-    let address = space.field("pod/redis-0", "{.status.podIP}");
-    space.kubectl(&["delete", "pod", "redis-0", "--wait=false"])?;
-    space.until("a new pod", READY_MS, "pod/redis-0", "{.status.podIP}", |now| {
+/// Returns an error if a write is lost or the server does not restart.
+pub fn serve(namespace: &Namespace) -> Outcome {
+    namespace.apply(MANIFEST)?;
+    namespace.ready("app=redis", 1, READY_MS)?;
+    let writer = Writer::start(&namespace.name, Route::Service("redis", 6379), Login::default())?;
+    let address = namespace.field("pod/redis-0", "{.status.podIP}");
+    namespace.kubectl(&["delete", "pod", "redis-0", "--wait=false"])?;
+    namespace.until("a new pod", READY_MS, "pod/redis-0", "{.status.podIP}", |now| {
         !now.is_empty() && now != address
     })?;
-    writer.goes_on(30_000)?;
+    writer.await_writes(30_000)?;
     writer.finish(30_000).map(drop)
 }

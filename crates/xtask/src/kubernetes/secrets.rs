@@ -1,78 +1,89 @@
-//! Secrets of a group change while clients write and replicas follow, and nobody is sent away.
+//! Rotates the Secrets of a group while clients write. No client or replica may be disconnected.
 
 use super::login::Login;
-use super::space::{READY_MS, Space};
-use super::writer::{Way, Writer};
+use super::namespace::{Namespace, READY_MS};
+use super::writer::{Route, Writer};
 use crate::failure::{Outcome, ensure};
 use crate::wait;
 use serde_json::json;
-use wireclient::tls::authority::{Authority, Term};
+use wireclient::tls::authority::{Authority, Lifetime};
 
-/// All pods of the group.
+/// The label selector for all pods of the group.
 const SERVERS: &str = "redoubt.io/group=shop";
-/// Nothing stops here.
+/// The maximum write gap when no pod restarts.
 const GAP_MS_MAX: u64 = 1_000;
-/// How long clients may wait when all pods are replaced, the primary's among them.
+/// The maximum write gap when all pods are replaced, including the primary.
 const REPLACED_GAP_MS_MAX: u64 = 2_000;
 
-/// The password changes. Both are taken, until clients have had time to learn the new one.
+/// Rotates the password. Both passwords are accepted during a grace period.
 ///
 /// # Errors
-/// As all here: when somebody is sent away, or waits, or something is lost.
-pub fn password(space: &Space) -> Outcome {
+/// Returns an error if a client is rejected or stalls, or a write is lost.
+pub fn password(namespace: &Namespace) -> Outcome {
     let login = |password: &str| Login { password: Some(password.into()), ..Login::default() };
     let (old, new) = (login("old"), login("new"));
-    space.apply(include_str!("manifests/password.yaml"))?;
-    space.ready(SERVERS, 3, READY_MS)?;
-    let before = writers(space, &old)?;
-    let links = links(space, &old)?;
+    namespace.apply(include_str!("manifests/password.yaml"))?;
+    namespace.ready(SERVERS, 3, READY_MS)?;
+    let before = writers(namespace, &old)?;
+    let links = links(namespace, &old)?;
     let change = r#"{"stringData":{"password":"new"}}"#;
-    space.kubectl(&["patch", "secret", "login", "--type=merge", "--patch", change])?;
-    every_server(space, "takes the new password", |host| new.ask(host, &["PING"]).is_ok())?;
-    let after = writers(space, &new)?;
+    namespace.kubectl(&["patch", "secret", "login", "--type=merge", "--patch", change])?;
+    every_server(namespace, "to accept the new password", |host| {
+        new.query(host, &["PING"]).is_ok()
+    })?;
+    let after = writers(namespace, &new)?;
     finish(before)?;
-    every_server(space, "refuses the old password", |host| {
-        old.ask(host, &["PING"]).is_err_and(|why| why.to_string().starts_with("WRONGPASS"))
+    every_server(namespace, "to reject the old password", |host| {
+        old.query(host, &["PING"]).is_err_and(|why| why.to_string().starts_with("WRONGPASS"))
     })?;
     finish(after)?;
-    ensure(links == self::links(space, &new)?, || "replicas have lost their primary".to_owned())
+    ensure(links == self::links(namespace, &new)?, || {
+        "a replication link was interrupted".to_owned()
+    })
 }
 
-/// The manifest names another secret, and wants a server more: that one follows others which do not know the new password yet.
+/// Switches to another Secret and adds a server at once. The new server must replicate from servers that do not have
+/// the new password yet.
 ///
 /// # Errors
 /// See [`password`].
-pub fn another_password(space: &Space) -> Outcome {
+pub fn another_password(namespace: &Namespace) -> Outcome {
     let login = |password: &str| Login { password: Some(password.into()), ..Login::default() };
     let (old, new) = (login("old"), login("new"));
     // The old password has to stay valid during the whole rolling update.
-    space.apply(&include_str!("manifests/password.yaml").replace(r#""15""#, r#""900""#))?;
-    space.ready(SERVERS, 3, READY_MS)?;
-    let before = writers(space, &old)?;
-    space.kubectl(&["create", "secret", "generic", "another", "--from-literal=password=new"])?;
+    namespace.apply(&include_str!("manifests/password.yaml").replace(r#""15""#, r#""900""#))?;
+    namespace.ready(SERVERS, 3, READY_MS)?;
+    let before = writers(namespace, &old)?;
+    namespace.kubectl(&[
+        "create",
+        "secret",
+        "generic",
+        "another",
+        "--from-literal=password=new",
+    ])?;
     let change = r#"{"spec":{"servers":4,"password":{"secret":"another"}}}"#;
-    space.kubectl(&["patch", "redoubt", "shop", "--type=merge", "--patch", change])?;
+    namespace.kubectl(&["patch", "redoubt", "shop", "--type=merge", "--patch", change])?;
     let path = "{.items[*].spec.volumes[?(@.name=='password')]}";
-    space.until("pods with the other secret", READY_MS, "pods", path, |volumes| {
+    namespace.until("pods with the other secret", READY_MS, "pods", path, |volumes| {
         volumes.matches("another").count() == 4
     })?;
-    space.ready(SERVERS, 4, READY_MS)?;
-    let after = writers(space, &new)?;
+    namespace.ready(SERVERS, 4, READY_MS)?;
+    let after = writers(namespace, &new)?;
     for writer in before.into_iter().chain(after) {
-        writer.finish(REPLACED_GAP_MS_MAX * space.patience)?;
+        writer.finish(REPLACED_GAP_MS_MAX * namespace.gap_factor)?;
     }
     Ok(())
 }
 
-/// The certificate changes. Connections go on, and who comes later is shown the new one.
+/// Rotates the certificate. Existing connections stay open, and new ones receive the new certificate.
 ///
 /// # Errors
 /// See [`password`].
-pub fn certificate(space: &Space) -> Outcome {
+pub fn certificate(namespace: &Namespace) -> Outcome {
     let authority = Authority::new("drill")?;
-    let file = space.file("ca.crt", authority.certificate())?;
+    let file = namespace.file("ca.crt", authority.certificate())?;
     let issue = |name: &str| {
-        let issued = authority.issue("drill", &[name], Term::Open)?;
+        let issued = authority.issue("drill", &[name], Lifetime::Unlimited)?;
         let files = json!({
             "tls.crt": issued.certificate, "tls.key": issued.key, "ca.crt": authority.certificate(),
         });
@@ -80,44 +91,48 @@ pub fn certificate(space: &Space) -> Outcome {
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "certificate" },
             "stringData": files,
         });
-        space.apply(&secret.to_string())
+        namespace.apply(&secret.to_string())
     };
     issue("old")?;
-    space.apply(include_str!("manifests/certificate.yaml"))?;
-    space.ready(SERVERS, 3, READY_MS)?;
+    namespace.apply(include_str!("manifests/certificate.yaml"))?;
+    namespace.ready(SERVERS, 3, READY_MS)?;
     let any = Login { authority: Some(file), ..Login::default() };
     let new = Login { name: Some("new".to_owned()), ..any.clone() };
-    let before = writers(space, &any)?;
-    let links = links(space, &any)?;
+    let before = writers(namespace, &any)?;
+    let links = links(namespace, &any)?;
     issue("new")?;
-    every_server(space, "shows the new certificate", |host| {
-        new.ask(host, &["PING"]).is_ok() && new.open(host, 26379).is_ok()
+    every_server(namespace, "to present the new certificate", |host| {
+        new.query(host, &["PING"]).is_ok() && new.open(host, 26379).is_ok()
     })?;
-    finish(writers(space, &new)?)?;
+    finish(writers(namespace, &new)?)?;
     finish(before)?;
-    ensure(links == self::links(space, &any)?, || "replicas have lost their primary".to_owned())
+    ensure(links == self::links(namespace, &any)?, || {
+        "a replication link was interrupted".to_owned()
+    })
 }
 
-/// One client that keeps its connection, and one that comes anew for each write.
-fn writers(space: &Space, login: &Login) -> Outcome<[Writer; 2]> {
-    let anew = Login { is_anew: true, ..login.clone() };
+/// Starts one client with a persistent connection and one that reconnects for each write.
+fn writers(namespace: &Namespace, login: &Login) -> Outcome<[Writer; 2]> {
+    let reconnecting = Login { reconnects: true, ..login.clone() };
     Ok([
-        Writer::start(&space.name, Way::Service("shop", 6379), login.clone())?,
-        Writer::start(&space.name, Way::Sentinel("shop-sentinel", "mymaster"), anew)?,
+        Writer::start(&namespace.name, Route::Service("shop", 6379), login.clone())?,
+        Writer::start(&namespace.name, Route::Sentinel("shop-sentinel", "mymaster"), reconnecting)?,
     ])
 }
 
 fn finish(writers: [Writer; 2]) -> Outcome {
     for writer in writers {
         let refusals = writer.finish(GAP_MS_MAX)?;
-        ensure(refusals == 0, || format!("a client was sent away {refusals} times"))?;
+        ensure(refusals == 0, || {
+            format!("a client was rejected or disconnected {refusals} times")
+        })?;
     }
     Ok(())
 }
 
-/// Waits until `holds` for the address of each server.
-fn every_server(space: &Space, what: &str, holds: impl Fn(&str) -> bool) -> Outcome {
-    let found = space.kubectl(&[
+/// Waits until `holds` returns true for the address of each server.
+fn every_server(namespace: &Namespace, what: &str, holds: impl Fn(&str) -> bool) -> Outcome {
+    let found = namespace.kubectl(&[
         "get",
         "pods",
         "--selector",
@@ -129,11 +144,12 @@ fn every_server(space: &Space, what: &str, holds: impl Fn(&str) -> bool) -> Outc
     })
 }
 
-/// How often replicas have begun to follow the primary.
-fn links(space: &Space, login: &Login) -> Outcome<Vec<String>> {
-    let told = login.ask(&format!("shop.{}.svc.cluster.local", space.name), &["INFO", "stats"])?;
-    let fields = told.split("\\r\\n").filter(|field| field.starts_with("sync_"));
+/// Returns the primary's sync counters, which change when a replica reconnects.
+fn links(namespace: &Namespace, login: &Login) -> Outcome<Vec<String>> {
+    let reply =
+        login.query(&format!("shop.{}.svc.cluster.local", namespace.name), &["INFO", "stats"])?;
+    let fields = reply.split("\\r\\n").filter(|field| field.starts_with("sync_"));
     let fields: Vec<String> = fields.map(ToOwned::to_owned).collect();
-    ensure(fields.len() == 3, || format!("INFO says {told}"))?;
+    ensure(fields.len() == 3, || format!("unexpected INFO reply: {reply}"))?;
     Ok(fields)
 }

@@ -1,15 +1,15 @@
-//! A client that writes while something happens to the servers, and knows what was acknowledged.
+//! A client that writes during a scenario and tracks which writes were acknowledged.
 //!
-//! It writes 1, 2, 3 and so on, each under a key of its own, and tries a number again until it is accepted, as programs
-//! do that must not lose anything. At the end it reads everything back.
+//! It writes 1, 2, 3 and so on, each to its own key, and retries a number until it is accepted, as an application that
+//! must not lose data would. At the end it reads all keys back.
 //!
-//! One that knows another login takes that at the first refusal, as its user would have it do. From then on all servers want
-//! that one, but for a moment.
+//! A client with fallback credentials switches to them when it is first rejected. After a short transition, all servers
+//! must accept them.
 
 use super::login::{Login, accepted};
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::wait;
-use crate::wire::Reading;
+use crate::wire::ValueExt;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use std::collections::BTreeMap;
@@ -19,36 +19,37 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use wireclient::Client;
 
-/// How long servers may differ about the login that they want, when that changes.
+/// The maximum time for which servers may require different credentials during a change.
 const TURN_MS_MAX: u64 = 4_000;
-/// What the cluster adds to a gap: the endpoint controller and kube-proxy follow a label within seconds.
+/// The time that Kubernetes adds to a write gap: the endpoint controller and kube-proxy react to a label within
+/// seconds.
 const CLUSTER_DELAY_MS: u64 = 4_000;
-/// Between two writes, and before it tries again.
+/// The pause between two writes.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long it may take until everything can be read again.
+/// The timeout for the data to become readable.
 const READ_MS: u64 = 30_000;
-/// How servers refuse whoever gives no password, a wrong one, or one although they ask for none.
+/// The errors for a missing password, a wrong password, and a password that the server does not require.
 const REFUSALS: [&str; 3] = ["NOAUTH", "WRONGPASS", "ERR AUTH"];
-/// Keys that are read at once.
+/// The number of keys per MGET.
 const READ_KEYS: u64 = 500;
 
-/// How it finds the server that takes writes.
+/// How a client finds the primary.
 #[derive(Clone, Debug)]
-pub enum Way {
-    /// At a service.
+pub enum Route {
+    /// Through a Service and port.
     Service(&'static str, u16),
-    /// By asking a sentinel at this service for the group of that name.
+    /// By querying the sentinels behind a Service for a group name.
     Sentinel(&'static str, &'static str),
 }
 
 /// A client that writes.
 pub struct Writer {
-    client: Knowing,
+    client: ClientConfig,
     shared: Arc<Shared>,
-    writing: JoinHandle<Told>,
+    writing: JoinHandle<WriteStats>,
 }
 
-/// What is known while it writes.
+/// The state that is shared with the writing thread.
 #[derive(Debug)]
 struct Shared {
     acknowledged: AtomicU64,
@@ -56,39 +57,39 @@ struct Shared {
     last_error: Mutex<String>,
 }
 
-/// What it was told.
+/// The statistics of the writing thread.
 #[derive(Debug, Default)]
-struct Told {
+struct WriteStats {
     longest_gap_ms: u64,
-    /// When its login was first refused, and for how long some server did so.
+    /// The time at which the credentials were first rejected. `refused_ms` is the time from then to the last rejection.
     first_refusal: Option<Millis>,
     refused_ms: u64,
     errors: BTreeMap<String, u64>,
 }
 
-/// What it takes to connect.
+/// The connection parameters of a client.
 #[derive(Clone)]
-struct Knowing {
-    way: Way,
+struct ClientConfig {
+    route: Route,
     namespace: String,
-    /// What its keys begin with: all lie in one slot, so that they can be read at once. Another one may write the same way with
-    /// another password.
+    /// The key prefix. It is a hash tag, so that one MGET can read many keys. It includes the password, because two
+    /// clients may use the same route with different passwords.
     tag: String,
     login: Login,
-    /// It goes by the other login.
+    /// Whether the client has switched to the fallback credentials.
     is_later: Arc<AtomicBool>,
 }
 
 impl Writer {
-    /// Starts one in a namespace, and waits for its first write.
+    /// Starts a client in a namespace and waits for its first writes.
     ///
     /// # Errors
-    /// When nothing is accepted for a minute.
-    pub fn start(namespace: &str, way: Way, login: Login) -> Outcome<Writer> {
+    /// Returns an error if no write is accepted in time.
+    pub fn start(namespace: &str, route: Route, login: Login) -> Outcome<Writer> {
         let password = login.password.as_deref().unwrap_or_default();
-        let tag = format!("{{{way:?} {password}}}");
+        let tag = format!("{{{route:?} {password}}}");
         let namespace = namespace.to_owned();
-        let client = Knowing { way, namespace, tag, login, is_later: Arc::default() };
+        let client = ClientConfig { route, namespace, tag, login, is_later: Arc::default() };
         let shared = Arc::new(Shared {
             acknowledged: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
@@ -97,73 +98,74 @@ impl Writer {
         let (known, seen) = (client.clone(), shared.clone());
         let writing = thread::spawn(move || known.write(&seen));
         let writer = Writer { client, shared, writing };
-        writer.goes_on(READ_MS)?;
+        writer.await_writes(READ_MS)?;
         Ok(writer)
     }
 
-    /// Waits until writes are accepted from now on.
+    /// Waits until a new write is accepted.
     ///
     /// # Errors
-    /// When none is, for so long.
-    pub fn goes_on(&self, limit_ms: u64) -> Outcome {
+    /// Returns an error if no write is accepted within `limit_ms`.
+    pub fn await_writes(&self, limit_ms: u64) -> Outcome {
         let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
-        // One may have been accepted before, and its reply be on its way.
+        // The reply to an earlier write may still be in flight.
         let wanted = acknowledged() + 2;
-        let what = format!("writes by {:?}", self.client.way);
+        let what = format!("writes by {:?}", self.client.route);
         let waited = wait::until(&what, limit_ms, || (acknowledged() >= wanted).then_some(()));
         waited.during(|| self.shared.last_error.lock().clone())
     }
 
-    /// What it writes until it is finished.
-    pub fn written(&self) -> Written {
-        Written { client: self.client.clone(), shared: self.shared.clone() }
+    /// Returns a handle to the client's writes, including those until it is finished.
+    pub fn written(&self) -> WriteLog {
+        WriteLog { client: self.client.clone(), shared: self.shared.clone() }
     }
 
-    /// Whether servers have refused its first login.
+    /// Returns whether the client has switched to the fallback credentials.
     pub fn is_later(&self) -> bool {
         self.client.is_later.load(Ordering::Relaxed)
     }
 
-    /// Stops it, and reads everything back. It may not have waited for longer than `gap_ms_max` between two writes. Gives
-    /// how often it was refused, or lost its connection.
+    /// Stops the client and reads all its writes back. Returns the number of errors and disconnects.
     ///
     /// # Errors
-    /// When something was lost, or a gap was longer.
+    /// Returns an error if a write was lost or a write gap exceeded `gap_ms_max`.
     pub fn finish(self, gap_ms_max: u64) -> Outcome<u64> {
         self.shared.is_over.store(true, Ordering::Relaxed);
-        let told = self.writing.join().map_err(|_| Failure::new("the writer panicked"))?;
+        let stats = self.writing.join().map_err(|_| Failure::new("the writer panicked"))?;
         let all = self.shared.acknowledged.load(Ordering::Relaxed);
         let lost = self.client.lost(all)?;
-        let gap = told.longest_gap_ms;
-        println!("  {:?}: {all} writes, {lost} lost, longest gap {gap} ms", self.client.way);
-        for (error, count) in &told.errors {
+        let gap = stats.longest_gap_ms;
+        println!("  {:?}: {all} writes, {lost} lost, longest gap {gap} ms", self.client.route);
+        for (error, count) in &stats.errors {
             println!("    {count} x {error}");
         }
         ensure(lost == 0, || format!("{lost} of {all} acknowledged writes were lost"))?;
         let gap_ms_max = gap_ms_max + CLUSTER_DELAY_MS;
         let text = || format!("no write for {gap} ms, {gap_ms_max} ms were allowed");
         ensure(gap <= gap_ms_max, text)?;
-        let refused = told.refused_ms;
-        ensure(refused <= TURN_MS_MAX, || format!("servers were of two minds for {refused} ms"))?;
-        Ok(told.errors.values().sum())
+        let refused = stats.refused_ms;
+        ensure(refused <= TURN_MS_MAX, || {
+            format!("servers required different credentials for {refused} ms")
+        })?;
+        Ok(stats.errors.values().sum())
     }
 }
 
-/// What somebody has written, to be looked for elsewhere.
-pub struct Written {
-    client: Knowing,
+/// The writes of a client, which can be verified on another group.
+pub struct WriteLog {
+    client: ClientConfig,
     shared: Arc<Shared>,
 }
 
-impl Written {
-    /// Waits until another group lets clients in, and finds everything there at once.
+impl WriteLog {
+    /// Waits until another group accepts clients, and checks that it has all writes from the first read on.
     ///
     /// # Errors
-    /// When it lets nobody in for so long, or something is missing.
-    pub fn is_at(&self, way: Way, login: Login, limit_ms: u64) -> Outcome {
-        let there = Knowing { way, login, ..self.client.clone() };
+    /// Returns an error if the group accepts no client within `limit_ms`, or a write is missing.
+    pub fn verify_at(&self, route: Route, login: Login, limit_ms: u64) -> Outcome {
+        let there = ClientConfig { route, login, ..self.client.clone() };
         let (count, mut why) = (self.shared.acknowledged.load(Ordering::Relaxed), String::new());
-        let first = wait::until("a way in", limit_ms, || {
+        let first = wait::until("a successful read", limit_ms, || {
             let read = there.connect().and_then(|mut client| {
                 Ok(accepted(client.call(&["GET".to_owned(), there.key(count)])?)?.text())
             });
@@ -171,17 +173,17 @@ impl Written {
         });
         let first = first.map_err(|failure| Failure::new(format!("{failure}: {why}")))?;
         ensure(first == count.to_string(), || {
-            format!("clients come too early, and find {first:?}")
+            format!("clients were admitted too early and read {first:?}")
         })?;
         let lost = there.lost(count)?;
-        println!("  {count} writes are at {:?}, {lost} are not", there.way);
-        ensure(lost == 0, || format!("{lost} of {count} writes are not there"))
+        println!("  {count} writes checked at {:?}, {lost} missing", there.route);
+        ensure(lost == 0, || format!("{lost} of {count} writes are missing"))
     }
 }
 
-impl Knowing {
-    fn write(&self, shared: &Shared) -> Told {
-        let mut told = Told::default();
+impl ClientConfig {
+    fn write(&self, shared: &Shared) -> WriteStats {
+        let mut stats = WriteStats::default();
         let (mut connection, mut last) = (None, None);
         while !shared.is_over.load(Ordering::Relaxed) {
             let number = shared.acknowledged.load(Ordering::Relaxed) + 1;
@@ -200,28 +202,28 @@ impl Knowing {
                 if is_refused && self.login.later.is_some() {
                     self.is_later.store(true, Ordering::Relaxed);
                     let now = clock::monotonic();
-                    let first = *told.first_refusal.get_or_insert(now);
-                    told.refused_ms = now.since(first).0;
+                    let first = *stats.first_refusal.get_or_insert(now);
+                    stats.refused_ms = now.since(first).0;
                 }
-                *told.errors.entry(why).or_default() += 1;
+                *stats.errors.entry(why).or_default() += 1;
                 connection = None;
                 wait::pause(PAUSE * 10);
             } else {
                 shared.acknowledged.store(number, Ordering::Relaxed);
                 let now = clock::monotonic();
                 let gap = last.map_or(0, |last| now.since(last).0);
-                told.longest_gap_ms = told.longest_gap_ms.max(gap);
+                stats.longest_gap_ms = stats.longest_gap_ms.max(gap);
                 last = Some(now);
-                if self.login.is_anew {
+                if self.login.reconnects {
                     connection = None;
                 }
             }
             wait::pause(PAUSE);
         }
-        told
+        stats
     }
 
-    /// Counts those of the first `all` numbers that are not there.
+    /// Counts the missing keys among the first `all` numbers.
     fn lost(&self, all: u64) -> Outcome<usize> {
         let mut lost = 0;
         for first in (1..=all).step_by(usize::try_from(READ_KEYS)?) {
@@ -229,7 +231,7 @@ impl Knowing {
             let keys = numbers.clone().map(|number| self.key(number));
             let get: Vec<String> = std::iter::once("MGET".to_owned()).chain(keys).collect();
             let mut why = String::new();
-            let read = wait::until("what was written", READ_MS, || {
+            let read = wait::until("the written keys", READ_MS, || {
                 let read = self.connect().and_then(|mut client| accepted(client.call(&get)?));
                 read.map_err(|failure| why = failure.to_string()).ok()
             });
@@ -255,25 +257,25 @@ impl Knowing {
 
     fn connect(&self) -> Outcome<Client> {
         let login = self.login();
-        let (host, port) = match self.way {
-            Way::Service(service, port) => (self.host(service), port),
-            Way::Sentinel(service, group) => {
+        let (host, port) = match self.route {
+            Route::Service(service, port) => (self.host(service), port),
+            Route::Sentinel(service, group) => {
                 let mut sentinel = login.open(&self.host(service), 26379)?;
-                let asked = sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", group])?;
-                let told = accepted(asked)?;
-                let [host, port] = told.items() else {
-                    return Err(Failure::new(format!("sentinels do not know {group}")));
+                let reply = sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", group])?;
+                let address = accepted(reply)?;
+                let [host, port] = address.items() else {
+                    return Err(Failure::new(format!("the sentinels do not monitor {group}")));
                 };
                 (host.text(), port.text().parse()?)
             }
         };
         let mut client = login.enter(&host, port)?;
-        // A cluster says which of its nodes has the keys.
+        // A cluster redirects to the node that owns the keys.
         match accepted(client.call(&["EXISTS".to_owned(), self.key(0)])?) {
             Ok(_) => Ok(client),
             Err(refused) => {
-                let told = refused.to_string();
-                let moved = told.strip_prefix("MOVED ").and_then(|to| to.split_once(' '));
+                let text = refused.to_string();
+                let moved = text.strip_prefix("MOVED ").and_then(|to| to.split_once(' '));
                 let node = moved.and_then(|(_, node)| node.rsplit_once(':'));
                 let (host, port) = node.ok_or(refused)?;
                 login.enter(host, port.parse()?)

@@ -1,4 +1,4 @@
-//! A plain model of a few commands: what each answers and leaves, one after the other.
+//! A sequential model of the replies and effects of a few commands.
 
 use base::random::Random;
 use std::collections::{BTreeMap, VecDeque};
@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, VecDeque};
 const STRINGS: [&str; 2] = ["s0", "s1"];
 /// The keys of lists.
 const LISTS: [&str; 2] = ["l0", "l1"];
-/// Seconds a blocking pop waits.
+/// The timeout of a blocking pop, in seconds.
 const WAIT: &str = "0.02";
 
 /// A reply, as `wire::shown` prints it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Absence.
+    /// A null reply.
     Null,
-    /// Anything else.
+    /// Any other reply.
     Text(String),
 }
 
 impl Value {
-    /// A printed reply.
+    /// Converts a formatted reply.
     pub fn of(shown: &str) -> Value {
         if shown == "null" { Value::Null } else { Value::Text(shown.to_owned()) }
     }
@@ -51,7 +51,7 @@ impl Value {
 /// A command, or a transaction.
 #[derive(Clone, Debug)]
 pub enum Op {
-    /// SET with a text, or with one that expires at once.
+    /// SET, with a TTL of 1 ms if the flag is true.
     Set(&'static str, u64, bool),
     /// GET.
     Get(&'static str),
@@ -69,7 +69,7 @@ pub enum Op {
     Push(&'static str, u64),
     /// RPOP.
     Pop(&'static str),
-    /// LRANGE of all.
+    /// LRANGE of the entire list.
     Range(&'static str),
     /// LMOVE from the right end to the left.
     Move(&'static str, &'static str),
@@ -77,7 +77,7 @@ pub enum Op {
     BlockingPop,
     /// BLMOVE from the right end to the left.
     BlockingMove(&'static str, &'static str),
-    /// MULTI, these, EXEC.
+    /// The commands between MULTI and EXEC.
     Transaction(Vec<Op>),
 }
 
@@ -85,21 +85,21 @@ fn one<'a>(random: &mut Random, of: &[&'a str; 2]) -> &'a str {
     of[usize::from(random.one_in(2))]
 }
 
-fn words(words: &[&str]) -> Vec<Vec<u8>> {
-    words.iter().map(|word| word.as_bytes().to_vec()).collect()
+fn arguments(arguments: &[&str]) -> Vec<Vec<u8>> {
+    arguments.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
 impl Op {
-    /// A drawn command.
-    pub fn draw(random: &mut Random) -> Op {
+    /// Generates a random operation.
+    pub fn generate(random: &mut Random) -> Op {
         if random.one_in(6) {
             let count = 2 + random.below(2);
-            return Op::Transaction((0..count).map(|_| Op::draw_plain(random)).collect());
+            return Op::Transaction((0..count).map(|_| Op::generate_plain(random)).collect());
         }
-        Op::draw_plain(random)
+        Op::generate_plain(random)
     }
 
-    fn draw_plain(random: &mut Random) -> Op {
+    fn generate_plain(random: &mut Random) -> Op {
         let (string, list, number) =
             (one(random, &STRINGS), one(random, &LISTS), random.below(100));
         match random.below(16) {
@@ -120,30 +120,30 @@ impl Op {
         }
     }
 
-    /// The requests that make it; the last one's reply counts.
+    /// Returns the requests of the operation. The reply to the last one is its result.
     pub fn requests(&self) -> Vec<Vec<Vec<u8>>> {
         let text = |number: &u64| number.to_string();
         let request = match self {
-            Op::Set(key, number, false) => words(&["SET", key, &text(number)]),
-            Op::Set(key, number, true) => words(&["SET", key, &text(number), "PX", "1"]),
-            Op::Get(key) => words(&["GET", key]),
-            Op::Increment(key) => words(&["INCR", key]),
+            Op::Set(key, number, false) => arguments(&["SET", key, &text(number)]),
+            Op::Set(key, number, true) => arguments(&["SET", key, &text(number), "PX", "1"]),
+            Op::Get(key) => arguments(&["GET", key]),
+            Op::Increment(key) => arguments(&["INCR", key]),
             Op::SetBoth(number) => {
-                words(&["MSET", STRINGS[0], &text(number), STRINGS[1], &text(number)])
+                arguments(&["MSET", STRINGS[0], &text(number), STRINGS[1], &text(number)])
             }
-            Op::GetBoth => words(&["MGET", STRINGS[0], STRINGS[1]]),
-            Op::Delete(string, list) => words(&["DEL", string, list]),
-            Op::Rename => words(&["RENAME", STRINGS[0], STRINGS[1]]),
-            Op::Push(list, number) => words(&["LPUSH", list, &text(number)]),
-            Op::Pop(list) => words(&["RPOP", list]),
-            Op::Range(list) => words(&["LRANGE", list, "0", "-1"]),
-            Op::Move(from, to) => words(&["LMOVE", from, to, "RIGHT", "LEFT"]),
-            Op::BlockingPop => words(&["BRPOP", LISTS[0], LISTS[1], WAIT]),
-            Op::BlockingMove(from, to) => words(&["BLMOVE", from, to, "RIGHT", "LEFT", WAIT]),
+            Op::GetBoth => arguments(&["MGET", STRINGS[0], STRINGS[1]]),
+            Op::Delete(string, list) => arguments(&["DEL", string, list]),
+            Op::Rename => arguments(&["RENAME", STRINGS[0], STRINGS[1]]),
+            Op::Push(list, number) => arguments(&["LPUSH", list, &text(number)]),
+            Op::Pop(list) => arguments(&["RPOP", list]),
+            Op::Range(list) => arguments(&["LRANGE", list, "0", "-1"]),
+            Op::Move(from, to) => arguments(&["LMOVE", from, to, "RIGHT", "LEFT"]),
+            Op::BlockingPop => arguments(&["BRPOP", LISTS[0], LISTS[1], WAIT]),
+            Op::BlockingMove(from, to) => arguments(&["BLMOVE", from, to, "RIGHT", "LEFT", WAIT]),
             Op::Transaction(ops) => {
-                let mut requests = vec![words(&["MULTI"])];
+                let mut requests = vec![arguments(&["MULTI"])];
                 requests.extend(ops.iter().flat_map(Op::requests));
-                requests.push(words(&["EXEC"]));
+                requests.push(arguments(&["EXEC"]));
                 return requests;
             }
         };
@@ -151,16 +151,16 @@ impl Op {
     }
 }
 
-/// What the keys hold.
+/// The contents of the keyspace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
-    /// Texts, and whether they expire at once.
+    /// The value of each string, and whether it is about to expire.
     strings: BTreeMap<&'static str, (String, bool)>,
     lists: BTreeMap<&'static str, VecDeque<u64>>,
 }
 
 impl State {
-    /// This state, and those in which keys that expire have gone.
+    /// Returns this state and all states in which some of the expiring keys have expired.
     pub fn and_expired(&self) -> Vec<State> {
         let mut states = vec![self.clone()];
         for key in STRINGS {
@@ -175,10 +175,10 @@ impl State {
         states
     }
 
-    /// Runs `op` and says whether it answers `reply`.
+    /// Applies `op` and returns whether it can produce `reply`.
     pub fn explains(&mut self, op: &Op, reply: &Value) -> bool {
-        // Who waited for two lists gets from the one that was filled first, though a transaction may
-        // have filled the other too before it is served.
+        // A client blocked on two lists pops from the one that was filled first, even if a transaction also fills the
+        // other before the client is served.
         if matches!(op, Op::BlockingPop)
             && let Some(number) = self.lists.get(LISTS[1]).and_then(VecDeque::back).copied()
             && *reply == Value::list([Value::bulk(LISTS[1]), bulk(number)].iter())

@@ -1,26 +1,26 @@
-//! The search for an order, depth first, never twice from the same place.
+//! A memoized depth-first search for a linearization.
 //!
-//! A place is how far each connection has come and what the keys hold. From a place those commands may
-//! come next that began before every other next one had ended. Source: Wing and Gong, "Testing and
-//! Verifying Concurrent Objects", 1993; the memory is Lowe's.
+//! A search state consists of each connection's progress and the contents of the keyspace. A command can come next if
+//! it started before every other pending command completed. Source: Wing and Gong, "Testing and Verifying Concurrent
+//! Objects", 1993, with Lowe's memoization.
 
 use super::model::{Op, State, Value};
 use std::collections::HashSet;
 
-/// A command with its reply and the times between which it ran.
+/// A command with its reply and its start and end times.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// What was sent.
+    /// The operation that was sent.
     pub op: Op,
-    /// What came back.
+    /// The reply that was received.
     pub reply: Value,
-    /// Before it was sent, in microseconds.
+    /// The time before the request was sent, in microseconds.
     pub start: u64,
-    /// After its reply came.
+    /// The time after the reply arrived, in microseconds.
     pub end: u64,
 }
 
-/// Whether some order explains every reply. `calls` has those of each connection in their order.
+/// Returns whether the history is linearizable. `calls` contains the calls of each connection in order.
 pub fn is_linear(calls: &[Vec<Call>]) -> bool {
     let mut seen = HashSet::new();
     let mut open = vec![(vec![0_usize; calls.len()], State::default())];
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_transaction_is_noticed() {
+    fn a_partial_transaction_is_detected() {
         let both = Op::Transaction(vec![Op::Increment("s0"), Op::Increment("s1")]);
         let calls = vec![call(both, "[:1, :1]", 0, 10)];
         let seen = |reply| vec![call(Op::GetBoth, reply, 2, 4)];
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_expires_may_go_at_any_time_but_does_not_come_back() {
+    fn a_key_may_expire_at_any_time_but_never_reappears() {
         let set = vec![call(Op::Set("s0", 1, true), "+OK", 0, 1)];
         let reads = |first, second| {
             vec![call(Op::Get("s0"), first, 2, 3), call(Op::Get("s0"), second, 4, 5)]

@@ -1,21 +1,21 @@
-//! Completions for bash, zsh and fish out of help texts.
+//! Generates bash, zsh and fish completions from help texts.
 
 use std::fmt::Write;
 
-/// A command of `redoubt`.
+/// A subcommand of `redoubt`.
 pub struct Command {
-    /// Its name.
+    /// The name of the subcommand.
     pub name: String,
-    /// What it does.
+    /// The one-line description.
     pub summary: String,
-    /// Its options, and what they mean.
+    /// The options and their descriptions.
     pub options: Vec<(String, String)>,
 }
 
-/// The names of other programs that `redoubt` answers to, but for their beginning.
-const BEGINNINGS: [&str; 2] = ["redis-", "valkey-"];
+/// The prefixes of the symlink names that `redoubt` recognizes.
+const PREFIXES: [&str; 2] = ["redis-", "valkey-"];
 
-/// For bash: `redoubt`, and the names that links give it.
+/// Generates the bash completion for `redoubt` and its symlinks.
 pub fn bash(commands: &[Command]) -> String {
     let mut cases = String::new();
     for command in commands {
@@ -43,7 +43,7 @@ pub fn bash(commands: &[Command]) -> String {
     )
 }
 
-/// For zsh.
+/// Generates the zsh completion.
 pub fn zsh(commands: &[Command]) -> String {
     let mut cases = String::new();
     for command in commands {
@@ -69,7 +69,7 @@ pub fn zsh(commands: &[Command]) -> String {
     )
 }
 
-/// For fish.
+/// Generates the fish completion.
 pub fn fish(commands: &[Command]) -> String {
     let mut text = "# Completion of redoubt.\n".to_owned();
     for Command { name, summary, options } in commands {
@@ -94,15 +94,15 @@ pub fn fish(commands: &[Command]) -> String {
     text
 }
 
-/// The names that links may give the program, a blank before each.
+/// Returns the possible symlink names, each preceded by a space.
 fn links(commands: &[Command]) -> String {
     let others = commands.iter().filter(|command| command.name != "up");
     let names =
-        others.flat_map(|command| BEGINNINGS.map(|start| format!(" {start}{}", command.name)));
+        others.flat_map(|command| PREFIXES.map(|start| format!(" {start}{}", command.name)));
     names.collect()
 }
 
-/// Words with their meanings as `_describe` takes them.
+/// Formats words and their descriptions for `_describe`.
 fn described<'a>(words: impl Iterator<Item = (&'a String, &'a String)>) -> String {
     let words = words.map(|(word, meaning)| {
         let word = word.replace(':', "\\:");
@@ -111,7 +111,7 @@ fn described<'a>(words: impl Iterator<Item = (&'a String, &'a String)>) -> Strin
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// A word for any of the shells, whatever it holds.
+/// Quotes arbitrary text for all three shells.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }

@@ -1,36 +1,36 @@
-//! What a program says on `--help`, taken apart, so that man pages and completions say the same.
+//! Parses `--help` output, so that man pages and completions match it.
 //!
-//! A text is made of a line `Usage: ...` with further forms below it, headings, paragraphs, items (a
-//! term and its meaning two blanks or a line apart) and examples.
+//! A help text consists of a `Usage: ...` line with further forms below it, headings, paragraphs, items and examples.
+//! An item is a term and its description, separated by two spaces or a line break.
 
 /// A help text.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Help {
     /// The forms of the command line.
     pub usage: Vec<String>,
-    /// The rest, in order.
+    /// The remaining blocks, in order.
     pub blocks: Vec<Block>,
 }
 
 /// A part of a help text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block {
-    /// What stands above indented lines.
+    /// A heading above indented lines.
     Heading(String),
     /// A paragraph.
     Text(String),
-    /// An option or a word, and what it means.
+    /// An option or a term, and its description.
     Item(String, String),
-    /// A line to be shown as it is.
+    /// A line to be shown verbatim.
     Literal(String),
 }
 
 impl Help {
-    /// Takes `text` apart.
+    /// Parses a help text.
     pub fn parse(text: &str) -> Help {
         let mut help = Help::default();
         let lines: Vec<&str> = text.lines().collect();
-        // The indentation of the item whose meaning may go on.
+        // The indentation of the item whose description may continue.
         let mut item = None;
         let (mut in_usage, mut in_examples) = (false, false);
         for (at, line) in lines.iter().enumerate() {
@@ -43,17 +43,17 @@ impl Help {
             } else if in_usage {
                 help.usage.push(words.to_owned());
             } else if indent == 0 {
-                let goes_on = at > 0 && !lines[at - 1].is_empty();
+                let continues = at > 0 && !lines[at - 1].is_empty();
                 let next = lines[at + 1..].iter().find(|line| !line.is_empty());
                 let is_above = next.is_some_and(|line| line.starts_with(' '));
-                if is_above && !goes_on && !words.ends_with('.') {
+                if is_above && !continues && !words.ends_with('.') {
                     in_examples = words.starts_with("Example");
                     help.blocks.push(Block::Heading(words.trim_end_matches(':').to_owned()));
                 } else {
-                    help.say(words, goes_on);
+                    help.add_text(words, continues);
                 }
             } else if item.is_some_and(|item| indent > item) && !words.starts_with('-') {
-                help.go_on(words);
+                help.extend_item(words);
             } else if !in_examples && (words.starts_with('-') || words.contains("  ")) {
                 let (term, meaning) = words.split_once("  ").unwrap_or((words, ""));
                 help.blocks.push(Block::Item(term.to_owned(), meaning.trim().to_owned()));
@@ -65,7 +65,7 @@ impl Help {
         help
     }
 
-    /// Takes the sample of a configuration file apart: comments behind `# `, settings behind `#`.
+    /// Parses the sample configuration file, in which comments start with `# ` and settings with `#`.
     pub fn of_settings(text: &str) -> Help {
         let mut help = Help::default();
         let mut comment = String::new();
@@ -85,16 +85,16 @@ impl Help {
         help
     }
 
-    /// A line of a paragraph, which may have begun before.
-    fn say(&mut self, words: &str, goes_on: bool) {
+    /// Adds a line to the current paragraph, or starts a new one.
+    fn add_text(&mut self, words: &str, continues: bool) {
         match self.blocks.last_mut() {
-            Some(Block::Text(text)) if goes_on => *text = format!("{text} {words}"),
+            Some(Block::Text(text)) if continues => *text = format!("{text} {words}"),
             _ => self.blocks.push(Block::Text(words.to_owned())),
         }
     }
 
-    /// A further line of an item's meaning.
-    fn go_on(&mut self, words: &str) {
+    /// Appends a line to the description of the last item.
+    fn extend_item(&mut self, words: &str) {
         if let Some(Block::Item(_, meaning)) = self.blocks.last_mut() {
             if !meaning.is_empty() {
                 meaning.push(' ');
@@ -103,12 +103,12 @@ impl Help {
         }
     }
 
-    /// Items whose term is a word, with what they mean.
+    /// Returns the items that are not options, with their descriptions.
     pub fn words(&self) -> impl Iterator<Item = (&str, &str)> {
         self.items().filter(|(term, _)| !term.starts_with('-'))
     }
 
-    /// Every option, each of its names on its own, with what it means.
+    /// Returns each name of every option, with its description.
     pub fn options(&self) -> Vec<(String, String)> {
         let mut found: Vec<(String, String)> = Vec::new();
         let usage = self.usage.iter().map(|form| (form.as_str(), ""));
@@ -159,7 +159,7 @@ Examples:
 ";
 
     #[test]
-    fn a_text_is_taken_apart() {
+    fn a_help_text_is_parsed() {
         let help = Help::parse(TEXT);
         assert_eq!(help.usage, ["tool [OPTIONS]", "tool --check FILE"]);
         let item = |term: &str, meaning: &str| Block::Item(term.into(), meaning.into());
@@ -180,7 +180,7 @@ Examples:
     }
 
     #[test]
-    fn a_configuration_file_is_taken_apart() {
+    fn a_configuration_file_is_parsed() {
         let help = Help::of_settings(
             "# All of\n# them.\n#\n# More.\n\n\n#### Net ####\n\n# The port.\n#port 1\n\n# Limits.\n#lim a 1\n#lim b 2\n",
         );

@@ -1,8 +1,8 @@
-//! `cargo xtask image`: an image for containers, made without an engine.
+//! `cargo xtask image`: builds a container image without a container engine.
 //!
-//! It holds static programs, their names as links, an empty `/data` and the names of its users, nothing else: no shell,
-//! no library, no certificates. How it is run stands in the last stage of `deploy/docker/Dockerfile`, which makes the
-//! same image with an engine.
+//! The image contains only the static binaries, their symlinks, an empty `/data` and the user database. It has no
+//! shell, libraries or certificates. Its runtime configuration comes from the last stage of `deploy/docker/Dockerfile`,
+//! which builds the same image with an engine.
 
 use super::layout::{self, Image};
 use super::tree::Tree;
@@ -16,22 +16,22 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What says how the image is run.
+/// The file that defines the image's runtime configuration.
 const RECIPE: &str = "deploy/docker/Dockerfile";
-/// The programs, with the package of each.
+/// The package and the name of each binary.
 const PROGRAMS: [(&str, &str); 2] = [("redoubt", "redoubt"), ("operator", "redoubt-operator")];
-/// The other names of the operator's program: the `kubectl` plugin, and what `kubectl cp` runs.
+/// The symlinks to the operator's binary: the `kubectl` plugin, and the command that `kubectl cp` runs.
 const OPERATOR_LINKS: [&str; 2] = ["kubectl-redoubt", "tar"];
-/// Where the data lie: the one folder that may be written to, by whichever user the container runs as.
+/// The data directory. It is the only writable directory, and any user can write to it.
 const DATA: &str = "data";
-/// As the image of Redis has them, whose volumes can so be taken over.
+/// The same users as in the Redis image, so that its volumes can be reused.
 const USERS: &str = "root:x:0:0:root:/:/\nredis:x:999:999:redis:/data:/\n";
 const GROUPS: &str = "root:x:0:\nredis:x:999:\n";
 
 /// Runs the task.
 ///
 /// # Errors
-/// When something is missing for it, which is named, or the programs do not build.
+/// Returns an error if a prerequisite is missing or the build fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let target = arguments.text("--target")?.unwrap_or_else(|| TARGET.to_owned());
     let built = arguments.text("--programs")?.map(PathBuf::from);
@@ -40,7 +40,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let mut programs = Vec::new();
     for (package, name) in PROGRAMS {
         programs.push(match &built {
-            Some(folder) => folder.join(name),
+            Some(directory) => directory.join(name),
             None => build::program(&target, package)?,
         });
     }
@@ -49,20 +49,20 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     if tests { test(&archive) } else { Ok(()) }
 }
 
-/// Writes the image into `folder`, and returns its archive. `paths` are the server and the operator. If they are linked
+/// Writes the image into `directory`, and returns its archive. `paths` are the server and the operator. If they are linked
 /// dynamically, as development builds are, the image gets their libraries.
 ///
 /// # Errors
-/// When a program cannot be read or a tool fails.
-pub fn write(folder: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathBuf> {
+/// Returns an error if a program cannot be read or a tool fails.
+pub fn write(directory: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathBuf> {
     let architecture = build::architecture(target)?;
     let time = build::commit_time()?;
-    fs::create_dir_all(folder)?;
+    fs::create_dir_all(directory)?;
     let mut programs = Vec::new();
     for ((_, name), path) in PROGRAMS.into_iter().zip(paths) {
         programs.push((name, fs::read(path).during(|| path.display().to_string())?));
     }
-    let root = root(&folder.join("image"), time, &programs)?;
+    let root = root(&directory.join("image"), time, &programs)?;
     paths.iter().try_for_each(|path| root.libraries_of(path, ""))?;
     let version = env!("CARGO_PKG_VERSION");
     let mut config = recipe(&fs::read_to_string(workspace::root().join(RECIPE))?)?;
@@ -73,14 +73,14 @@ pub fn write(folder: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathBuf>
         created: &build::written(time)?,
         config,
     };
-    let archive = folder.join(format!("redoubt-image_{version}_{architecture}.tar"));
+    let archive = directory.join(format!("redoubt-image_{version}_{architecture}.tar"));
     layout::write(&image, &root, &[DATA], time, &archive)?;
     Ok(archive)
 }
 
-/// What is in the image.
-fn root(folder: &Path, time: u64, programs: &[(&str, Vec<u8>)]) -> Outcome<Tree> {
-    let tree = Tree::new(folder, time)?;
+/// Creates the image's root file system.
+fn root(directory: &Path, time: u64, programs: &[(&str, Vec<u8>)]) -> Outcome<Tree> {
+    let tree = Tree::new(directory, time)?;
     tree.file("etc/passwd", USERS)?;
     tree.file("etc/group", GROUPS)?;
     for (name, bytes) in programs {
@@ -92,11 +92,11 @@ fn root(folder: &Path, time: u64, programs: &[(&str, Vec<u8>)]) -> Outcome<Tree>
     for name in OPERATOR_LINKS {
         tree.link(&format!("usr/bin/{name}"), "redoubt-operator")?;
     }
-    tree.open_folder(DATA)?;
+    tree.open_directory(DATA)?;
     Ok(tree)
 }
 
-/// How a container of the image is run, as the last stage of a Dockerfile says it, in the words of an image.
+/// Converts the last stage of a Dockerfile to an OCI image configuration.
 fn recipe(dockerfile: &str) -> Outcome<Value> {
     let mut config = json!({});
     for line in dockerfile.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -129,37 +129,38 @@ fn recipe(dockerfile: &str) -> Outcome<Value> {
             }
             "ENTRYPOINT" => config["Entrypoint"] = json!(list()?),
             "CMD" => config["Cmd"] = json!(list()?),
-            _ => return Err(Failure::new(format!("{RECIPE}: {word} is not understood here"))),
+            _ => return Err(Failure::new(format!("{RECIPE}: unsupported instruction {word}"))),
         }
     }
     Ok(config)
 }
 
-/// Reads the image as engines do, and runs its programs in a root folder that holds nothing else, as its user.
+/// Unpacks the image as an engine would, and runs its binaries in a chroot as the image's user.
 fn test(archive: &Path) -> Outcome {
-    let folder = workspace::scratch("image")?;
-    let root = folder.join("root");
+    let directory = workspace::scratch("image")?;
+    let root = directory.join("root");
     let config = layout::unpack(archive, &root)?;
     let user = format!("--userspec={}", config["User"].as_str().unwrap_or_default());
-    let inside = |words: &[&str]| {
+    let inside = |arguments: &[&str]| {
         let mut command = Command::new("chroot");
-        command.arg(&user).arg(&root).args(words);
+        command.arg(&user).arg(&root).args(arguments);
         command
     };
-    let said = run::output(&mut inside(&["/usr/bin/redoubt-operator", "--help"]))?;
-    ensure(said.contains("redoubt-operator"), || said.clone())?;
+    let output = run::output(&mut inside(&["/usr/bin/redoubt-operator", "--help"]))?;
+    ensure(output.contains("redoubt-operator"), || output.clone())?;
     let settings = ["--port", "0", "--unixsocket", "/data/socket", "--dir", "/data"];
     let server = inside(&[&["/usr/bin/redis-server"][..], &settings].concat());
-    let mut server = Process::start(server, &folder.join("server.log"))?;
-    let client = |words: &[&str]| {
-        let words = [&["/usr/bin/redis-cli", "-e", "-s", "/data/socket"][..], words].concat();
-        run::output(&mut inside(&words))
+    let mut server = Process::start(server, &directory.join("server.log"))?;
+    let client = |arguments: &[&str]| {
+        let arguments =
+            [&["/usr/bin/redis-cli", "-e", "-s", "/data/socket"][..], arguments].concat();
+        run::output(&mut inside(&arguments))
     };
-    wait::until("the server answers", 10_000, || client(&["set", "key", "value"]).ok())?;
+    wait::until("a reply from the server", 10_000, || client(&["set", "key", "value"]).ok())?;
     client(&["save"])?;
     server.terminate()?;
     ensure(root.join("data/dump.rdb").is_file(), || "the user cannot write to /data".to_owned())?;
-    Ok(fs::remove_dir_all(&folder)?)
+    Ok(fs::remove_dir_all(&directory)?)
 }
 
 #[cfg(test)]
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_stage_says_how_the_image_is_run() {
+    fn the_last_stage_defines_the_image_configuration() {
         let text = fs::read_to_string(workspace::root().join(RECIPE)).unwrap();
         let config = recipe(&text).unwrap();
         assert_eq!(config["User"], "999:999");
@@ -178,24 +179,24 @@ mod tests {
     }
 
     #[test]
-    fn engines_find_the_programs_and_the_same_bytes_each_time() {
-        let folder = workspace::scratch("image-layout").unwrap();
+    fn the_image_is_reproducible_and_contains_the_binaries() {
+        let directory = workspace::scratch("image-layout").unwrap();
         let programs = [("redoubt", b"server".to_vec()), ("redoubt-operator", b"agent".to_vec())];
         let archives = ["one", "two"].map(|name| {
-            let root = root(&folder.join("root"), 1_700_000_000, &programs).unwrap();
+            let root = root(&directory.join("root"), 1_700_000_000, &programs).unwrap();
             let image = Image {
                 name: "redoubt:1",
                 architecture: "amd64",
                 created: "2023-11-14T22:13:20Z",
                 config: json!({"User": "999:999"}),
             };
-            let archive = folder.join(format!("{name}.tar"));
+            let archive = directory.join(format!("{name}.tar"));
             layout::write(&image, &root, &[DATA], 1_700_000_000, &archive).unwrap();
             archive
         });
         let [one, two] = archives.each_ref().map(|path| fs::read(path).unwrap());
         assert!(one == two);
-        let found = folder.join("found");
+        let found = directory.join("found");
         let config = layout::unpack(&archives[0], &found).unwrap();
         assert_eq!(config, json!({"User": "999:999"}));
         assert_eq!(fs::read(found.join("usr/bin/redis-cli")).unwrap(), b"server");
@@ -205,6 +206,6 @@ mod tests {
             run::output(stat.args(["-c", "%a"]).arg(found.join(path))).unwrap()
         };
         assert_eq!((mode("usr/bin/redoubt").trim(), mode("data").trim()), ("755", "1777"));
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(directory).unwrap();
     }
 }

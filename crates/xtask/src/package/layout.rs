@@ -1,10 +1,11 @@
-//! An image as one `.tar`: the layout of the Open Container Initiative, and beside it the list by which older versions of
-//! `docker load` find the same parts.
+//! Writes an image as one `.tar` in the OCI layout, with an additional manifest for older versions of `docker load`.
 //!
-//!     oci-layout  index.json     -> manifest -> config, layer     all in blobs/sha256/, under their digests
-//!     manifest.json              -> config, layer
+//! ```text
+//! oci-layout  index.json     -> manifest -> config, layer     all in blobs/sha256/, under their digests
+//! manifest.json              -> config, layer
+//! ```
 //!
-//! Source: `image-layout.md`, `manifest.md` and `config.md` of the OCI's image specification.
+//! Source: `image-layout.md`, `manifest.md` and `config.md` of the OCI image specification.
 
 use super::tree::Tree;
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -19,35 +20,35 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
-/// What is said of the files.
+/// The metadata of an image.
 pub struct Image<'a> {
-    /// Such as `redoubt:0.1.0`.
+    /// The name and tag, such as `redoubt:0.1.0`.
     pub name: &'a str,
-    /// The processor: `amd64`.
+    /// The CPU architecture, such as `amd64`.
     pub architecture: &'a str,
-    /// When, as `2026-12-24T05:50:00Z`.
+    /// The creation time, such as `2026-12-24T05:50:00Z`.
     pub created: &'a str,
-    /// How a container is run.
+    /// The runtime configuration.
     pub config: Value,
 }
 
-/// Writes the image whose one layer is `root` to `archive`. Anybody may write into its folders `open`.
+/// Writes an image with the single layer `root` to `archive`. The directories in `open` are world-writable.
 ///
 /// # Errors
-/// When a tool is missing or fails.
+/// Returns an error if a tool is missing or fails.
 pub fn write(image: &Image, root: &Tree, open: &[&str], time: u64, archive: &Path) -> Outcome {
-    let folder = archive.with_extension("parts");
-    let parts = Tree::new(&folder, time)?;
-    parts.folder(BLOBS)?;
-    let layer = folder.join("layer");
+    let directory = archive.with_extension("parts");
+    let parts = Tree::new(&directory, time)?;
+    parts.directory(BLOBS)?;
+    let layer = directory.join("layer");
     root.plain(&layer, open)?;
     let content = digest(&layer)?;
     run::output(Command::new("gzip").arg("-n").arg(&layer))?;
-    let layer = blob(&folder, &folder.join("layer.gz"), LAYER)?;
+    let layer = blob(&directory, &directory.join("layer.gz"), LAYER)?;
     let json = |value: &Value, kind: &str| {
-        let path = folder.join("json");
+        let path = directory.join("json");
         fs::write(&path, value.to_string())?;
-        blob(&folder, &path, kind)
+        blob(&directory, &path, kind)
     };
     let config = json!({
         "architecture": image.architecture,
@@ -75,14 +76,14 @@ pub fn write(image: &Image, root: &Tree, open: &[&str], time: u64, archive: &Pat
     }]);
     parts.file("manifest.json", old.to_string())?;
     parts.plain(archive, &[])?;
-    Ok(fs::remove_dir_all(folder)?)
+    Ok(fs::remove_dir_all(directory)?)
 }
 
-/// Puts what is in `archive` into `folder`, as an engine would, and returns how a container is run.
+/// Unpacks `archive` into `directory` as an engine would, and returns the runtime configuration.
 ///
 /// # Errors
-/// When a part is not what its digest and its size say.
-pub fn unpack(archive: &Path, folder: &Path) -> Outcome<Value> {
+/// Returns an error if a blob does not match its digest or size.
+pub fn unpack(archive: &Path, directory: &Path) -> Outcome<Value> {
     let parts = archive.with_extension("read");
     fs::create_dir_all(&parts)?;
     extract(archive, &parts)?;
@@ -91,8 +92,8 @@ pub fn unpack(archive: &Path, folder: &Path) -> Outcome<Value> {
         let path = parts.join(place(described)?);
         let found = (digest(&path)?, fs::metadata(&path)?.len());
         let wanted = described["digest"].as_str().unwrap_or_default();
-        let is_whole = format!("sha256:{}", found.0) == wanted && described["size"] == found.1;
-        ensure(is_whole, || format!("{described} is {found:?}"))?;
+        let is_complete = format!("sha256:{}", found.0) == wanted && described["size"] == found.1;
+        ensure(is_complete, || format!("{described} is {found:?}"))?;
         Ok(path)
     };
     let json = |described: &Value| -> Outcome<Value> {
@@ -101,26 +102,29 @@ pub fn unpack(archive: &Path, folder: &Path) -> Outcome<Value> {
     let manifest = json(&index["manifests"][0])?;
     let mut config = json(&manifest["config"])?;
     let layer = part(&manifest["layers"][0])?;
-    fs::create_dir_all(folder)?;
-    extract(&layer, folder)?;
+    fs::create_dir_all(directory)?;
+    extract(&layer, directory)?;
     fs::remove_dir_all(parts)?;
     Ok(config["config"].take())
 }
 
-fn extract(archive: &Path, folder: &Path) -> Outcome {
+fn extract(archive: &Path, directory: &Path) -> Outcome {
     let mut tar = Command::new("tar");
-    tar.args(["--extract", "--preserve-permissions", "--file"]).arg(archive).arg("-C").arg(folder);
+    tar.args(["--extract", "--preserve-permissions", "--file"])
+        .arg(archive)
+        .arg("-C")
+        .arg(directory);
     run::output(&mut tar).map(drop)
 }
 
-/// Moves a file among the blobs, and says what it is as others refer to it.
-fn blob(folder: &Path, file: &Path, kind: &str) -> Outcome<Value> {
+/// Moves a file to the blob directory and returns its descriptor.
+fn blob(directory: &Path, file: &Path, kind: &str) -> Outcome<Value> {
     let (sum, size) = (digest(file)?, fs::metadata(file)?.len());
-    fs::rename(file, folder.join(BLOBS).join(&sum))?;
+    fs::rename(file, directory.join(BLOBS).join(&sum))?;
     Ok(json!({ "mediaType": kind, "digest": format!("sha256:{sum}"), "size": size }))
 }
 
-/// Where the part lies that is `described` so.
+/// Returns the path of the blob that a descriptor refers to.
 fn place(described: &Value) -> Outcome<String> {
     let sum = described["digest"].as_str().and_then(|digest| digest.strip_prefix("sha256:"));
     let sum = sum.ok_or_else(|| Failure::new(format!("no digest in {described}")))?;
@@ -128,7 +132,7 @@ fn place(described: &Value) -> Outcome<String> {
 }
 
 fn digest(file: &Path) -> Outcome<String> {
-    let said = run::output(Command::new("sha256sum").arg(file))?;
-    let sum = said.split(' ').next().filter(|sum| sum.len() == 64);
-    sum.map(str::to_owned).ok_or_else(|| Failure::new(said.clone())).during(|| "sha256sum".into())
+    let output = run::output(Command::new("sha256sum").arg(file))?;
+    let sum = output.split(' ').next().filter(|sum| sum.len() == 64);
+    sum.map(str::to_owned).ok_or_else(|| Failure::new(output.clone())).during(|| "sha256sum".into())
 }

@@ -1,24 +1,24 @@
-//! Man pages out of help texts, and one for the configuration file.
+//! Generates man pages from help texts and from the sample configuration file.
 
 use super::help::{Block, Help};
 use std::fmt::Write;
 
-/// A page to be.
+/// The metadata of a man page.
 pub struct Page<'a> {
-    /// Its name, such as `redoubt-cli`.
+    /// The page's name, such as `redoubt-cli`.
     pub name: &'a str,
-    /// Its section.
+    /// The manual section.
     pub section: u8,
-    /// What `whatis` prints.
+    /// The summary that `whatis` prints.
     pub summary: &'a str,
     /// The version of the program, such as `redoubt 0.1.0`.
     pub version: &'a str,
-    /// The day of the version, as `YYYY-MM-DD`.
+    /// The date of the version, as `YYYY-MM-DD`.
     pub day: &'a str,
 }
 
 impl Page<'_> {
-    /// The page in the man macros, saying what `help` says.
+    /// Renders `help` with the man macros.
     pub fn render(&self, help: &Help) -> String {
         let Page { name, section, summary, version, day } = self;
         let mut text = format!(
@@ -65,7 +65,7 @@ impl Page<'_> {
     }
 }
 
-/// A line of text, which may begin with what begins a macro.
+/// Appends a line of text, escaping a leading control character.
 fn line(text: &mut String, words: &str) {
     let guard = if words.starts_with(['.', '\'']) { "\\&" } else { "" };
     if !words.is_empty() {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_what_the_help_has() {
+    fn a_page_contains_the_help_text() {
         let help = Help::parse("Usage: tool FILE\n\nOptions:\n  -a 'B'  adds\n\n.b is text.\n");
         let page = Page {
             name: "my-tool",

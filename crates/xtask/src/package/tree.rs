@@ -1,8 +1,8 @@
-//! A folder that looks like the root of a machine on which a package is installed, and what is made of
-//! it: a `.tar.gz`, a `.deb`, the layer of an image.
+//! A staging directory with the file system layout of an installed package, from which a `.tar.gz`, a `.deb` or an
+//! image layer is created.
 //!
-//! `tar`, `gzip` and `ar` do it: every machine that links programs has them. Times, owners, modes and the
-//! order of files are fixed, so that one commit gives the same bytes everywhere.
+//! It uses `tar`, `gzip` and `ar`, which every build host has. Timestamps, owners, modes and file order are fixed, so
+//! the output is reproducible.
 
 use crate::failure::{During, Outcome};
 use crate::run;
@@ -11,18 +11,18 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folder.
+/// A staging directory.
 pub struct Tree {
     root: PathBuf,
-    /// What every file is said to have been changed at, in Unix seconds.
+    /// The modification time of every file, in Unix seconds.
     time: u64,
 }
 
 impl Tree {
-    /// An empty one at `root`.
+    /// Creates an empty tree at `root`.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// Returns an error if the directory cannot be created.
     pub fn new(root: &Path, time: u64) -> Outcome<Tree> {
         if root.exists() {
             fs::remove_dir_all(root)?;
@@ -31,45 +31,45 @@ impl Tree {
         Ok(Tree { root: root.to_path_buf(), time })
     }
 
-    /// Puts a file at `path`, below the root.
+    /// Writes a file at `path`, relative to the root.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Returns an error if the file cannot be written.
     pub fn file(&self, path: &str, bytes: impl AsRef<[u8]>) -> Outcome {
         let path = self.place(path)?;
         fs::write(&path, bytes).during(|| path.display().to_string())
     }
 
-    /// Makes a folder at `path`.
+    /// Creates a directory at `path`.
     ///
     /// # Errors
-    /// When it cannot be made.
-    pub fn folder(&self, path: &str) -> Outcome {
+    /// Returns an error if the directory cannot be created.
+    pub fn directory(&self, path: &str) -> Outcome {
         Ok(fs::create_dir_all(self.root.join(path))?)
     }
 
-    /// Makes a folder at `path` that anybody may write to, as into `/tmp`.
+    /// Creates a world-writable directory at `path`, like `/tmp`.
     ///
     /// # Errors
-    /// When it cannot be made.
-    pub fn open_folder(&self, path: &str) -> Outcome {
-        self.folder(path)?;
+    /// Returns an error if the directory cannot be created.
+    pub fn open_directory(&self, path: &str) -> Outcome {
+        self.directory(path)?;
         Ok(fs::set_permissions(self.root.join(path), fs::Permissions::from_mode(0o1777))?)
     }
 
-    /// As [`Tree::file`], for a program.
+    /// Like [`Tree::file`], for an executable.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Returns an error if the file cannot be written.
     pub fn program(&self, path: &str, bytes: impl AsRef<[u8]>) -> Outcome {
         self.file(path, bytes)?;
         Ok(fs::set_permissions(self.root.join(path), fs::Permissions::from_mode(0o755))?)
     }
 
-    /// Puts a link to `target` at `path`.
+    /// Creates a symlink to `target` at `path`.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// Returns an error if the symlink cannot be created.
     pub fn link(&self, path: &str, target: &str) -> Outcome {
         Ok(symlink(target, self.place(path)?)?)
     }
@@ -77,9 +77,9 @@ impl Tree {
     /// Adds the shared libraries that a program needs, if any. `library_path` is searched first.
     ///
     /// # Errors
-    /// When a library cannot be copied.
+    /// Returns an error if a library cannot be copied.
     pub fn libraries_of(&self, program: &Path, library_path: &str) -> Outcome {
-        // It fails for a static program.
+        // `ldd` fails for a static binary, so its exit status is ignored.
         let listing =
             Command::new("ldd").arg(program).env("LD_LIBRARY_PATH", library_path).output()?;
         for line in String::from_utf8_lossy(&listing.stdout).lines() {
@@ -100,7 +100,7 @@ impl Tree {
         Ok(path)
     }
 
-    /// The paths of all files, links left out, in order.
+    /// Returns the sorted paths of all regular files.
     fn files(&self) -> Outcome<Vec<String>> {
         let mut find = Command::new("find");
         find.args(["-type", "f", "-printf", "%P\\n"]).current_dir(&self.root);
@@ -112,18 +112,18 @@ impl Tree {
     /// Writes `archive`, whose files are all below `top`.
     ///
     /// # Errors
-    /// When a tool is missing or fails.
+    /// Returns an error if a tool is missing or fails.
     pub fn archive(&self, archive: &Path, top: &str) -> Outcome {
         let mut tar = self.tar("u=rwX,go=rX");
         tar.args(["--transform", &format!("s,^\\.,{top},rSh"), "--use-compress-program=gzip -9n"]);
         run::output(tar.arg("-cf").arg(archive).arg(".")).map(drop)
     }
 
-    /// Writes `archive`, not compressed and without a folder above the files. Into the folders of `open` anybody may
-    /// write, as into `/tmp`.
+    /// Writes an uncompressed `archive` without a top-level directory. The directories in `open` are world-writable,
+    /// like `/tmp`.
     ///
     /// # Errors
-    /// When a tool is missing or fails.
+    /// Returns an error if a tool is missing or fails.
     pub fn plain(&self, archive: &Path, open: &[&str]) -> Outcome {
         let entries = fs::read_dir(&self.root)?.collect::<Result<Vec<_>, _>>()?;
         let mut names: Vec<_> = entries.iter().map(fs::DirEntry::file_name).collect();
@@ -136,7 +136,7 @@ impl Tree {
         Ok(())
     }
 
-    /// `tar` in the root, with all fixed that would tell one machine or hour from another.
+    /// Returns a `tar` command for the root, with options that make the output independent of the host and the time.
     fn tar(&self, mode: &str) -> Command {
         let mut tar = Command::new("tar");
         tar.args(["--sort=name", "--format=gnu", "--owner=0", "--group=0", "--numeric-owner"]);
@@ -145,11 +145,11 @@ impl Tree {
         tar
     }
 
-    /// Writes the Debian package `package`. `control` holds its control file and its scripts; what is
-    /// below `etc` counts as configuration, which people may change.
+    /// Writes the Debian package `package`. `control` contains its control file and maintainer scripts. Files below
+    /// `etc` are marked as configuration files.
     ///
     /// # Errors
-    /// When a tool is missing or fails.
+    /// Returns an error if a tool is missing or fails.
     pub fn debian(&self, package: &Path, control: &Tree) -> Outcome {
         let files = self.files()?;
         let mut sums = Command::new("md5sum");
@@ -157,10 +157,10 @@ impl Tree {
         if files.iter().any(|file| !file.starts_with("etc/")) {
             control.file("md5sums", run::output(&mut sums)?)?;
         }
-        let kept = files.iter().filter(|file| file.starts_with("etc/"));
-        let kept: Vec<String> = kept.map(|file| format!("/{file}\n")).collect();
-        if !kept.is_empty() {
-            control.file("conffiles", kept.concat())?;
+        let conffiles = files.iter().filter(|file| file.starts_with("etc/"));
+        let conffiles: Vec<String> = conffiles.map(|file| format!("/{file}\n")).collect();
+        if !conffiles.is_empty() {
+            control.file("conffiles", conffiles.concat())?;
         }
         let parts = package.with_extension("parts");
         fs::create_dir_all(&parts)?;
@@ -176,10 +176,10 @@ impl Tree {
         Ok(fs::remove_dir_all(&parts)?)
     }
 
-    /// Kilobytes of all files, as a package tells them.
+    /// Returns the installed size in kilobytes.
     ///
     /// # Errors
-    /// When a file cannot be looked at.
+    /// Returns an error if a file's metadata cannot be read.
     pub fn kilobytes(&self) -> Outcome<u64> {
         let mut bytes = 0;
         for file in self.files()? {

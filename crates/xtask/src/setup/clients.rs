@@ -1,5 +1,4 @@
-//! The client libraries whose users must notice nothing, and the commands that run their programs in
-//! `tests/clients/`.
+//! Installs the client libraries that Redoubt must work with, and runs their test applications in `tests/clients/`.
 
 use super::{apt_install, once};
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -17,34 +16,34 @@ pub enum Client {
     Node,
     /// go-redis.
     Go,
-    /// Jedis; its program knows clusters only.
+    /// Jedis. Its application supports only clusters.
     Jedis,
-    /// Lettuce, by the same program.
+    /// Lettuce, which uses the same application as Jedis.
     Lettuce,
 }
 
-/// All of them.
+/// All client libraries.
 pub const ALL: [Client; 5] =
     [Client::Python, Client::Node, Client::Go, Client::Jedis, Client::Lettuce];
-/// Those whose programs know Sentinels.
+/// The libraries whose applications support Sentinel.
 const OF_SENTINELS: [Client; 3] = [Client::Python, Client::Node, Client::Go];
-/// The least major version of Node.js that the program for it runs with.
+/// The minimum major version of Node.js.
 const NODE_MIN: u32 = 18;
-/// What copies libraries out of Maven's repository.
+/// The Maven goal that copies dependencies from the repository.
 const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
-/// Those for groups with Sentinels that this machine has or gets.
+/// Returns the available libraries with Sentinel support, installing them if necessary.
 ///
 /// # Errors
-/// When one is there but does not work, or there is none.
+/// Returns an error if an installed library does not work, or none is available.
 pub fn present() -> Outcome<Vec<Client>> {
     present_of(&OF_SENTINELS)
 }
 
-/// The same for clusters.
+/// Like [`present`], for cluster support.
 ///
 /// # Errors
-/// As [`present`].
+/// See [`present`].
 pub fn present_for_clusters() -> Outcome<Vec<Client>> {
     present_of(&ALL)
 }
@@ -59,13 +58,13 @@ fn present_of(wanted: &[Client]) -> Outcome<Vec<Client>> {
         }
     }
     if present.is_empty() {
-        return Err(Failure::new("no client library is to be had").missing());
+        return Err(Failure::new("no client library is available").missing());
     }
     Ok(present)
 }
 
 impl Client {
-    /// The name users know the library by.
+    /// Returns the library's name.
     pub fn library(self) -> &'static str {
         match self {
             Client::Python => "redis-py",
@@ -76,24 +75,24 @@ impl Client {
         }
     }
 
-    /// The command that runs the program; its options follow.
+    /// Returns the command that runs the application, without options.
     pub fn command(self) -> Command {
-        let folder = self.folder();
+        let directory = self.directory();
         match self {
             Client::Python => {
                 let mut command = Command::new(environment().join("bin/python3"));
-                command.arg(folder.join("drill.py"));
+                command.arg(directory.join("drill.py"));
                 command
             }
             Client::Node => {
                 let mut command = Command::new("node");
-                command.arg(folder.join("drill.js"));
+                command.arg(directory.join("drill.js"));
                 command
             }
             Client::Go => Command::new(go_program()),
             Client::Jedis | Client::Lettuce => {
                 let mut command = Command::new("java");
-                // It starts sooner so, and leaves the cores to the servers.
+                // These options shorten startup and leave the cores to the servers.
                 command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
                 command.arg("-cp").arg(java_classes()).args(["Drill", "--library", self.library()]);
                 command
@@ -101,13 +100,13 @@ impl Client {
         }
     }
 
-    /// Fetches the library and builds the program, if its lock file changed since the last time.
+    /// Fetches the library and builds the application if its inputs have changed.
     ///
     /// # Errors
-    /// When a tool is missing or a registry cannot be reached (the machine then lacks the library), or
-    /// the program does not build or run.
+    /// Returns an error if a tool is missing or a registry is unreachable (the library is then skipped), or if the
+    /// application does not build or run.
     pub fn prepare(self) -> Outcome {
-        // The two in Java have one program.
+        // The two Java libraries share one application.
         let first = if self == Client::Lettuce { Client::Jedis } else { self };
         let _lock = super::lock(first.library())?;
         let done = workspace::target().join("clients").join(first.library());
@@ -117,19 +116,21 @@ impl Client {
             return Ok(());
         }
         once(self.library(), || match self {
-            Client::Python => {
-                install_python("redis-py", &environment(), &self.folder().join("requirements.txt"))
-            }
-            Client::Node => install_node("ioredis", self.folder()),
-            Client::Go => prepare_go(self.folder()),
-            Client::Jedis | Client::Lettuce => prepare_java(&self.folder()),
+            Client::Python => install_python(
+                "redis-py",
+                &environment(),
+                &self.directory().join("requirements.txt"),
+            ),
+            Client::Node => install_node("ioredis", self.directory()),
+            Client::Go => prepare_go(self.directory()),
+            Client::Jedis | Client::Lettuce => prepare_java(&self.directory()),
         })?;
         ensure(self.works(), || format!("{} does not run", self.library()))?;
         fs::create_dir_all(done.parent().unwrap_or(&done))?;
         Ok(fs::write(&done, wanted)?)
     }
 
-    fn folder(self) -> PathBuf {
+    fn directory(self) -> PathBuf {
         let name = match self {
             Client::Python => "python",
             Client::Node => "node",
@@ -139,7 +140,7 @@ impl Client {
         workspace::root().join("tests/clients").join(name)
     }
 
-    /// The files that what is fetched and built depends on.
+    /// Returns the contents of the files that the installation depends on.
     fn fingerprint(self) -> Outcome<String> {
         let names: &[&str] = match self {
             Client::Python => &["requirements.txt"],
@@ -149,29 +150,30 @@ impl Client {
         };
         let mut text = String::new();
         for name in names {
-            let path = self.folder().join(name);
+            let path = self.directory().join(name);
             text += &fs::read_to_string(&path).during(|| workspace::name_of(&path))?;
         }
         Ok(text)
     }
 
-    /// Whether the program starts: all of them print their options and exit well.
+    /// Returns whether the application runs successfully with `--help`.
     fn works(self) -> bool {
         run::output(self.command().arg("--help")).is_ok()
     }
 }
 
-/// The command that runs the Python program with redis-py 5, which handles errors differently from later versions.
+/// Returns the command that runs the Python application with redis-py 5, which handles errors differently from later
+/// versions.
 ///
 /// # Errors
-/// When Python is missing or the package cannot be downloaded.
+/// Returns an error if Python is missing or the package cannot be downloaded.
 pub fn redis_py_5() -> Outcome<Command> {
     const LOCK_FILE: &str = "requirements-5.txt";
-    let (folder, venv) = (Client::Python.folder(), workspace::target().join("redis-py-5"));
-    let install = || install_python("redis-py 5", &venv, &folder.join(LOCK_FILE));
-    super::workers::install_if_changed(&folder, LOCK_FILE, &venv, install)?;
+    let (directory, venv) = (Client::Python.directory(), workspace::target().join("redis-py-5"));
+    let install = || install_python("redis-py 5", &venv, &directory.join(LOCK_FILE));
+    super::workers::install_if_changed(&directory, LOCK_FILE, &venv, install)?;
     let mut command = Command::new(venv.join("bin/python3"));
-    command.arg(folder.join("drill.py"));
+    command.arg(directory.join("drill.py"));
     Ok(command)
 }
 
@@ -183,22 +185,22 @@ fn go_program() -> PathBuf {
     workspace::target().join("clients/go-drill")
 }
 
-/// The folder of the program in Java and of the libraries that it needs.
+/// Returns the directory of the Java application and its libraries.
 fn java_program() -> PathBuf {
     workspace::target().join("clients/java")
 }
 
-/// Where Java looks for classes.
+/// Returns the Java class path.
 fn java_classes() -> String {
-    let folder = java_program().display().to_string();
-    format!("{folder}:{folder}/*")
+    let directory = java_program().display().to_string();
+    format!("{directory}:{directory}/*")
 }
 
 fn missing(tool: &str, whence: &str) -> Failure {
     Failure::new(format!("{tool} is missing; install {whence}")).missing()
 }
 
-/// Runs what fetches `library`.
+/// Runs a command that fetches `library`.
 fn fetched(library: &str, command: &mut Command) -> Outcome {
     let outcome = run::output(command).during(|| format!("{library} cannot be fetched"));
     outcome.map(drop).map_err(Failure::missing)
@@ -221,8 +223,8 @@ pub(super) fn install_python(library: &str, venv: &Path, requirements: &Path) ->
     fetched(library, &mut pip)
 }
 
-/// Installs the packages that the lock file in `folder` pins.
-pub(super) fn install_node(library: &str, folder: PathBuf) -> Outcome {
+/// Installs the packages that the lock file in `directory` pins.
+pub(super) fn install_node(library: &str, directory: PathBuf) -> Outcome {
     let version = run::output(Command::new("node").arg("--version")).unwrap_or_default();
     let major =
         version.trim_start_matches('v').split('.').next().and_then(|text| text.parse().ok());
@@ -230,31 +232,31 @@ pub(super) fn install_node(library: &str, folder: PathBuf) -> Outcome {
         return Err(missing("node or npm", &format!("Node.js {NODE_MIN} or later with npm")));
     }
     let mut npm = Command::new("npm");
-    npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(folder);
+    npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(directory);
     fetched(library, &mut npm)
 }
 
-fn prepare_go(folder: PathBuf) -> Outcome {
+fn prepare_go(directory: PathBuf) -> Outcome {
     if !run::exists("go") {
         return Err(missing("go", "Go 1.26 or later"));
     }
     let mut modules = Command::new("go");
-    modules.args(["mod", "download"]).current_dir(&folder);
+    modules.args(["mod", "download"]).current_dir(&directory);
     fetched("go-redis", &mut modules)?;
     let mut go = Command::new("go");
-    go.args(["build", "-trimpath", "-o"]).arg(go_program()).arg(".").current_dir(folder);
+    go.args(["build", "-trimpath", "-o"]).arg(go_program()).arg(".").current_dir(directory);
     run::output(&mut go).map(drop)
 }
 
-fn prepare_java(folder: &Path) -> Outcome {
+fn prepare_java(directory: &Path) -> Outcome {
     if !run::exists("javac") || !run::exists("mvn") {
         return Err(missing("javac or mvn", "a JDK, 17 or later, and Maven"));
     }
     let mut maven = Command::new("mvn");
     maven.args(["--quiet", "--batch-mode", "--strict-checksums", MAVEN_COPY]);
-    maven.arg(format!("-DoutputDirectory={}", java_program().display())).current_dir(folder);
+    maven.arg(format!("-DoutputDirectory={}", java_program().display())).current_dir(directory);
     fetched("jedis or lettuce", &mut maven)?;
     let mut javac = Command::new("javac");
     javac.args(["-Xlint:all", "-Werror", "-cp", &java_classes(), "-d"]);
-    run::output(javac.arg(java_program()).arg(folder.join("Drill.java"))).map(drop)
+    run::output(javac.arg(java_program()).arg(directory.join("Drill.java"))).map(drop)
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 /// Creates an environment with `packages` in `prefix`. `name` identifies it in messages.
 ///
 /// # Errors
-/// When `micromamba` is not installed or cannot download the packages; tests that need them are skipped.
+/// Returns an error if `micromamba` is not installed or cannot download the packages; tests that need them are skipped.
 pub fn install(name: &'static str, prefix: &Path, packages: &[&str]) -> Outcome {
     once(name, || {
         println!("  fetching {name}");

@@ -1,6 +1,6 @@
 //! The programs of a Kubernetes cluster: Kubernetes itself from conda-forge, and the container runtime from Debian.
 
-use super::{conda, once, stock};
+use super::{conda, once, redis};
 use crate::failure::{Failure, Outcome};
 use crate::workspace;
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ pub struct Programs {
 /// Finds the programs, and fetches those that are missing.
 ///
 /// # Errors
-/// When they cannot be fetched.
+/// Returns an error if a program cannot be fetched.
 pub fn find() -> Outcome<Programs> {
     let _lock = super::lock("kubernetes")?;
     let (prefix, debian) =
@@ -49,7 +49,7 @@ pub fn find() -> Outcome<Programs> {
         "usr/bin/prometheus-redis-exporter",
     ];
     if !programs.iter().all(|program| debian.join(program).is_file()) {
-        once("containerd", || stock::unpack(&DEBIAN_PACKAGES, &debian).map_err(Failure::missing))?;
+        once("containerd", || redis::unpack(&DEBIAN_PACKAGES, &debian).map_err(Failure::missing))?;
     }
     Ok(Programs { kubernetes: prefix.join("bin"), debian })
 }

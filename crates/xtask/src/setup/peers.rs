@@ -22,17 +22,17 @@ impl Peer {
     /// All peers, oldest first.
     pub const ALL: [Peer; 3] = [Peer::Redis7, Peer::Redis8, Peer::Valkey9];
 
-    /// The peer with this [`Peer::name`].
+    /// Returns the peer with this [`Peer::name`].
     ///
     /// # Errors
-    /// When no peer has the name.
+    /// Returns an error if no peer has the name.
     pub fn named(name: &str) -> Outcome<Peer> {
         Peer::ALL.into_iter().find(|peer| peer.name() == name).ok_or_else(|| {
             Failure::new(format!("unknown peer \"{name}\": expected redis7, redis8 or valkey9"))
         })
     }
 
-    /// The name in options, test names and directories.
+    /// Returns the name in options, test names and directories.
     pub fn name(self) -> &'static str {
         match self {
             Peer::Redis7 => "redis7",
@@ -41,13 +41,13 @@ impl Peer {
         }
     }
 
-    /// The peer's server, which is fetched into the target directory on first use.
+    /// Returns the peer's server, which is fetched into the target directory on first use.
     ///
     /// # Errors
-    /// When the server cannot be fetched.
+    /// Returns an error if the server cannot be fetched.
     pub fn program(self) -> Outcome<Program> {
         let (directory, package, version) = match self {
-            Peer::Redis7 => return Program::stock(),
+            Peer::Redis7 => return Program::redis(),
             Peer::Redis8 => ("redis8", "redis-server", "8.8"),
             Peer::Valkey9 => ("valkey", "valkey-server", "9.1"),
         };
@@ -59,11 +59,11 @@ impl Peer {
                 format!("{} is not version {version}", server.display())
             })?;
         }
-        Program::at(Kind::Stock, &server)
+        Program::at(Kind::Redis, &server)
     }
 }
 
-/// Whether `server --version` prints a patch release of `version`, as in `Valkey server v=9.1.0 sha=...`.
+/// Returns whether `server --version` prints a patch release of `version`, as in `Valkey server v=9.1.0 sha=...`.
 fn has_version(server: &Path, version: &str) -> bool {
     let printed = run::output(Command::new(server).arg("--version"));
     printed.is_ok_and(|text| text.contains(&format!(" v={version}.")))

@@ -1,19 +1,19 @@
-//! `promtool`, which reads and tests the rules of Prometheus, out of Debian's package of that. Nothing is started.
+//! Unpacks `promtool`, which validates and tests Prometheus rules, from Debian's package. No service is started.
 
-use super::{once, stock};
+use super::{once, redis};
 use crate::failure::{During, Failure, Outcome};
 use crate::workspace;
 use std::path::PathBuf;
 
-/// The program, fetched if it is not there.
+/// Returns the path of `promtool`, fetching it if necessary.
 ///
 /// # Errors
-/// When it cannot be fetched.
+/// Returns an error if the package cannot be fetched.
 pub fn find() -> Outcome<PathBuf> {
-    let folder = workspace::target().join("prometheus");
-    let program = folder.join("usr/bin/promtool");
+    let directory = workspace::target().join("prometheus");
+    let program = directory.join("usr/bin/promtool");
     if !program.exists() {
-        let fetch = || stock::unpack(&["prometheus"], &folder);
+        let fetch = || redis::unpack(&["prometheus"], &directory);
         once("promtool", || fetch().during(|| "promtool".to_owned()).map_err(Failure::missing))?;
     }
     Ok(program)

@@ -1,7 +1,7 @@
-//! Object stores that backups go to in tests: `SeaweedFS` out of conda-forge, which speaks S3, and Azurite, Microsoft's own
-//! emulator of Azure, out of the npm registry.
+//! The object stores for backup tests: `SeaweedFS` from conda-forge, which implements S3, and Microsoft's Azure
+//! emulator Azurite from the npm registry.
 
-use super::{conda, once, stock};
+use super::{conda, once, redis};
 use crate::failure::{During, Failure, Outcome};
 use crate::{run, workspace};
 use std::path::PathBuf;
@@ -10,43 +10,43 @@ use std::process::Command;
 /// The emulator and its version.
 const AZURITE: &str = "azurite@3.35.0";
 
-/// `SeaweedFS`, fetched if it is not there.
+/// Returns the path of `SeaweedFS`, fetching it if necessary.
 ///
 /// # Errors
-/// When it cannot be fetched.
+/// Returns an error if the package cannot be fetched.
 pub fn seaweedfs() -> Outcome<PathBuf> {
-    let folder = workspace::target().join("seaweedfs");
-    let program = folder.join("bin/weed");
+    let directory = workspace::target().join("seaweedfs");
+    let program = directory.join("bin/weed");
     if !program.is_file() {
-        conda::install("SeaweedFS", &folder, &["seaweedfs"])?;
+        conda::install("SeaweedFS", &directory, &["seaweedfs"])?;
     }
     Ok(program)
 }
 
-/// Azurite, a program for Node.js, fetched if it is not there.
+/// Returns the path of Azurite's Node.js entry point, fetching it if necessary.
 ///
 /// # Errors
-/// When it cannot be fetched.
+/// Returns an error if the package cannot be fetched.
 pub fn azurite() -> Outcome<PathBuf> {
-    let folder = workspace::target().join("azurite");
-    let program = folder.join("node_modules/azurite/dist/src/blob/main.js");
+    let directory = workspace::target().join("azurite");
+    let program = directory.join("node_modules/azurite/dist/src/blob/main.js");
     if !program.is_file() {
         let mut command = Command::new("npm");
         command.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]);
-        fetch("Azurite", command.arg(folder).arg(AZURITE))?;
+        fetch("Azurite", command.arg(directory).arg(AZURITE))?;
     }
     Ok(program)
 }
 
-/// The reference implementation of `age`, from Debian's package.
+/// Returns the path of the reference implementation of `age`, from Debian's package.
 ///
 /// # Errors
-/// When it cannot be fetched.
+/// Returns an error if the package cannot be fetched.
 pub fn age() -> Outcome<PathBuf> {
     let directory = workspace::target().join("age");
     let program = directory.join("usr/bin/age");
     if !program.is_file() {
-        once("age", || stock::unpack(&["age"], &directory).map_err(Failure::missing))?;
+        once("age", || redis::unpack(&["age"], &directory).map_err(Failure::missing))?;
     }
     Ok(program)
 }

@@ -1,14 +1,14 @@
-//! Valgrind out of Debian's packages, which counts instructions.
+//! Installs valgrind, which counts instructions, from Debian's packages.
 
 use super::{apt_install, once};
 use crate::failure::Outcome;
 use crate::run;
 use std::path::Path;
 
-/// Installs it, if it is not there.
+/// Installs valgrind unless it is present.
 ///
 /// # Errors
-/// When it is not there and cannot be installed.
+/// Returns an error if the installation fails.
 pub fn prepare() -> Outcome {
     if run::exists("valgrind") && run::exists("vgdb") {
         return Ok(());
@@ -16,8 +16,8 @@ pub fn prepare() -> Outcome {
     once("valgrind", || apt_install(&["valgrind"]))
 }
 
-/// The words in front of a program whose instructions are to be counted once it is told so. Counts are
-/// put into files that begin with `path`.
+/// Returns the wrapper command that runs a program under callgrind, with instrumentation initially off. The names of
+/// the dump files start with `path`.
 pub fn callgrind(path: &Path) -> Vec<String> {
     let file = format!("--callgrind-out-file={}", path.display());
     ["valgrind", "--tool=callgrind", "--trace-children=yes", &file, "--instr-atstart=no"]

@@ -9,7 +9,7 @@ use crate::workspace;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The directory of the worker programs.
+/// Returns the directory of the worker programs.
 pub fn programs() -> PathBuf {
     workspace::root().join("tests/workers")
 }
@@ -17,7 +17,7 @@ pub fn programs() -> PathBuf {
 /// Installs Celery and RQ, and returns the Python interpreter that has them.
 ///
 /// # Errors
-/// When Python is missing or the packages cannot be downloaded.
+/// Returns an error if Python is missing or the packages cannot be downloaded.
 pub fn python() -> Outcome<PathBuf> {
     let (venv, requirements) =
         (workspace::target().join("workers-venv"), programs().join("requirements.txt"));
@@ -29,7 +29,7 @@ pub fn python() -> Outcome<PathBuf> {
 /// Installs `BullMQ`.
 ///
 /// # Errors
-/// When Node.js is missing or the packages cannot be downloaded.
+/// Returns an error if Node.js is missing or the packages cannot be downloaded.
 pub fn bullmq() -> Outcome {
     let install = || install_node("BullMQ", programs());
     install_if_changed(&programs(), "package-lock.json", &programs().join("node_modules"), install)

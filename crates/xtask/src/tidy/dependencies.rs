@@ -1,15 +1,14 @@
-//! Every crate of others that the workspace names is used, and has its reason in
-//! `docs/dependencies.md`.
+//! Checks that every third-party dependency of the workspace is used, and is justified in `docs/dependencies.md`.
 
 use crate::failure::{During, Outcome};
 use crate::workspace;
 use std::fs;
 use toml::{Table, Value};
 
-/// The document with a row for each.
+/// The document with one row per dependency.
 const DOCUMENT: &str = "docs/dependencies.md";
 
-/// Dependencies without a reason or without a user.
+/// Reports dependencies that are undocumented or unused.
 pub fn check() -> Outcome<Vec<String>> {
     let root = workspace::root();
     let manifest: Table = fs::read_to_string(root.join("Cargo.toml"))?.parse()?;
@@ -29,7 +28,7 @@ pub fn check() -> Outcome<Vec<String>> {
     Ok(findings)
 }
 
-/// The names of dependencies that are not ours.
+/// Returns the names of the third-party dependencies.
 fn foreign(manifest: &Table) -> impl Iterator<Item = &String> {
     let all = manifest.get("workspace").and_then(|workspace| workspace.get("dependencies"));
     let all = all.and_then(Value::as_table).into_iter().flatten();
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_foreign_crate_wants_a_reason() {
+    fn each_third_party_crate_needs_a_reason() {
         let manifest =
             "[workspace.dependencies]\nbase = { path = 'x' }\none = '1'\ntwo = { version = '2' }";
         let found = without_reason(&manifest.parse().unwrap(), "| `one` | because |");

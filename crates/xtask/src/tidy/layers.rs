@@ -1,4 +1,4 @@
-//! Arrows point downwards only: every dependency between crates against the rows of `layers.toml`.
+//! Checks that every dependency between crates points to a lower layer of `layers.toml`.
 
 use crate::failure::{During, Failure, Outcome};
 use crate::workspace;
@@ -7,26 +7,26 @@ use std::fs;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// The kinds of dependency a manifest may have.
+/// The dependency sections of a manifest.
 const KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
-/// The rows, and the sideways arrows that they permit.
+/// The layers, and the permitted dependencies within a layer.
 struct Layers {
-    /// A crate's row, counted from the top.
+    /// The layer of each crate, counted from the top.
     row_of: BTreeMap<String, usize>,
-    /// Permitted arrows within a row.
+    /// The permitted dependencies within a layer.
     links: Vec<(String, String)>,
 }
 
-/// Every arrow that the rows do not permit.
+/// Reports every dependency that the layers do not permit.
 pub fn check() -> Outcome<Vec<String>> {
     let layers = Layers::parse(&read(&workspace::root().join("layers.toml"))?)?;
     let mut findings = Vec::new();
-    let folder = workspace::root().join("crates");
-    for entry in fs::read_dir(&folder).during(|| folder.display().to_string())? {
+    let directory = workspace::root().join("crates");
+    for entry in fs::read_dir(&directory).during(|| directory.display().to_string())? {
         let manifest = entry?.path().join("Cargo.toml");
         if manifest.exists() {
-            findings.extend(layers.arrows(&read(&manifest)?));
+            findings.extend(layers.violations(&read(&manifest)?));
         }
     }
     findings.sort();
@@ -56,8 +56,8 @@ impl Layers {
         Ok(layers)
     }
 
-    /// The forbidden arrows of one manifest.
-    fn arrows(&self, manifest: &Table) -> Vec<String> {
+    /// Returns the forbidden dependencies of one manifest.
+    fn violations(&self, manifest: &Table) -> Vec<String> {
         let name = manifest.get("package").and_then(|package| package.get("name"));
         let name = name.and_then(Value::as_str).unwrap_or("(a crate without a name)");
         let Some(&row) = self.row_of.get(name) else {
@@ -70,7 +70,9 @@ impl Layers {
                 let Some(&to_row) = self.row_of.get(to) else { continue };
                 let linked = self.links.iter().any(|(a, b)| a == name && b == to);
                 if to_row <= row && !linked {
-                    findings.push(format!("{name} -> {to}: the arrow does not point downwards"));
+                    findings.push(format!(
+                        "{name} -> {to}: the dependency does not point to a lower layer"
+                    ));
                 }
             }
         }
@@ -88,20 +90,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_downward_and_linked_arrows_pass() {
+    fn only_downward_and_linked_dependencies_pass() {
         let layers = "[[row]]\ncrates = ['top', 'side']\nlinks = [['top', 'side']]\n\
                       [[row]]\ncrates = ['low', 'lower']";
         let layers = Layers::parse(&layers.parse().unwrap()).ok().unwrap();
-        let arrows = |name: &str, kind: &str, to: &str| {
+        let violations = |name: &str, kind: &str, to: &str| {
             let text = format!("[package]\nname = '{name}'\n[{kind}]\n{to} = '1'");
-            layers.arrows(&text.parse().unwrap()).len()
+            layers.violations(&text.parse().unwrap()).len()
         };
-        assert_eq!(arrows("top", "dependencies", "low"), 0);
-        assert_eq!(arrows("top", "dependencies", "side"), 0);
-        assert_eq!(arrows("top", "dependencies", "serde"), 0);
-        assert_eq!(arrows("side", "dependencies", "top"), 1);
-        assert_eq!(arrows("low", "dependencies", "lower"), 1);
-        assert_eq!(arrows("low", "dev-dependencies", "top"), 1);
-        assert_eq!(arrows("unknown", "dependencies", "low"), 1);
+        assert_eq!(violations("top", "dependencies", "low"), 0);
+        assert_eq!(violations("top", "dependencies", "side"), 0);
+        assert_eq!(violations("top", "dependencies", "serde"), 0);
+        assert_eq!(violations("side", "dependencies", "top"), 1);
+        assert_eq!(violations("low", "dependencies", "lower"), 1);
+        assert_eq!(violations("low", "dev-dependencies", "top"), 1);
+        assert_eq!(violations("unknown", "dependencies", "low"), 1);
     }
 }

@@ -1,26 +1,26 @@
-//! Files stop at 1,000 lines and functions at 70; beyond 500 a file is named, so that it is noticed.
+//! Limits files to 1,000 lines and functions to 70. Files above 500 lines cause a warning.
 //!
-//! Tables and generated files are excepted when their head says so: a line of the first ten that
-//! begins with `//! Table:` or holds `@generated`.
+//! Tables and generated files are exempt if one of their first 10 lines starts with `//! Table:` or contains
+//! `@generated`.
 
 use super::File;
 use crate::source;
 
-/// Lines of a Rust file.
+/// The maximum length of a Rust file.
 const FILE_LINES_MAX: usize = 1000;
-/// Lines of a Rust file that are worth a warning.
+/// The length of a Rust file above which a warning is printed.
 const FILE_LINES_WARN: usize = 500;
-/// Lines of a function, its signature and braces included.
+/// The maximum length of a function, including its signature and braces.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Where an exception must be declared.
+/// The number of leading lines in which an exemption must be declared.
 const HEAD_LINES: usize = 10;
 
-/// Files that are too long.
+/// Reports files that are too long.
 pub fn files(files: &[File]) -> Vec<String> {
     longer_than(files, FILE_LINES_MAX)
 }
 
-/// Files that grow too long.
+/// Reports files that exceed the warning threshold.
 pub fn warnings(files: &[File]) -> Vec<String> {
     longer_than(files, FILE_LINES_WARN)
 }
@@ -33,7 +33,7 @@ fn longer_than(files: &[File], limit: usize) -> Vec<String> {
         .collect()
 }
 
-/// Functions that are too long.
+/// Reports functions that are too long.
 pub fn functions(files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| !excepted(&file.text)) {

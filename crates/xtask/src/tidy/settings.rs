@@ -1,14 +1,14 @@
-//! A setting that no code reads says so: docs/settings.md is made of what its entry says.
+//! Checks that a setting that no code reads is documented as such. `docs/settings.md` is generated from these entries.
 
 use super::File;
 use std::collections::BTreeSet;
 
-/// Where the entries are.
+/// The directory of the settings table.
 const TABLE: &str = "crates/conf/src/table/";
-/// By which an entry says that it is not read.
-const EXCUSES: [&str; 3] = ["changes nothing", ".not_built(", ".refused("];
+/// The markers by which an entry declares that it is not read.
+const EXCUSES: [&str; 3] = ["has no effect", ".not_built(", ".refused("];
 
-/// The settings that seem to work, and are read by nobody.
+/// Reports settings that appear to work but are never read.
 pub fn check(files: &[File]) -> Vec<String> {
     let is_shipped = |file: &&File| {
         let name = &file.name;
@@ -19,18 +19,21 @@ pub fn check(files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| file.name.starts_with(TABLE)) {
         for field in unexcused(&file.text).filter(|field| !read.contains(field)) {
-            findings.push(format!("{}: nobody reads {field}, and it does not say so", file.name));
+            findings.push(format!(
+                "{}: {field} is never read, but is not marked \"has no effect\"",
+                file.name
+            ));
         }
     }
     findings
 }
 
-/// The name with which `text` begins.
+/// Returns the identifier at the start of `text`.
 fn word(text: &str) -> &str {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default()
 }
 
-/// The fields of the entries that do not say that they are without effect.
+/// Returns the fields of the entries that are not marked as having no effect.
 fn unexcused(table: &str) -> impl Iterator<Item = &str> {
     let entries = table.split(";\n").filter(|entry| entry.contains("Row::"));
     let claims = entries.filter(|entry| !EXCUSES.iter().any(|excuse| entry.contains(excuse)));
@@ -46,11 +49,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_neither_read_nor_excused_is_found() {
+    fn only_unread_and_unmarked_settings_are_reported() {
         let table = "/// Read.\nport: Number = Row::number(1);\n\
-                     /// Nothing forks, so that this changes nothing.\nuse_fork: Flag = Row::flag(2);\n\
+                     /// Accepted for compatibility; has no effect.\nuse_fork: Flag = Row::flag(2);\n\
                      /// Later.\nmptcp: Flag =\n    Row::flag(3).not_built(Part::Sockets);\n\
-                     /// Look: it seems to work.\nhz: Number =\n    Row::number(4);\n";
+                     /// Appears to work.\nhz: Number =\n    Row::number(4);\n";
         let file = |name: &str, text: &str| File {
             name: name.to_owned(),
             text: text.to_owned(),
@@ -61,7 +64,8 @@ mod tests {
             file("crates/net/src/listener.rs", "settings.port.get(); let hz = 1;"),
             file("crates/conf/tests/load.rs", "settings.hz.get()"),
         ];
-        let expected = "crates/conf/src/table/all.rs: nobody reads hz, and it does not say so";
+        let expected =
+            "crates/conf/src/table/all.rs: hz is never read, but is not marked \"has no effect\"";
         assert_eq!(check(&files), [expected]);
     }
 }

@@ -1,9 +1,9 @@
-//! What a file must begin with and which words it may not hold.
+//! Checks file headers, banned words, sleeping tests and the use of `unsafe`.
 
 use super::File;
 use crate::source;
 
-/// Unfinished work, by the words that mark it. Split, so that this file does not hold them.
+/// Markers of unfinished work. They are split so that this file does not contain them.
 const UNFINISHED: [&str; 5] = [
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
@@ -11,19 +11,19 @@ const UNFINISHED: [&str; 5] = [
     concat!("unimple", "mented!("),
     concat!("#[ig", "nore"),
 ];
-/// Paths of some machine, and addresses of registries in lock files.
+/// Host-specific paths, and registry addresses in lock files.
 const MACHINE: [&str; 4] = [
     concat!("/wo", "rk/"),
     concat!("/ro", "ot/"),
     concat!("/ho", "me/"),
     concat!("\"resol", "ved\": \""),
 ];
-/// The call that tests may not wait with.
+/// The function that tests must not wait with.
 const SLEEP: &str = concat!("thread::", "sleep");
-/// The crates whose code may be `unsafe`.
+/// The crates that may contain `unsafe` code.
 const UNSAFE_IN: [&str; 2] = ["crates/structures/", "crates/net/"];
 
-/// Rust files that do not begin with `//!`.
+/// Reports Rust files that do not start with `//!`.
 pub fn heads(files: &[File]) -> Vec<String> {
     let rust = files.iter().filter(|file| file.masked.is_some());
     rust.filter(|file| !file.text.starts_with("//! "))
@@ -31,7 +31,7 @@ pub fn heads(files: &[File]) -> Vec<String> {
         .collect()
 }
 
-/// Words that may not stay, wherever they are.
+/// Reports banned words in any file, and sleeping tests.
 pub fn check(files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files {
@@ -46,7 +46,7 @@ pub fn check(files: &[File]) -> Vec<String> {
     findings
 }
 
-/// Places where a test sleeps.
+/// Reports the lines on which a test sleeps.
 fn sleeps(file: &File) -> Vec<String> {
     let Some(masked) = &file.masked else { return Vec::new() };
     let all_test = file.name.contains("/tests/") || file.name.ends_with("/tests.rs");
@@ -58,7 +58,7 @@ fn sleeps(file: &File) -> Vec<String> {
         .collect()
 }
 
-/// `unsafe` outside the crates that may have it.
+/// Reports `unsafe` outside the permitted crates.
 pub fn unsafe_code(files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| !UNSAFE_IN.iter().any(|c| file.name.starts_with(c))) {

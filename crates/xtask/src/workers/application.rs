@@ -131,12 +131,12 @@ impl Application {
         waited.and_then(|outcome| outcome).during(|| format!("logs in {}", self.journal.display()))
     }
 
-    /// The job numbers in a file of the journal.
+    /// Returns the job numbers in a file of the journal.
     fn jobs(&self, name: &str) -> BTreeSet<u64> {
         self.read(name).lines().filter_map(|line| line.parse().ok()).collect()
     }
 
-    /// A file of the journal; empty until its first line is written.
+    /// Reads a file of the journal. It is empty until its first line is written.
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.journal.join(name)).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-{{- /* With a definition all its objects go, and with them their pods: it stays when the chart is removed. */}}
+{{- /* Deleting a CRD deletes all its objects and their pods, so the CRDs are kept when the chart is uninstalled. */}}
 {{- $served := dict
   "redoubt.io" true
   "databases.spotahome.com" .Values.compat.spotahome.enabled

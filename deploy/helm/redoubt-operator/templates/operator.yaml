@@ -49,7 +49,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Pods are made from the same.
+            # The pods of groups use the same image by default.
             - name: REDOUBT_IMAGE
               value: {{ include "image" . }}
           ports:
@@ -66,7 +66,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-          # Certificates of groups, while the operator uses them.
+          # Temporary storage for the certificates that the operator uses to connect to groups.
           volumeMounts:
             - name: certificates
               mountPath: /tmp

@@ -13,7 +13,7 @@ metadata:
   labels:
     {{- include "labels" . | nindent 4 }}
 rules:
-  # The groups that are asked for.
+  # The custom resources that define groups.
   {{- range $api := list "redoubt.io" "databases.spotahome.com" "redis.redis.opstreelabs.in" "app.redislabs.com" }}
   - apiGroups: [{{ $api }}]
     resources: ["*"]
@@ -23,11 +23,11 @@ rules:
     resources: ["*/finalizers"]
     verbs: [update]
   {{- end }}
-  # Whether the platform assigns user IDs.
+  # To detect whether the platform assigns user IDs.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
-  # What they consist of.
+  # The objects that make up a group.
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, services, configmaps, serviceaccounts]
     verbs: [get, list, watch, create, patch, delete]
@@ -43,22 +43,22 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch]
-  # Passwords and certificates that a group names, or has made for it.
+  # Passwords and certificates that a group references or that the operator generates.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, delete]
-  # Nodes that are gone.
+  # To detect lost and draining nodes.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
-  # Whether another operator serves the same manifests; and what keeps backups.
+  # To detect conflicting operators, and to run the backup Deployments.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
-  # What that has left of a group, whose claims are to stay.
+  # To retain the PVCs of StatefulSets that a previous operator created.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, patch]

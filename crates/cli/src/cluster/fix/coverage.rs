@@ -1,34 +1,35 @@
-//! Slots that nobody has. They go to whoever has their keys, or to the primary with the fewest slots.
+//! Repairs uncovered slots. Each is assigned to the node that stores its keys, or to the primary with the fewest slots.
 
-use super::super::manager::{Manager, Tone};
-use super::super::nodes::{Cluster, Place};
-use super::{hand_over, take, with_most_keys};
-use crate::session::Ended;
+use super::super::manager::{LogLevel, Manager};
+use super::super::nodes::{Cluster, NodeIndex};
+use super::{assign_slots, move_to_owner, with_most_keys};
+use crate::session::CliError;
 use wireclient::slots::Slots;
 
-/// Finds owners for `uncovered` slots. Each kind of case is asked for, even with `--cluster-yes`.
+/// Assigns owners to the `uncovered` slots. Prompts for each kind of case, even with `--cluster-yes`.
 ///
 /// # Errors
-/// When a node refuses, or the user wants none of it.
+/// Returns an error if a command fails or the user declines every prompt.
 pub(in super::super) fn cover(
     manager: &mut Manager,
     cluster: &mut Cluster,
     uncovered: &Slots,
-) -> Result<(), Ended> {
-    manager.say(Tone::Step, ">>> Fixing slots coverage...")?;
+) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Fixing slots coverage...")?;
     let slots: Vec<u16> = uncovered.iter().collect();
-    let mut holders: Vec<Vec<Place>> = vec![Vec::new(); slots.len()];
-    for place in cluster.primaries() {
-        let node = &mut cluster[place];
-        let counts = node.count_keys(&slots).map_err(|refusal| manager.refused(node, &refusal))?;
+    let mut holders: Vec<Vec<NodeIndex>> = vec![Vec::new(); slots.len()];
+    for node_index in cluster.primaries() {
+        let node = &mut cluster[node_index];
+        let counts =
+            node.count_keys(&slots).map_err(|node_error| manager.node_failed(node, &node_error))?;
         counts.iter().zip(&mut holders).filter(|(count, _)| **count > 0).for_each(
             |(_, holders)| {
-                holders.push(place);
+                holders.push(node_index);
             },
         );
     }
     let cases = slots.into_iter().zip(holders).collect::<Vec<_>>();
-    let of = |fits: fn(usize) -> bool| -> Vec<(u16, Vec<Place>)> {
+    let of = |fits: fn(usize) -> bool| -> Vec<(u16, Vec<NodeIndex>)> {
         cases.iter().filter(|(_, holders)| fits(holders.len())).cloned().collect()
     };
     let mut is_any_covered = false;
@@ -62,26 +63,31 @@ pub(in super::super) fn cover(
             is_any_covered = true;
         }
     }
-    if is_any_covered { Ok(()) } else { Err(Ended::Failed) }
+    if is_any_covered { Ok(()) } else { Err(CliError::Failed) }
 }
 
-/// Finds owners for slots of which these nodes have keys.
-type Cover = fn(&mut Manager, &mut Cluster, Vec<(u16, Vec<Place>)>) -> Result<(), Ended>;
+/// Assigns owners to slots, given the nodes that store keys in each.
+type Cover = fn(&mut Manager, &mut Cluster, Vec<(u16, Vec<NodeIndex>)>) -> Result<(), CliError>;
 
 fn without_keys(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    cases: Vec<(u16, Vec<Place>)>,
-) -> Result<(), Ended> {
+    cases: Vec<(u16, Vec<NodeIndex>)>,
+) -> Result<(), CliError> {
     let slots: Slots = cases.into_iter().map(|(slot, _)| slot).collect();
     for (first, last) in slots.ranges() {
         let fewest =
             cluster.primaries().into_iter().min_by_key(|at| cluster[*at].member.slots.len());
-        let Some(place) = fewest else { return Err(manager.fail("[ERR] There is no primary.")) };
+        let Some(node_index) = fewest else {
+            return Err(manager.fail("[ERR] There is no primary."));
+        };
         for slot in first..=last {
-            manager.say(Tone::Step, format!(">>> Covering slot {slot} with {}", cluster[place]))?;
+            manager.log(
+                LogLevel::Step,
+                format!(">>> Covering slot {slot} with {}", cluster[node_index]),
+            )?;
         }
-        take(manager, cluster, place, &(first..=last).collect::<Vec<_>>())?;
+        assign_slots(manager, cluster, node_index, &(first..=last).collect::<Vec<_>>())?;
     }
     Ok(())
 }
@@ -89,12 +95,15 @@ fn without_keys(
 fn with_one_holder(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    cases: Vec<(u16, Vec<Place>)>,
-) -> Result<(), Ended> {
+    cases: Vec<(u16, Vec<NodeIndex>)>,
+) -> Result<(), CliError> {
     for (slot, holders) in cases {
-        for place in holders {
-            manager.say(Tone::Step, format!(">>> Covering slot {slot} with {}", cluster[place]))?;
-            take(manager, cluster, place, &[slot])?;
+        for node_index in holders {
+            manager.log(
+                LogLevel::Step,
+                format!(">>> Covering slot {slot} with {}", cluster[node_index]),
+            )?;
+            assign_slots(manager, cluster, node_index, &[slot])?;
         }
     }
     Ok(())
@@ -103,15 +112,15 @@ fn with_one_holder(
 fn with_many_holders(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    cases: Vec<(u16, Vec<Place>)>,
-) -> Result<(), Ended> {
+    cases: Vec<(u16, Vec<NodeIndex>)>,
+) -> Result<(), CliError> {
     for (slot, holders) in cases {
         let Some(owner) = with_most_keys(manager, cluster, &holders, slot)? else { continue };
-        let told = format!(">>> Covering slot {slot} moving keys to {}", cluster[owner]);
-        manager.say(Tone::Step, told)?;
-        take(manager, cluster, owner, &[slot])?;
-        for place in holders.into_iter().filter(|place| *place != owner) {
-            hand_over(manager, cluster, place, owner, slot)?;
+        let message = format!(">>> Covering slot {slot} moving keys to {}", cluster[owner]);
+        manager.log(LogLevel::Step, message)?;
+        assign_slots(manager, cluster, owner, &[slot])?;
+        for node_index in holders.into_iter().filter(|node_index| *node_index != owner) {
+            move_to_owner(manager, cluster, node_index, owner, slot)?;
         }
     }
     Ok(())

@@ -1,127 +1,130 @@
-//! Slots on their way between nodes: a move that broke off is finished, or taken back.
+//! Repairs open slots by completing or rolling back an interrupted migration.
 
-use super::super::manager::{Manager, Tone};
-use super::super::moving::{self, Step};
-use super::super::nodes::{Cluster, Place};
-use super::{count_keys, release, take, with_most_keys};
-use crate::session::Ended;
+use super::super::manager::{LogLevel, Manager};
+use super::super::nodes::{Cluster, NodeIndex};
+use super::super::slot_move::{self, Step};
+use super::{assign_slots, count_keys, release, with_most_keys};
+use crate::session::CliError;
 
-/// Who has to do with an open slot.
-struct Parties {
-    /// Those who have it, or keys of it.
-    claimants: Vec<Place>,
-    /// Those who say that it leaves them.
-    sources: Vec<Place>,
-    /// Those who say that it comes to them.
-    targets: Vec<Place>,
+/// The nodes involved in an open slot.
+struct Participants {
+    /// The nodes that own the slot or store keys in it.
+    claimants: Vec<NodeIndex>,
+    /// The nodes on which the slot is migrating.
+    sources: Vec<NodeIndex>,
+    /// The nodes on which the slot is importing.
+    targets: Vec<NodeIndex>,
 }
 
-/// Brings `slot` to rest at one node, with all its keys.
+/// Closes `slot`, leaving it and all its keys on one node.
 pub(in super::super) fn close(
     manager: &mut Manager,
     cluster: &mut Cluster,
     slot: u16,
-) -> Result<(), Ended> {
-    manager.say(Tone::Step, format!(">>> Fixing open slot {slot}"))?;
-    let mut parties = find(manager, cluster, slot)?;
-    for (state, places) in [("migrating", &parties.sources), ("importing", &parties.targets)] {
-        if !places.is_empty() {
-            manager.print(format!("Set as {state} in: {}\n", names(cluster, places)))?;
+) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, format!(">>> Fixing open slot {slot}"))?;
+    let mut participants = find(manager, cluster, slot)?;
+    for (state, indexes) in
+        [("migrating", &participants.sources), ("importing", &participants.targets)]
+    {
+        if !indexes.is_empty() {
+            manager.print(format!("Set as {state} in: {}\n", names(cluster, indexes)))?;
         }
     }
-    let owner = match parties.claimants.as_slice() {
+    let owner = match participants.claimants.as_slice() {
         [only] if cluster[*only].member.slots.contains(slot) => *only,
-        _ => choose_owner(manager, cluster, slot, &mut parties)?,
+        _ => choose_owner(manager, cluster, slot, &mut participants)?,
     };
-    settle(manager, cluster, slot, owner, &parties)
+    settle(manager, cluster, slot, owner, &participants)
 }
 
-fn find(manager: &mut Manager, cluster: &mut Cluster, slot: u16) -> Result<Parties, Ended> {
-    let mut parties = Parties { claimants: vec![], sources: vec![], targets: vec![] };
-    for place in cluster.primaries() {
-        let member = &cluster[place].member;
+fn find(manager: &mut Manager, cluster: &mut Cluster, slot: u16) -> Result<Participants, CliError> {
+    let mut participants = Participants { claimants: vec![], sources: vec![], targets: vec![] };
+    for node_index in cluster.primaries() {
+        let member = &cluster[node_index].member;
         let is_open_in = |slots: &[(u16, String)]| slots.iter().any(|(open, _)| *open == slot);
         let (is_source, is_target) = (is_open_in(&member.migrating), is_open_in(&member.importing));
         if member.slots.contains(slot) {
-            parties.claimants.push(place);
-        } else if count_keys(manager, cluster, place, slot)? > 0 {
-            let node = &cluster[place];
-            let told = format!("*** Found keys about slot {slot} in non-owner node {node}!");
-            manager.say(Tone::Warning, told)?;
-            parties.claimants.push(place);
+            participants.claimants.push(node_index);
+        } else if count_keys(manager, cluster, node_index, slot)? > 0 {
+            let node = &cluster[node_index];
+            let message = format!("*** Found keys about slot {slot} in non-owner node {node}!");
+            manager.log(LogLevel::Warning, message)?;
+            participants.claimants.push(node_index);
         }
         if is_source {
-            parties.sources.push(place);
+            participants.sources.push(node_index);
         } else if is_target {
-            parties.targets.push(place);
+            participants.targets.push(node_index);
         }
     }
-    Ok(parties)
+    Ok(participants)
 }
 
-/// Decides between several claimants, or for somebody if there is none. The others then import from it.
+/// Chooses an owner among the claimants, or among all primaries if there is none. The other claimants are set to
+/// importing.
 fn choose_owner(
     manager: &mut Manager,
     cluster: &mut Cluster,
     slot: u16,
-    parties: &mut Parties,
-) -> Result<Place, Ended> {
-    let told = ">>> No single clear owner for the slot, selecting an owner by # of keys...";
-    manager.say(Tone::Step, told)?;
-    // Who has the slot goes before who has but keys of it.
-    let mut candidates = parties.claimants.clone();
-    candidates.sort_by_key(|place| !cluster[*place].member.slots.contains(slot));
+    participants: &mut Participants,
+) -> Result<NodeIndex, CliError> {
+    let message = ">>> No single clear owner for the slot, selecting an owner by # of keys...";
+    manager.log(LogLevel::Step, message)?;
+    // A node that owns the slot takes precedence over one that only stores keys in it.
+    let mut candidates = participants.claimants.clone();
+    candidates.sort_by_key(|node_index| !cluster[*node_index].member.slots.contains(slot));
     if candidates.is_empty() {
         candidates = cluster.primaries();
     }
     let Some(owner) = with_most_keys(manager, cluster, &candidates, slot)? else {
         return Err(manager.fail("[ERR] Can't select a slot owner. Impossible to fix."));
     };
-    let told = format!("*** Configuring {} as the slot owner", cluster[owner]);
-    manager.say(Tone::Warning, told)?;
-    parties.claimants.retain(|place| *place != owner);
-    for place in &parties.claimants {
-        release(cluster, *place, slot);
+    let message = format!("*** Configuring {} as the slot owner", cluster[owner]);
+    manager.log(LogLevel::Warning, message)?;
+    participants.claimants.retain(|node_index| *node_index != owner);
+    for node_index in &participants.claimants {
+        release(cluster, *node_index, slot);
     }
-    take(manager, cluster, owner, &[slot])?;
-    parties.sources.retain(|place| *place != owner);
-    parties.targets.retain(|place| *place != owner);
-    for &place in &parties.claimants {
-        moving::set_slot(manager, cluster, place, slot, Step::Node(owner))?;
-        moving::set_slot(manager, cluster, place, slot, Step::Importing(owner))?;
-        parties.sources.retain(|source| *source != place);
-        if !parties.targets.contains(&place) {
-            parties.targets.push(place);
+    assign_slots(manager, cluster, owner, &[slot])?;
+    participants.sources.retain(|node_index| *node_index != owner);
+    participants.targets.retain(|node_index| *node_index != owner);
+    for &node_index in &participants.claimants {
+        slot_move::set_slot(manager, cluster, node_index, slot, Step::Node(owner))?;
+        slot_move::set_slot(manager, cluster, node_index, slot, Step::Importing(owner))?;
+        participants.sources.retain(|source| *source != node_index);
+        if !participants.targets.contains(&node_index) {
+            participants.targets.push(node_index);
         }
     }
     Ok(owner)
 }
 
-/// Finishes the move, or takes it back.
+/// Completes or rolls back the migration.
 fn settle(
     manager: &mut Manager,
     cluster: &mut Cluster,
     slot: u16,
-    owner: Place,
-    parties: &Parties,
-) -> Result<(), Ended> {
-    match (parties.sources.as_slice(), parties.targets.as_slice()) {
+    owner: NodeIndex,
+    participants: &Participants,
+) -> Result<(), CliError> {
+    match (participants.sources.as_slice(), participants.targets.as_slice()) {
         ([source], [target]) => {
             let (from, to) = (&cluster[*source], &cluster[*target]);
-            let told = format!(">>> Case 1: Moving slot {slot} from {from} to {to}");
-            manager.say(Tone::Step, told)?;
-            moving::slot_in_words(manager, cluster, *source, *target, slot)
+            let message = format!(">>> Case 1: Moving slot {slot} from {from} to {to}");
+            manager.log(LogLevel::Step, message)?;
+            slot_move::slot_verbose(manager, cluster, *source, *target, slot)
         }
         ([], targets) if !targets.is_empty() => gather(manager, cluster, slot, owner, targets),
         ([source], targets) if !targets.is_empty() => {
             finish(manager, cluster, slot, *source, targets)
         }
         ([source], _) if *source == owner || count_keys(manager, cluster, *source, slot)? == 0 => {
-            let told = format!(">>> Case 4: Closing slot {slot} on {}", cluster[*source]);
-            manager.say(Tone::Step, told)?;
-            moving::set_slot(manager, cluster, *source, slot, Step::Stable)
+            let message = format!(">>> Case 4: Closing slot {slot} on {}", cluster[*source]);
+            manager.log(LogLevel::Step, message)?;
+            slot_move::set_slot(manager, cluster, *source, slot, Step::Stable)
         }
-        // Nobody is left who calls it on its way.
+        // No node has the slot open any more.
         ([], _) => Ok(()),
         (sources, targets) => {
             let (sources, targets) = (names(cluster, sources), names(cluster, targets));
@@ -134,70 +137,72 @@ fn settle(
     }
 }
 
-/// The slot only comes and does not leave: its keys go to the owner.
+/// Handles a slot that is importing but not migrating: moves its keys to the owner.
 fn gather(
     manager: &mut Manager,
     cluster: &mut Cluster,
     slot: u16,
-    owner: Place,
-    targets: &[Place],
-) -> Result<(), Ended> {
-    let told =
+    owner: NodeIndex,
+    targets: &[NodeIndex],
+) -> Result<(), CliError> {
+    let message =
         format!(">>> Case 2: Moving all the {slot} slot keys to its owner {}", cluster[owner]);
-    manager.say(Tone::Step, told)?;
-    for &place in targets.iter().filter(|place| **place != owner) {
-        moving::keys_in_words(manager, cluster, place, owner, slot)?;
-        let told = format!(">>> Setting {slot} as STABLE in {}", cluster[place]);
-        manager.say(Tone::Step, told)?;
-        moving::set_slot(manager, cluster, place, slot, Step::Stable)?;
+    manager.log(LogLevel::Step, message)?;
+    for &node_index in targets.iter().filter(|node_index| **node_index != owner) {
+        slot_move::keys_verbose(manager, cluster, node_index, owner, slot)?;
+        let message = format!(">>> Setting {slot} as STABLE in {}", cluster[node_index]);
+        manager.log(LogLevel::Step, message)?;
+        slot_move::set_slot(manager, cluster, node_index, slot, Step::Stable)?;
     }
     if targets.contains(&owner) {
-        moving::set_slot(manager, cluster, owner, slot, Step::Stable)?;
+        slot_move::set_slot(manager, cluster, owner, slot, Step::Stable)?;
     }
-    for place in cluster.primaries().into_iter().filter(|place| *place != owner) {
-        moving::set_slot(manager, cluster, place, slot, Step::Node(owner))?;
+    for node_index in cluster.primaries().into_iter().filter(|node_index| *node_index != owner) {
+        slot_move::set_slot(manager, cluster, node_index, slot, Step::Node(owner))?;
     }
     Ok(())
 }
 
-/// The slot leaves one node and comes to several: it goes to the one that the source names, if none has keys yet.
+/// Handles a slot with one source and several targets. If no target has keys yet, moves it to the target that the
+/// source specifies.
 fn finish(
     manager: &mut Manager,
     cluster: &mut Cluster,
     slot: u16,
-    source: Place,
-    targets: &[Place],
-) -> Result<(), Ended> {
-    for &place in targets {
-        if count_keys(manager, cluster, place, slot)? > 0 {
+    source: NodeIndex,
+    targets: &[NodeIndex],
+) -> Result<(), CliError> {
+    for &node_index in targets {
+        if count_keys(manager, cluster, node_index, slot)? > 0 {
             let names = names(cluster, targets);
             return Err(manager.fail(format!(
-                "[ERR] This slot cannot be fixed: {} moves it, and keys of it are in several of {names}",
+                "[ERR] This slot cannot be fixed: {} is migrating it, and it already has keys in at least \
+                 one of {names}",
                 cluster[source]
             )));
         }
     }
-    let wanted = cluster[source].member.migrating.iter().find(|(open, _)| *open == slot);
-    let wanted = wanted.and_then(|(_, id)| cluster.place_of(id));
-    if let Some(target) = wanted.filter(|place| targets.contains(place)) {
+    let intended = cluster[source].member.migrating.iter().find(|(open, _)| *open == slot);
+    let intended = intended.and_then(|(_, id)| cluster.index_of(id));
+    if let Some(target) = intended.filter(|node_index| targets.contains(node_index)) {
         let (from, to) = (&cluster[source], &cluster[target]);
-        let told = format!(
+        let message = format!(
             ">>> Case 3: Moving slot {slot} from {from} to {to} and closing it on all the other importing nodes."
         );
-        manager.say(Tone::Step, told)?;
-        moving::slot_in_words(manager, cluster, source, target, slot)?;
+        manager.log(LogLevel::Step, message)?;
+        slot_move::slot_verbose(manager, cluster, source, target, slot)?;
     } else {
-        let told =
+        let message =
             format!(">>> Case 3: Closing slot {slot} on both migrating and importing nodes.");
-        manager.say(Tone::Step, told)?;
-        moving::set_slot(manager, cluster, source, slot, Step::Stable)?;
+        manager.log(LogLevel::Step, message)?;
+        slot_move::set_slot(manager, cluster, source, slot, Step::Stable)?;
     }
-    for &place in targets.iter().filter(|place| Some(**place) != wanted) {
-        moving::set_slot(manager, cluster, place, slot, Step::Stable)?;
+    for &node_index in targets.iter().filter(|node_index| Some(**node_index) != intended) {
+        slot_move::set_slot(manager, cluster, node_index, slot, Step::Stable)?;
     }
     Ok(())
 }
 
-fn names(cluster: &Cluster, places: &[Place]) -> String {
-    places.iter().map(|place| cluster[*place].to_string()).collect::<Vec<_>>().join(",")
+fn names(cluster: &Cluster, indexes: &[NodeIndex]) -> String {
+    indexes.iter().map(|node_index| cluster[*node_index].to_string()).collect::<Vec<_>>().join(",")
 }

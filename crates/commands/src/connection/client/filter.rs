@@ -1,5 +1,5 @@
-//! Which connections CLIENT LIST and CLIENT KILL mean: words that all must hold, and with NOT- in
-//! front of them words of which none may.
+//! Connection filters of CLIENT LIST and CLIENT KILL. A connection matches if it satisfies every plain filter and none
+//! of the filters prefixed with NOT-.
 //!
 //! Source: Valkey documentation, "CLIENT LIST", "CLIENT KILL" (9.0).
 
@@ -11,7 +11,7 @@ use spec::Arg;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
-/// Letters of `flags=` that may be asked for.
+/// The characters of `flags=` that a filter accepts.
 const FLAGS: &[u8] = b"AbBcdeEiINOPrRStTuUx";
 
 const TYPES: &[Arg] = &[
@@ -23,8 +23,8 @@ const TYPES: &[Arg] = &[
 ];
 const YES_NO: &[Arg] = &[Arg::word("yes", "YES"), Arg::word("no", "NO")];
 
-/// The words of CLIENT KILL.
-pub(super) const KILL_WORDS: &[Arg] = &[
+/// The arguments of CLIENT KILL.
+pub(super) const KILL_ARGS: &[Arg] = &[
     Arg::block("id", &[Arg::integer("client-id").multiple()]).token("ID"),
     Arg::one_of("client-type", TYPES).token("TYPE"),
     Arg::bytes("username").token("USER"),
@@ -54,16 +54,16 @@ pub(super) const KILL_WORDS: &[Arg] = &[
     Arg::bytes("ip").token("NOT-IP"),
 ];
 
-/// The words of CLIENT LIST.
-pub(super) const LIST_WORDS: &[Arg] = &[
+/// The arguments of CLIENT LIST.
+pub(super) const LIST_ARGS: &[Arg] = &[
     Arg::one_of("client-type", TYPES).token("TYPE").optional(),
     Arg::block("id", &[Arg::integer("client-id").multiple()]).token("ID").optional(),
-    Arg::one_of("filter", KILL_WORDS).optional().multiple(),
+    Arg::one_of("filter", KILL_ARGS).optional().multiple(),
 ];
 
-/// Facts of a connection; those that are given count.
+/// Conditions on the properties of a connection. Unset fields are ignored.
 #[derive(Debug, Default)]
-struct Terms {
+struct Conditions {
     ids: Option<HashSet<u64>>,
     class: Option<Class>,
     user: Option<Vec<u8>>,
@@ -78,20 +78,20 @@ struct Terms {
     capabilities: Option<Vec<u8>>,
 }
 
-impl Terms {
-    /// What each fact that counts says of `client`.
+impl Conditions {
+    /// Returns, for each condition that is set, whether `client` satisfies it.
     fn verdicts(&self, client: &ClientInfo) -> Vec<bool> {
         let ip = || client.address.rsplit_once(':').map_or("", |(ip, _)| ip).as_bytes();
         let shown = || flags(client).into_bytes();
         let names = client.names.lock().clone();
-        let same = |wanted: &Option<Vec<u8>>, own: &[u8]| wanted.as_ref().map(|w| w == own);
+        let same = |expected: &Option<Vec<u8>>, own: &[u8]| expected.as_ref().map(|w| w == own);
         [
             self.ids.as_ref().map(|ids| ids.contains(&client.id)),
             self.class.map(|class| client.class() == class),
-            self.user.as_ref().map(|wanted| *wanted == client.login.name()),
+            self.user.as_ref().map(|expected| *expected == client.login.name()),
             same(&self.address, client.address.as_bytes()),
             same(&self.local_address, client.local_address.as_bytes()),
-            self.ip.as_ref().map(|wanted| *wanted == ip()),
+            self.ip.as_ref().map(|expected| *expected == ip()),
             same(&self.name, &names.name),
             same(&self.library, &names.library),
             same(&self.library_version, &names.library_version),
@@ -108,33 +108,33 @@ impl Terms {
     }
 }
 
-/// Which connections are meant.
+/// A filter that selects connections.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
-    with: Terms,
-    without: Terms,
+    with: Conditions,
+    without: Conditions,
     age_s: Option<u64>,
     idle_s: Option<u64>,
-    spares_caller: bool,
+    skips_caller: bool,
 }
 
 impl Filter {
-    /// All connections of an address.
+    /// Creates a filter for all connections from an address.
     pub(super) fn of_address(address: &[u8]) -> Filter {
-        let with = Terms { address: Some(address.to_vec()), ..Terms::default() };
+        let with = Conditions { address: Some(address.to_vec()), ..Conditions::default() };
         Filter { with, ..Filter::default() }
     }
 
-    /// Of CLIENT KILL, which spares the caller unless it is told otherwise.
+    /// Parses the filter of CLIENT KILL, which skips the caller by default.
     pub(super) fn of_kill(args: &mut Args<'_>) -> Result<Filter, CommandError> {
-        let mut filter = Filter { spares_caller: true, ..Filter::default() };
+        let mut filter = Filter { skips_caller: true, ..Filter::default() };
         while args.left() > 0 {
             filter.take(args, ids_to_kill)?;
         }
         Ok(filter)
     }
 
-    /// Of CLIENT LIST, which takes any number of ids.
+    /// Parses the filter of CLIENT LIST, which accepts any number of IDs.
     pub(super) fn of_list(args: &mut Args<'_>) -> Result<Filter, CommandError> {
         let mut filter = Filter::default();
         while args.left() > 0 {
@@ -167,7 +167,7 @@ impl Filter {
             b"name" => terms.name = Some(args.bytes()?.to_vec()),
             b"lib-name" => terms.library = Some(args.bytes()?.to_vec()),
             b"lib-ver" => terms.library_version = Some(args.bytes()?.to_vec()),
-            b"flags" => terms.flags = Some(letters(args.bytes()?)?),
+            b"flags" => terms.flags = Some(parse_flags(args.bytes()?)?),
             b"db" => {
                 let db = u32::try_from(args.integer()?);
                 terms.db = Some(db.map_err(|_| CommandError::DbOutOfRange)?);
@@ -177,21 +177,21 @@ impl Filter {
         Ok(())
     }
 
-    /// Words that have no negation.
+    /// Parses an option that has no NOT- form.
     fn take_once(&mut self, option: &[u8], args: &mut Args<'_>) -> Result<(), CommandError> {
-        // The word that named it has been taken.
+        // The option name has already been consumed.
         let value = args.bytes()?;
         match option {
             b"maxage" => self.age_s = Some(seconds(value, "maxage")?),
             b"idle" => self.idle_s = Some(seconds(value, "idle")?),
-            b"skipme" if value.eq_ignore_ascii_case(b"yes") => self.spares_caller = true,
-            b"skipme" if value.eq_ignore_ascii_case(b"no") => self.spares_caller = false,
+            b"skipme" if value.eq_ignore_ascii_case(b"yes") => self.skips_caller = true,
+            b"skipme" if value.eq_ignore_ascii_case(b"no") => self.skips_caller = false,
             _ => return Err(CommandError::Syntax),
         }
         Ok(())
     }
 
-    /// Refuses names that no user has.
+    /// Returns an error if the filter names an unknown user.
     pub(super) fn known(self, accounts: &Accounts) -> Result<Filter, CommandError> {
         for name in [&self.with.user, &self.without.user].into_iter().flatten() {
             if accounts.user(name).is_none() {
@@ -205,7 +205,7 @@ impl Filter {
     pub(super) fn matches(&self, client: &ClientInfo, caller: u64) -> bool {
         let since = |at: u64| base::clock::monotonic().0.saturating_sub(at) / 1000;
         let idle_s = || since(client.last_interaction.load(Ordering::Relaxed));
-        !(self.spares_caller && client.id == caller)
+        !(self.skips_caller && client.id == caller)
             && self.age_s.is_none_or(|least| since(client.created.0) >= least)
             && self.idle_s.is_none_or(|least| idle_s() >= least)
             && self.with.verdicts(client).into_iter().all(|holds| holds)
@@ -213,7 +213,7 @@ impl Filter {
     }
 }
 
-/// Ids above zero up to a word that is no number; at least one.
+/// Parses one or more positive IDs, up to the first argument that is not a number.
 fn ids_to_kill(args: &mut Args<'_>) -> Result<Vec<u64>, CommandError> {
     let mut ids = vec![positive(args.bytes()?, "client-id")?];
     while args.peek().is_some_and(|word| values::string::parse_i64(word).is_some()) {
@@ -222,7 +222,7 @@ fn ids_to_kill(args: &mut Args<'_>) -> Result<Vec<u64>, CommandError> {
     Ok(ids)
 }
 
-/// Ids up to a word that is none; at least one.
+/// Parses one or more IDs, up to the first argument that is not a number.
 fn list_of_ids(args: &mut Args<'_>) -> Result<Vec<u64>, CommandError> {
     let mut ids = Vec::new();
     while let Some(id) = args.peek().and_then(values::string::parse_i64) {
@@ -232,7 +232,7 @@ fn list_of_ids(args: &mut Args<'_>) -> Result<Vec<u64>, CommandError> {
             return Ok(ids);
         }
     }
-    // What follows is another word of the filter if it can be one.
+    // Treat the next argument as another filter option if it can be one.
     let is_word = |word: &[u8]| word.iter().all(|byte| byte.is_ascii_alphabetic() || *byte == b'-');
     if ids.is_empty() || !args.peek().is_some_and(is_word) || args.left() < 2 {
         return Err(CommandError::text("ERR Invalid client ID"));
@@ -240,7 +240,7 @@ fn list_of_ids(args: &mut Args<'_>) -> Result<Vec<u64>, CommandError> {
     Ok(ids)
 }
 
-fn letters(word: &[u8]) -> Result<Vec<u8>, CommandError> {
+fn parse_flags(word: &[u8]) -> Result<Vec<u8>, CommandError> {
     if word.iter().all(|letter| FLAGS.contains(letter)) {
         return Ok(word.to_vec());
     }
@@ -260,7 +260,7 @@ fn positive(word: &[u8], what: &str) -> Result<u64, CommandError> {
         .ok_or_else(|| CommandError::Text(format!("ERR {what} should be greater than 0")))
 }
 
-/// The class that a word of TYPE names.
+/// Parses the argument of TYPE as a client class.
 fn class_of(word: &[u8]) -> Result<Class, CommandError> {
     match word.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(Class::Normal),

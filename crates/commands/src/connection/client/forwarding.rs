@@ -51,7 +51,7 @@ pub(super) const WRITEOFFSET: Command = Command {
 };
 
 fn require_login(cx: &Context<'_>) -> CommandResult {
-    if cx.session.info.login.is_let_in() { Ok(()) } else { Err(CommandError::NoAuth) }
+    if cx.session.info.login.is_authenticated() { Ok(()) } else { Err(CommandError::NoAuth) }
 }
 
 fn restrict(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -1,11 +1,11 @@
-//! CLIENT KILL: closes connections, by address (the old form) or by filters.
+//! CLIENT KILL: closes connections by address (the old form) or by filters.
 //!
-//! The loop that owns a connection closes it, of which nothing runs any more once the kill is answered: it is
-//! marked while no loop is in the middle of a command. Links to replicas and to the primary belong to the
-//! replication driver, which closes them. The caller itself is closed once it has its answer.
+//! The event loop that owns a connection closes it. The connection is marked while no event loop is running a command,
+//! so none of its commands runs after CLIENT KILL replies. Links to replicas and to the primary are closed by the
+//! replication driver, which owns them. The caller's own connection is closed after the reply.
 
-use super::OTHERS_ALONE;
-use super::filter::{Filter, KILL_WORDS};
+use super::OTHERS_EXCLUSIVE;
+use super::filter::{Filter, KILL_ARGS};
 use engine::client::{Class, ClientInfo};
 use engine::context::Outcome;
 use engine::mailbox::Message;
@@ -20,20 +20,20 @@ pub(super) const KILL: Command = Command {
         group: Group::Connection,
         summary: "Closes connections.",
         complexity: "O(N) in the connections.",
-        flags: OTHERS_ALONE,
+        flags: OTHERS_EXCLUSIVE,
         args: &[Arg::one_of(
             "filter",
-            &[Arg::bytes("ip:port"), Arg::one_of("new-format", KILL_WORDS).multiple()],
+            &[Arg::bytes("ip:port"), Arg::one_of("new-format", KILL_ARGS).multiple()],
         )],
         reply: &[
-            ReplyShape::Status("OK, to the form with an address."),
-            ReplyShape::Integer("How many were closed."),
+            ReplyShape::Status("OK, for the form with an address."),
+            ReplyShape::Integer("The number of connections closed."),
         ],
         history: &[
-            ("2.8.12", "Takes filters."),
-            ("3.2.0", "Takes the type `master`."),
-            ("5.0.0", "`slave` is also `replica`."),
-            ("6.2.0", "Takes LADDR."),
+            ("2.8.12", "Accepts filters."),
+            ("3.2.0", "Accepts the type `master`."),
+            ("5.0.0", "Accepts `replica` as a synonym of `slave`."),
+            ("6.2.0", "Accepts LADDR."),
         ],
         ..CommandSpec::EMPTY
     },
@@ -64,8 +64,8 @@ fn kill(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Closes a connection; the caller's own behind the answer. One that a sentinel has closed after FAILOVER, in the
-/// transaction that confirms the new primary, is served once more.
+/// Closes a connection; the caller's own is closed after the reply. A connection that a sentinel kills after FAILOVER,
+/// in the transaction that confirms the new primary, is served once more.
 pub(crate) fn close(cx: &mut Context<'_>, client: &ClientInfo) {
     if client.id == cx.session.info.id {
         *cx.outcome = Outcome::Close;
@@ -73,10 +73,10 @@ pub(crate) fn close(cx: &mut Context<'_>, client: &ClientInfo) {
         if let Some(services) = cx.node.services() {
             services.kill_link(client.id);
         }
-    } else if cx.session.executing && cx.node.relieves(client) {
+    } else if cx.session.executing && cx.node.allows_last_request(client) {
         client.leaves.store(true, Ordering::Relaxed);
     } else {
-        cx.node.clients.take_out(client);
-        cx.node.loops.tell(client, Message::Close(client.id, false));
+        cx.node.clients.unregister(client);
+        cx.node.loops.send(client, Message::Close(client.id, false));
     }
 }

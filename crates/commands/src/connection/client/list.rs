@@ -1,6 +1,6 @@
 //! CLIENT LIST [TYPE type] [ID id ...] and CLIENT INFO.
 
-use super::filter::{Filter, LIST_WORDS};
+use super::filter::{Filter, LIST_ARGS};
 use super::{OTHERS, OWN};
 use engine::client::ClientInfo;
 use engine::client_line;
@@ -13,15 +13,15 @@ pub(super) const LIST: Command = Command {
         name: "list",
         since: "2.4.0",
         group: Group::Connection,
-        summary: "Answers a line for each connection.",
+        summary: "Lists the connections, one per line.",
         complexity: "O(N) in the connections.",
         flags: OTHERS,
-        args: LIST_WORDS,
+        args: LIST_ARGS,
         reply: &[ReplyShape::Bulk("Lines of `name=value`.")],
         tips: &["nondeterministic_output"],
         history: &[
-            ("5.0.0", "Takes TYPE."),
-            ("6.2.0", "Takes ID."),
+            ("5.0.0", "Accepts TYPE."),
+            ("6.2.0", "Accepts ID."),
             ("7.2.0", "Shows `lib-name` and `lib-ver`."),
         ],
         ..CommandSpec::EMPTY
@@ -35,7 +35,7 @@ pub(super) const INFO: Command = Command {
         name: "info",
         since: "6.2.0",
         group: Group::Connection,
-        summary: "Answers the connection's own line of CLIENT LIST.",
+        summary: "Returns the CLIENT LIST line of the current connection.",
         flags: OWN,
         reply: &[ReplyShape::Bulk("The line.")],
         tips: &["nondeterministic_output"],

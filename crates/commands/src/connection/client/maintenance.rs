@@ -1,12 +1,13 @@
-//! `CLIENT MAINT_NOTIFICATIONS`: whether the connection is told when the role of its server moves.
+//! `CLIENT MAINT_NOTIFICATIONS`: subscribes the connection to switchover notifications.
 //!
-//! Clients ask for this by themselves, and for an address by which they reach the new primary. A server knows one address
-//! of each other, the one that it announces, and sends it if the client can use it (`engine::maintenance`).
+//! Client libraries send this automatically, with the type of address they need for the new primary. A server has only
+//! one address for each peer, the one that the peer announces, and sends it if the client can use it
+//! (`engine::maintenance`).
 //!
 //! Source: Redis documentation, "Smart client handoffs"; the requests of redis-py 8.2, go-redis 9.24 and ioredis 6.2.
 
 use super::OWN;
-use engine::maintenance::Wish;
+use engine::maintenance::NotificationMode;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Group, ReplyShape};
 
@@ -23,7 +24,7 @@ pub(super) const MAINT_NOTIFICATIONS: Command = Command {
         name: "maint_notifications",
         since: "8.0.0",
         group: Group::Connection,
-        summary: "Whether the connection is told when its server hands its role over, and to whom.",
+        summary: "Enables or disables notifications of a switchover and of the new primary's address.",
         flags: OWN,
         args: &[
             Arg::one_of("status", &[Arg::word("on", "ON"), Arg::word("off", "OFF")]),
@@ -41,7 +42,7 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
     if !is_on && !args.take_token("off") {
         return Err(CommandError::Syntax);
     }
-    let mut wish = if is_on { Wish::Endpoint } else { Wish::None };
+    let mut preference = if is_on { NotificationMode::Endpoint } else { NotificationMode::None };
     if is_on && args.take_token("moving-endpoint-type") {
         let kind = args.bytes()?;
         let known = ENDPOINTS.iter().any(|arg| kind.eq_ignore_ascii_case(arg.name.as_bytes()));
@@ -49,9 +50,9 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
             return Err(CommandError::Syntax);
         }
         if kind.eq_ignore_ascii_case(b"none") {
-            wish = Wish::NoEndpoint;
+            preference = NotificationMode::NoEndpoint;
         } else if kind.to_ascii_lowercase().starts_with(b"external") {
-            wish = Wish::ExternalEndpoint;
+            preference = NotificationMode::ExternalEndpoint;
         }
     }
     if args.left() > 0 {
@@ -62,7 +63,7 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
             "ERR maintenance notifications are pushed, which needs RESP3: say HELLO 3 before";
         return Err(CommandError::text(text));
     }
-    wish.note(&cx.session.info);
+    preference.note(&cx.session.info);
     cx.reply.ok();
     Ok(())
 }
@@ -70,12 +71,14 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
-    use engine::maintenance::Wish;
+    use engine::maintenance::NotificationMode;
 
     #[test]
-    fn a_connection_says_what_it_wants_to_be_told() {
+    fn a_connection_selects_its_notifications() {
         let mut server = Server::new();
-        let wish = |server: &Server| Wish::of(&server.node().clients.get(1).expect("the client"));
+        let preference = |server: &Server| {
+            NotificationMode::of(&server.node().clients.get(1).expect("the client"))
+        };
         let early =
             "-ERR maintenance notifications are pushed, which needs RESP3: say HELLO 3 before\r\n";
         server.check("client maint_notifications on", early);
@@ -83,21 +86,25 @@ mod tests {
         server.line("hello 3");
         let syntax = "-ERR syntax error\r\n";
         for (words, reply, expected) in [
-            ("on moving-endpoint-type internal-ip", "+OK\r\n", Wish::Endpoint),
-            ("ON MOVING-ENDPOINT-TYPE none", "+OK\r\n", Wish::NoEndpoint),
-            ("on", "+OK\r\n", Wish::Endpoint),
-            ("off", "+OK\r\n", Wish::None),
-            ("on moving-endpoint-type external-fqdn", "+OK\r\n", Wish::ExternalEndpoint),
-            ("on moving-endpoint-type internal-fqdn", "+OK\r\n", Wish::Endpoint),
-            ("on moving-endpoint-type somewhere", syntax, Wish::Endpoint),
-            ("on and on", syntax, Wish::Endpoint),
-            ("off moving-endpoint-type none", syntax, Wish::Endpoint),
-            ("maybe", syntax, Wish::Endpoint),
+            ("on moving-endpoint-type internal-ip", "+OK\r\n", NotificationMode::Endpoint),
+            ("ON MOVING-ENDPOINT-TYPE none", "+OK\r\n", NotificationMode::NoEndpoint),
+            ("on", "+OK\r\n", NotificationMode::Endpoint),
+            ("off", "+OK\r\n", NotificationMode::None),
+            (
+                "on moving-endpoint-type external-fqdn",
+                "+OK\r\n",
+                NotificationMode::ExternalEndpoint,
+            ),
+            ("on moving-endpoint-type internal-fqdn", "+OK\r\n", NotificationMode::Endpoint),
+            ("on moving-endpoint-type somewhere", syntax, NotificationMode::Endpoint),
+            ("on and on", syntax, NotificationMode::Endpoint),
+            ("off moving-endpoint-type none", syntax, NotificationMode::Endpoint),
+            ("maybe", syntax, NotificationMode::Endpoint),
         ] {
             server.check(&format!("client maint_notifications {words}"), reply);
-            assert_eq!(wish(&server), expected, "{words}");
+            assert_eq!(preference(&server), expected, "{words}");
         }
         server.line("reset");
-        assert_eq!(wish(&server), Wish::None);
+        assert_eq!(preference(&server), NotificationMode::None);
     }
 }

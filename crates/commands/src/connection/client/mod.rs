@@ -1,4 +1,4 @@
-//! CLIENT and its subcommands: what the server knows of connections, and what one asks for its own.
+//! CLIENT and its subcommands: inspect and manage connections, and configure the current one.
 
 mod filter;
 mod forwarding;
@@ -23,8 +23,8 @@ const OWN: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::KeepsCa
 /// Flags of subcommands that concern other connections.
 const OTHERS: &[Flag] =
     &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale, Flag::KeepsCaching];
-/// Flags of those after whose answer nothing of the others may be under way any more.
-const OTHERS_ALONE: &[Flag] = &[
+/// Flags of subcommands that guarantee that no other client's command is still running when they reply.
+const OTHERS_EXCLUSIVE: &[Flag] = &[
     Flag::Admin,
     Flag::NoScript,
     Flag::Loading,
@@ -39,7 +39,7 @@ pub const CLIENT: Command = Command {
         name: "client",
         since: "2.4.0",
         group: Group::Connection,
-        summary: "Commands about connections.",
+        summary: "Groups the connection management subcommands.",
         complexity: "Depends on the subcommand.",
         ungrouped: true,
         ..CommandSpec::EMPTY
@@ -83,9 +83,9 @@ const ID: Command = Command {
         name: "id",
         since: "5.0.0",
         group: Group::Connection,
-        summary: "Answers the id of the connection.",
+        summary: "Returns the ID of the current connection.",
         flags: OWN,
-        reply: &[ReplyShape::Integer("The id; it rises by one with each connection.")],
+        reply: &[ReplyShape::Integer("The ID, which increases by 1 with each connection.")],
         ..CommandSpec::EMPTY
     },
     run: id,

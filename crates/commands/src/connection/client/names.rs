@@ -1,4 +1,4 @@
-//! CLIENT SETNAME, GETNAME, SETINFO: names that a connection gives itself.
+//! CLIENT SETNAME, GETNAME and SETINFO: the name and library information of a connection.
 
 use super::OWN;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -9,7 +9,7 @@ pub(super) const SETNAME: Command = Command {
         name: "setname",
         since: "2.6.9",
         group: Group::Connection,
-        summary: "Names the connection; an empty name takes it away.",
+        summary: "Sets the name of the connection. An empty name clears it.",
         flags: OWN,
         args: &[Arg::bytes("connection-name")],
         reply: &[ReplyShape::Status("OK")],
@@ -24,9 +24,9 @@ pub(super) const GETNAME: Command = Command {
         name: "getname",
         since: "2.6.9",
         group: Group::Connection,
-        summary: "Answers the name of the connection.",
+        summary: "Returns the name set with CLIENT SETNAME.",
         flags: OWN,
-        reply: &[ReplyShape::Bulk("The name."), ReplyShape::Null("It has none.")],
+        reply: &[ReplyShape::Bulk("The name."), ReplyShape::Null("The connection has no name.")],
         ..CommandSpec::EMPTY
     },
     run: get_name,
@@ -38,7 +38,7 @@ pub(super) const SETINFO: Command = Command {
         name: "setinfo",
         since: "7.2.0",
         group: Group::Connection,
-        summary: "Tells the client library's name or version.",
+        summary: "Records the name or version of the client library.",
         flags: OWN,
         args: &[Arg::one_of(
             "attr",
@@ -51,10 +51,10 @@ pub(super) const SETINFO: Command = Command {
     subcommands: &[],
 };
 
-/// Whether `name` may stand in a line of CLIENT LIST; `what` begins the error's text.
+/// Checks that `name` can appear in a line of CLIENT LIST. `what` is the subject of the error message.
 ///
 /// # Errors
-/// If it holds anything but printable ASCII, blanks excluded.
+/// Returns an error if `name` contains a space or anything other than printable ASCII.
 pub(crate) fn check_name(name: &[u8], what: &str) -> CommandResult {
     if name.iter().all(u8::is_ascii_graphic) {
         return Ok(());

@@ -1,6 +1,6 @@
-//! CLIENT PAUSE and UNPAUSE: clients wait for a while, all of them or those that write.
+//! CLIENT PAUSE and UNPAUSE: temporarily suspend all commands, or only writes.
 
-use super::{OTHERS, OTHERS_ALONE};
+use super::{OTHERS, OTHERS_EXCLUSIVE};
 use base::Millis;
 use engine::pause::Extent;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -11,15 +11,15 @@ pub(super) const PAUSE: Command = Command {
         name: "pause",
         since: "2.9.50",
         group: Group::Connection,
-        summary: "Lets clients wait for so many milliseconds, all or those that write.",
-        // Alone: what has passed the gates before the pause has run when it is told.
-        flags: OTHERS_ALONE,
+        summary: "Pauses all commands, or only writes, for the given number of milliseconds.",
+        // Exclusive, so that commands admitted before the pause have finished when it replies.
+        flags: OTHERS_EXCLUSIVE,
         args: &[
             Arg::integer("timeout"),
             Arg::one_of("mode", &[Arg::word("write", "WRITE"), Arg::word("all", "ALL")]).optional(),
         ],
         reply: &[ReplyShape::Status("OK")],
-        history: &[("6.2.0", "Takes WRITE and ALL.")],
+        history: &[("6.2.0", "Accepts WRITE and ALL.")],
         ..CommandSpec::EMPTY
     },
     run: pause,
@@ -31,8 +31,8 @@ pub(super) const UNPAUSE: Command = Command {
         name: "unpause",
         since: "6.2.0",
         group: Group::Connection,
-        summary: "Ends the pause.",
-        complexity: "O(N) in the clients that wait.",
+        summary: "Resumes clients paused by CLIENT PAUSE.",
+        complexity: "O(N) in the paused clients.",
         flags: OTHERS,
         reply: &[ReplyShape::Status("OK")],
         ..CommandSpec::EMPTY
@@ -52,7 +52,7 @@ fn pause(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     };
     if args.left() > 0 {
-        return Err(crate::help::wrong_words(args));
+        return Err(crate::help::subcommand_arity_error(args));
     }
     let span = values::string::parse_i64(timeout)
         .ok_or_else(|| CommandError::text("ERR timeout is not an integer or out of range"))?;

@@ -1,4 +1,4 @@
-//! CLIENT REPLY, NO-EVICT, NO-TOUCH, CAPA: switches of one connection.
+//! CLIENT REPLY, NO-EVICT, NO-TOUCH and CAPA: per-connection options.
 
 use super::{OTHERS, OWN};
 use engine::session::ReplyMode;
@@ -13,13 +13,13 @@ pub(super) const REPLY: Command = Command {
         name: "reply",
         since: "3.2.0",
         group: Group::Connection,
-        summary: "Whether commands are answered; SKIP leaves the next one unanswered.",
+        summary: "Turns replies on or off. SKIP suppresses the reply to the next command.",
         flags: OWN,
         args: &[Arg::one_of(
             "on_off_skip",
             &[Arg::word("on", "ON"), Arg::word("off", "OFF"), Arg::word("skip", "SKIP")],
         )],
-        reply: &[ReplyShape::Status("OK, to ON only.")],
+        reply: &[ReplyShape::Status("OK, for ON only.")],
         ..CommandSpec::EMPTY
     },
     run: reply,
@@ -31,7 +31,7 @@ pub(super) const NO_EVICT: Command = Command {
         name: "no-evict",
         since: "7.0.0",
         group: Group::Connection,
-        summary: "Whether the connection is spared when clients' memory runs short.",
+        summary: "Sets whether the connection is exempt from client eviction.",
         flags: OTHERS,
         args: ON_OFF,
         reply: &[ReplyShape::Status("OK")],
@@ -46,7 +46,7 @@ pub(super) const NO_TOUCH: Command = Command {
         name: "no-touch",
         since: "7.2.0",
         group: Group::Connection,
-        summary: "Whether the connection reads keys without changing when they were last used.",
+        summary: "Sets whether the connection reads keys without updating their last access time.",
         flags: OWN,
         args: ON_OFF,
         reply: &[ReplyShape::Status("OK")],
@@ -61,7 +61,7 @@ pub(super) const CAPA: Command = Command {
         name: "capa",
         since: "8.0.0",
         group: Group::Connection,
-        summary: "What the client understands; a replica answers REDIRECT host:port to one that knows that.",
+        summary: "Declares client capabilities. With `redirect`, a replica replies with REDIRECT host:port.",
         flags: OWN,
         args: &[Arg::bytes("capability").multiple()],
         reply: &[ReplyShape::Status("OK")],
@@ -107,10 +107,10 @@ fn no_touch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn capa(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     while let Some(word) = args.next() {
-        // Others are those of the future.
+        // Unknown capabilities are ignored for forward compatibility.
         if word.eq_ignore_ascii_case(b"redirect") {
             cx.session.info.follows_primary.store(true, Ordering::Relaxed);
-            cx.node.replication.send_clients_on();
+            cx.node.replication.enable_redirects();
             cx.node.refresh();
         }
     }

@@ -1,4 +1,4 @@
-//! Tests of CLIENT; texts are those of Redis 7.0.15.
+//! Tests of CLIENT. The expected messages are those of Redis 7.0.15.
 
 use crate::harness::Server;
 use engine::client::Origin;
@@ -120,7 +120,7 @@ fn output_beyond_the_reply_buffer_is_listed() {
 }
 
 #[test]
-fn kill_refuses_as_stock_does() {
+fn kill_refuses_as_redis_does() {
     let mut server = Server::new();
     let positive = "-ERR client-id should be greater than 0\r\n";
     let rows = [
@@ -148,7 +148,7 @@ fn kill_filters_and_spares_the_caller() {
     add(&server, "10.0.0.2:1");
     add(&server, "10.0.0.3:1");
     server.check("client kill 10.0.0.1:1", "+OK\r\n");
-    // Its loop has yet to close it, but nobody sees it any more.
+    // Its event loop has not closed it yet, but it is no longer visible.
     server.check("client kill 10.0.0.1:1", "-ERR No such client\r\n");
     server.check("client list id 2", "$0\r\n\r\n");
     server.check("client unblock 2", ":0\r\n");
@@ -159,10 +159,10 @@ fn kill_filters_and_spares_the_caller() {
     server.check("client kill id 1", ":0\r\n");
     let (reply, outcome) = server.run(&[b"client", b"kill", b"id", b"1", b"skipme", b"no"]);
     assert_eq!(reply, b":1\r\n");
-    assert!(matches!(outcome, Outcome::Close), "its answer goes out first");
+    assert!(matches!(outcome, Outcome::Close), "the reply is sent first");
 }
 
-/// As the documentation of Valkey 9 states it.
+/// Follows the documentation of Valkey 9.
 #[test]
 fn kill_takes_several_ids_and_capabilities() {
     for (line, expected) in [
@@ -173,7 +173,7 @@ fn kill_takes_several_ids_and_capabilities() {
         ("client kill id 2 id 3", ":2\r\n"),
         ("client kill id 2 0", "-ERR client-id should be greater than 0\r\n"),
         ("client kill id 2 x", "-ERR syntax error\r\n"),
-        // Nobody has declared any.
+        // No client has declared a capability.
         ("client kill capa r", ":0\r\n"),
         ("client kill not-capa r", ":4\r\n"),
         ("client kill not-capa r id 2 3", ":2\r\n"),
@@ -189,7 +189,7 @@ fn kill_takes_several_ids_and_capabilities() {
 }
 
 #[test]
-fn pause_parks_and_unpause_lets_go() {
+fn pause_suspends_and_unpause_resumes() {
     let mut server = Server::new();
     let rows = [
         ("client pause x", "-ERR timeout is not an integer or out of range\r\n"),
@@ -208,23 +208,23 @@ fn pause_parks_and_unpause_lets_go() {
     server.check("append k v", ":1\r\n");
     server.check("client pause 100000", "+OK\r\n");
     for words in [&[&b"get"[..], b"k"][..], &[b"client", b"unpause"]] {
-        assert!(matches!(server.run(words).1, Outcome::Parked), "everything waits, as in stock");
+        assert!(matches!(server.run(words).1, Outcome::Parked), "all commands wait, as in Redis");
     }
 }
 
-/// Lets what ends in a millisecond end.
-fn end_now() {
+/// Waits until a TTL of 1 ms has elapsed.
+fn wait_for_expiry() {
     let ended = base::clock::unix() + base::Millis(2);
     while base::clock::unix() < ended {}
 }
 
-/// A transaction that begins a pause writes in it: what has ended must end in the log, too.
+/// A transaction that starts a pause can still write during it, so expirations must be replicated too.
 #[test]
-fn a_write_in_a_pause_logs_the_end_of_what_it_replaces() {
+fn a_write_during_a_pause_logs_the_expiry_of_the_old_key() {
     let mut server = Server::new();
     for write in ["incr k", "set k v"] {
         server.line("set k 5 px 1");
-        end_now();
+        wait_for_expiry();
         for line in ["multi", "client pause 100000 write", write] {
             server.line(line);
         }
@@ -234,24 +234,24 @@ fn a_write_in_a_pause_logs_the_end_of_what_it_replaces() {
     for line in ["hset h f 5 g 6", "hpexpire h 1 fields 1 f"] {
         server.line(line);
     }
-    end_now();
+    wait_for_expiry();
     for line in ["multi", "client pause 100000 write", "hincrby h f 1"] {
         server.line(line);
     }
     server.check_log("exec", &["MULTI", "HDEL h f", "hincrby h f 1", "EXEC"]);
 }
 
-/// Whoever reads the offset once the pause is told sees it stand still.
+/// The replication offset does not advance after CLIENT PAUSE has replied.
 #[test]
-fn a_pause_begins_when_nobody_is_in_the_middle_of_a_command() {
+fn a_pause_waits_for_running_commands() {
     let mut server = Server::new();
     let node = server.node();
-    let writer = node.keyspace.gate.seat().expect("another thread's place");
+    let writer = node.keyspace.global_lock.reader_slot().expect("a reader slot for another thread");
     writer.enter();
-    let is_told = AtomicBool::new(false);
+    let has_replied = AtomicBool::new(false);
     thread::scope(|scope| {
         let writing = scope.spawn(|| {
-            while !node.keyspace.gate.is_closed() && !is_told.load(Ordering::Acquire) {
+            while !node.keyspace.global_lock.is_closed() && !has_replied.load(Ordering::Acquire) {
                 thread::yield_now();
             }
             let is_early = node.pause.is_running(base::clock::monotonic());
@@ -259,7 +259,7 @@ fn a_pause_begins_when_nobody_is_in_the_middle_of_a_command() {
             is_early
         });
         server.check("client pause 100000 write", "+OK\r\n");
-        is_told.store(true, Ordering::Release);
+        has_replied.store(true, Ordering::Release);
         let is_early = writing.join().expect("no panic");
         assert!(!is_early && node.pause.is_running(base::clock::monotonic()));
     });
@@ -290,7 +290,7 @@ fn replies_can_be_switched_off() {
 }
 
 #[test]
-fn a_client_that_knows_how_is_sent_to_the_primary() {
+fn a_capable_client_is_redirected_to_the_primary() {
     let mut server = Server::new();
     let sent = "-REDIRECT 127.0.0.1:6380\r\n";
     let rows = [

@@ -1,4 +1,4 @@
-//! CLIENT TRACKING, CACHING, GETREDIR, TRACKINGINFO: client side caching of one connection.
+//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: client-side caching for a connection.
 
 use super::OWN;
 use engine::tracking::flag;
@@ -12,8 +12,8 @@ pub(super) const TRACKING: Command = Command {
         name: "tracking",
         since: "6.0.0",
         group: Group::Connection,
-        summary: "Whether the connection is told when keys change that it has read, or that have a prefix.",
-        complexity: "O(1), and O(N) in the prefixes the connection has.",
+        summary: "Enables or disables invalidation messages for keys that the connection reads or that match a prefix.",
+        complexity: "O(1), plus O(N) in the connection's prefixes.",
         flags: OWN,
         args: &[
             Arg::one_of("status", &[Arg::word("on", "ON"), Arg::word("off", "OFF")]),
@@ -36,7 +36,7 @@ pub(super) const CACHING: Command = Command {
         name: "caching",
         since: "6.0.0",
         group: Group::Connection,
-        summary: "Whether what the next command reads is tracked, with OPTIN or OPTOUT.",
+        summary: "Sets whether the keys read by the next command are tracked, in OPTIN or OPTOUT mode.",
         flags: OWN,
         args: &[Arg::one_of("mode", &[Arg::word("yes", "YES"), Arg::word("no", "NO")])],
         reply: &[ReplyShape::Status("OK")],
@@ -51,9 +51,11 @@ pub(super) const GETREDIR: Command = Command {
         name: "getredir",
         since: "6.0.0",
         group: Group::Connection,
-        summary: "Answers the id of the connection that is told in the place of this one.",
+        summary: "Returns the ID of the connection that receives this connection's invalidation messages.",
         flags: OWN,
-        reply: &[ReplyShape::Integer("The id; 0 if nothing is redirected, -1 without tracking.")],
+        reply: &[ReplyShape::Integer(
+            "The ID, 0 if messages are not redirected, or -1 if tracking is off.",
+        )],
         ..CommandSpec::EMPTY
     },
     run: get_redirect,
@@ -65,7 +67,7 @@ pub(super) const TRACKINGINFO: Command = Command {
         name: "trackinginfo",
         since: "6.2.0",
         group: Group::Connection,
-        summary: "Answers how the connection tracks keys.",
+        summary: "Returns the tracking settings of the connection.",
         flags: OWN,
         reply: &[ReplyShape::Map("`flags`, `redirect` and `prefixes`.")],
         ..CommandSpec::EMPTY
@@ -74,7 +76,7 @@ pub(super) const TRACKINGINFO: Command = Command {
     subcommands: &[],
 };
 
-/// What CLIENT TRACKING asks for.
+/// The parsed options of CLIENT TRACKING.
 #[derive(Default)]
 struct Options<'a> {
     flags: u32,
@@ -111,7 +113,7 @@ fn parse<'a>(cx: &Context<'_>, args: &mut Args<'a>) -> Result<Options<'a>, Comma
     Ok(options)
 }
 
-/// Refuses options that do not go together, or not with what the connection does already.
+/// Rejects options that conflict with each other or with the connection's current mode.
 fn check(cx: &Context<'_>, options: &Options<'_>) -> CommandResult {
     let before = cx.session.info.tracking.load(Ordering::Relaxed);
     let has = |flags: u32| options.flags & flags != 0;
@@ -134,7 +136,7 @@ fn check(cx: &Context<'_>, options: &Options<'_>) -> CommandResult {
     Err(CommandError::text(text))
 }
 
-/// Prefixes of one connection must not be prefixes of each other. In order, those that overlap are neighbours.
+/// Checks that no prefix of the connection is a prefix of another. Overlapping prefixes are adjacent when sorted.
 fn check_prefixes(cx: &Context<'_>, prefixes: &[&[u8]]) -> CommandResult {
     let overlap = |a: &[u8], b: &[u8]| a.starts_with(b) || b.starts_with(a);
     let refuse = |prefix: &[u8], which: &str, other: &[u8]| {
@@ -147,13 +149,13 @@ fn check_prefixes(cx: &Context<'_>, prefixes: &[&[u8]]) -> CommandResult {
     };
     let existing = &cx.session.prefixes;
     for &prefix in prefixes {
-        // The empty one overlaps with all, and may have joined them.
+        // The empty prefix overlaps with every prefix, and may be in the set.
         let before = (Bound::Unbounded, Bound::Excluded(prefix));
-        let behind = (Bound::Included(prefix), Bound::Unbounded);
+        let after = (Bound::Included(prefix), Bound::Unbounded);
         let near = [
             existing.first(),
             existing.range::<[u8], _>(before).next_back(),
-            existing.range::<[u8], _>(behind).next(),
+            existing.range::<[u8], _>(after).next(),
         ];
         if let Some(other) = near.into_iter().flatten().find(|other| overlap(prefix, other)) {
             return refuse(prefix, "an existing", other);
@@ -172,9 +174,9 @@ fn tracking(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if status.eq_ignore_ascii_case(b"on") {
         check(cx, &options)?;
         let Options { flags, redirect, prefixes } = options;
-        cx.node.tracking.begin(&cx.node.notes, cx.session, flags, redirect, &prefixes);
+        cx.node.tracking.begin(&cx.node.observers, cx.session, flags, redirect, &prefixes);
     } else if status.eq_ignore_ascii_case(b"off") {
-        cx.node.tracking.end(&cx.node.notes, cx.session);
+        cx.node.tracking.end(&cx.node.observers, cx.session);
     } else {
         return Err(CommandError::Syntax);
     }
@@ -211,7 +213,7 @@ fn caching(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Who is told: -1 without tracking, 0 for the connection itself.
+/// Returns the ID of the client that receives invalidations: -1 without tracking, 0 for the connection itself.
 fn redirect(cx: &Context<'_>) -> i64 {
     let info = &cx.session.info;
     if info.tracks(flag::ON) {
@@ -264,7 +266,8 @@ mod tests {
     use engine::mailbox::{Message, Via};
     use std::mem::swap;
 
-    /// What was sent since the last call: to whom, whether redirected, and the words (`_` is null).
+    /// Returns the messages sent since the last call: the recipient, whether it was redirected, and the content (`_` is
+    /// null).
     fn mail(server: &Server) -> Vec<(u64, bool, String)> {
         let mail = server.node().mailboxes()[0].take();
         let pushes = mail.into_iter().filter_map(|message| match message {
@@ -298,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_checked_as_stock_does() {
+    fn options_are_checked_as_redis_does() {
         let mut server = Server::new();
         let gone = "-ERR The client ID you want redirect to does not exist\r\n";
         let opt = "-ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, \
@@ -390,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_are_told_once_of_each_change() {
+    fn readers_are_notified_once_per_change() {
         let mut server = Server::new();
         let mut writer = server.other_session();
         server.line("client tracking on");
@@ -409,7 +412,7 @@ mod tests {
             (1, false, "invalidate absent"),
         ]);
         assert_eq!(mail(&server), expected);
-        // What changes nothing says nothing; one's own changes are told, unless it does not want it.
+        // No-ops send no invalidation. A client's own changes do, unless it has set NOLOOP.
         server.line("get b");
         other(&mut server, &mut writer, &["del nothing", "set b 2 nx", "append", "lpush b"]);
         assert_eq!(mail(&server), []);
@@ -426,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_flush_and_a_full_table_tell_too() {
+    fn expiry_flush_and_a_full_table_also_invalidate() {
         let mut server = Server::new();
         let mut writer = server.other_session();
         server.line("client tracking on noloop");
@@ -479,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_asked_for_is_tracked() {
+    fn only_opted_in_keys_are_tracked() {
         let mut server = Server::new();
         server.line("client tracking on optin");
         for line in ["get a", "client caching yes", "get b", "get c"] {
@@ -498,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_tells_at_its_end_and_a_later_read_counts() {
+    fn a_transaction_invalidates_at_its_end_and_a_later_read_counts() {
         let mut server = Server::new();
         let mut writer = server.other_session();
         server.line("client tracking on noloop");

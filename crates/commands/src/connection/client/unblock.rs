@@ -1,4 +1,4 @@
-//! CLIENT UNBLOCK id [TIMEOUT | ERROR]: ends the wait of another connection.
+//! CLIENT UNBLOCK id [TIMEOUT | ERROR]: unblocks another connection.
 
 use super::OTHERS;
 use engine::mailbox::{Answer, Message};
@@ -13,7 +13,7 @@ pub(super) const UNBLOCK: Command = Command {
         name: "unblock",
         since: "5.0.0",
         group: Group::Connection,
-        summary: "Ends the wait of a connection that is blocked, as a timeout or with an error.",
+        summary: "Unblocks a blocked connection, as if it had timed out or with an error.",
         complexity: "O(log N) in the connections.",
         flags: OTHERS,
         args: &[
@@ -24,7 +24,7 @@ pub(super) const UNBLOCK: Command = Command {
             )
             .optional(),
         ],
-        reply: &[ReplyShape::Integer("1 if it was blocked, else 0.")],
+        reply: &[ReplyShape::Integer("1 if the connection was blocked, otherwise 0.")],
         ..CommandSpec::EMPTY
     },
     run: unblock,
@@ -59,7 +59,7 @@ fn end_wait(cx: &Context<'_>, id: u64, with_error: bool) -> bool {
     let Some(client) = cx.node.clients.get(id) else { return false };
     let waits = client.waits_for_copies.load(Ordering::Relaxed);
     if waits {
-        cx.node.loops.tell(&client, Message::Unblock(id, with_error));
+        cx.node.loops.send(&client, Message::Unblock(id, with_error));
     }
     waits
 }

@@ -1,4 +1,4 @@
-//! Members that end, among all who may look at them.
+//! Tests of member expiry with every command that can observe it.
 
 use crate::harness::Server;
 use crate::traces::{events, listener};
@@ -32,13 +32,13 @@ fn members_of_sets_expire() {
     }
     server.check_log("pexpirememberat s c 99999999999999", &["PEXPIREMEMBERAT s c 99999999999999"]);
     server.check_log("expirememberat s 1 1", &["SREM s 1"]);
-    has_ended(&server, b"s", b"b");
+    force_expiry(&server, b"s", b"b");
     server.logged();
     server.check("scard s", ":2\r\n");
     assert_eq!(server.logged(), ["SREM s b"]);
     server.check("sismember s b", ":0\r\n");
     server.check("scard s", ":2\r\n");
-    // One that is taken out and put in anew lives on.
+    // A member that is removed and added again has no expiry.
     server.line("srem s a");
     server.line("sadd s a");
     server.check("pexpirememberat s c 1", ":1\r\n");
@@ -60,33 +60,33 @@ fn members_of_sorted_sets_expire() {
     server.check_log("pexpirememberat z c 99999999999999", &["PEXPIREMEMBERAT z c 99999999999999"]);
     server.check_log("expirememberat z c 1", &["ZREM z c"]);
     server.check("zrange z 0 -1 withscores", &array("a 1 b 2"));
-    // Another score leaves the end as it is, and so does one that is the same.
+    // Setting a score, whether new or the same, keeps the expiry.
     server.line("pexpirememberat z b 99999999999999");
     for line in ["zadd z 9 b", "zadd z 9 b", "zincrby z 1 b"] {
         server.line(line);
-        assert_eq!(ends(&server, 0, b"z").last(), Some(&(b"b".to_vec(), AT)), "{line}");
+        assert_eq!(expiries(&server, 0, b"z").last(), Some(&(b"b".to_vec(), AT)), "{line}");
     }
-    has_ended(&server, b"z", b"b");
+    force_expiry(&server, b"z", b"b");
     server.logged();
     server.check("zcard z", ":1\r\n");
     assert_eq!(server.logged(), ["ZREM z b"]);
-    // One that is taken out and put in anew lives on.
+    // A member that is removed and added again has no expiry.
     server.line("zrem z a");
     server.line("zadd z 1 a 2 d");
     server.check("pexpirememberat z d 1", ":1\r\n");
     server.check("zrange z 0 -1", &array("a"));
-    assert_eq!(ends(&server, 0, b"z"), []);
+    assert_eq!(expiries(&server, 0, b"z"), []);
 }
 
-/// The words of `line` as a reply.
+/// Encodes the words of `line` as an array reply.
 fn array(line: &str) -> String {
     let words: Vec<&str> = line.split(' ').collect();
     let bulks = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
     format!("*{}\r\n{}", words.len(), bulks.collect::<String>())
 }
 
-/// What commands answer when of the members of `z` a and c have ended and b and d, of scores 2 and 4, have
-/// not; that of `gone` has.
+/// The expected replies when members a and c of `z` have expired, b and d (scores 2 and 4) have not, and the only
+/// member of `gone` has expired.
 const ROWS: &[(&str, &str)] = &[
     ("zcard z", ":2\r\n"),
     ("zscore z a", "$-1\r\n"),
@@ -146,7 +146,7 @@ const ROWS: &[(&str, &str)] = &[
 const REST: &str = "*2\r\n$1\r\nb\r\n$1\r\nd\r\n";
 
 #[test]
-fn nobody_sees_members_of_sorted_sets_that_have_ended() {
+fn expired_sorted_set_members_are_invisible() {
     let mut server = Server::new();
     let ended = |server: &mut Server| {
         server.line("flushall");
@@ -157,7 +157,7 @@ fn nobody_sees_members_of_sorted_sets_that_have_ended() {
             server.line(&format!("pexpirememberat {member} 99999999999999"));
         }
         for (key, member) in [(&b"z"[..], b"a"), (b"z", b"c"), (b"gone", b"a")] {
-            has_ended(server, key, member);
+            force_expiry(server, key, member);
         }
         server.logged();
     };
@@ -166,7 +166,7 @@ fn nobody_sees_members_of_sorted_sets_that_have_ended() {
         let reply = server.line(line);
         assert!(*expected == ANY || reply == *expected, "{line}: {reply}");
         assert!(!reply.contains("\r\nc\r\n") || line.contains("diff"), "{line}: {reply}");
-        // Whoever looked at it took out what had ended, and said so before it did anything.
+        // The command removed the expired members and logged that before its own effects.
         let logged = server.logged();
         for (key, words) in [(" z", ["ZREM z a c", "ZREM z c a"]), (" gone", ["ZREM gone a"; 2])] {
             let at = logged.iter().position(|line| words.contains(&line.as_str()));
@@ -177,14 +177,14 @@ fn nobody_sees_members_of_sorted_sets_that_have_ended() {
     }
 }
 
-/// A reply in an order of chance.
+/// Marks a reply with a random order.
 const ANY: &str = "any";
 
-/// A time that does not come while a test runs.
+/// A time far in the future.
 const AT: Millis = Millis(99_999_999_999_999);
 
-/// The members of a large set or sorted set that end, and when.
-fn ends(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
+/// Returns the expiring members of a large set or sorted set, with their expiration times.
+fn expiries(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
     let shard = server.node().keyspace.lock(Keyspace::shard_of(key));
     match shard.find(db, Keyspace::hash(key), key).expect("the set").value() {
         ValueRef::Boxed(object) => {
@@ -194,8 +194,8 @@ fn ends(server: &Server, db: u32, key: &[u8]) -> Vec<(Vec<u8>, Millis)> {
     }
 }
 
-/// Lets a member of a large set or sorted set end long ago, without waiting for that.
-fn has_ended(server: &Server, key: &[u8], member: &[u8]) {
+/// Sets the expiration time of a member of a large set or sorted set to the distant past.
+fn force_expiry(server: &Server, key: &[u8], member: &[u8]) {
     let mut shard = server.node().keyspace.lock(Keyspace::shard_of(key));
     let hash = Keyspace::hash(key);
     let mut change = shard.change(0, hash, key).expect("the set");
@@ -207,9 +207,9 @@ fn has_ended(server: &Server, key: &[u8], member: &[u8]) {
     });
 }
 
-/// What is dumped does not say when its members end: one that has would live for ever where it is restored.
+/// DUMP omits member expiries, so an expired member would become permanent when restored.
 #[test]
-fn members_that_have_ended_are_not_dumped() {
+fn expired_members_are_not_dumped() {
     let mut server = Server::new();
     for (line, removal, count) in [
         ("sadd k a b c", "SREM k a", "scard copied"),
@@ -218,7 +218,7 @@ fn members_that_have_ended_are_not_dumped() {
         server.line("flushall");
         server.line(line);
         server.line("pexpirememberat k a 99999999999999");
-        has_ended(&server, b"k", b"a");
+        force_expiry(&server, b"k", b"a");
         server.logged();
         let reply = server.run(&[b"dump", b"k"]).0;
         assert_eq!(server.logged(), [removal]);
@@ -229,9 +229,9 @@ fn members_that_have_ended_are_not_dumped() {
     }
 }
 
-/// What RENAME, MOVE and COPY leave is as it was; what is made of it is new.
+/// RENAME, MOVE and COPY preserve member expiries; derived sets do not inherit them.
 #[test]
-fn members_of_sorted_sets_end_wherever_their_key_goes() {
+fn member_expiries_move_with_their_key() {
     let mut server = Server::new();
     server.line("zadd z 1 a 2 b");
     server.line("pexpirememberat z a 99999999999999");
@@ -241,12 +241,12 @@ fn members_of_sorted_sets_end_wherever_their_key_goes() {
     server.line("copy z renamed");
     server.line("move copied! 1");
     for (db, key) in [(0, b"renamed"), (1, b"copied!")] {
-        assert_eq!(ends(&server, db, key), [(b"a".to_vec(), AT)]);
+        assert_eq!(expiries(&server, db, key), [(b"a".to_vec(), AT)]);
     }
-    assert_eq!(ends(&server, 0, b"new"), []);
+    assert_eq!(expiries(&server, 0, b"new"), []);
 }
 
-/// A replica shows what has ended until its primary says that it is gone; then it is the primary's.
+/// A replica returns expired members until its primary replicates their removal or it is promoted.
 #[test]
 fn a_replica_waits_for_its_primary() {
     let mut server = Server::new();
@@ -262,7 +262,7 @@ fn a_replica_waits_for_its_primary() {
         server.apply(&mut link, line);
         server.check("zcard z", members);
     }
-    let alone = server.node().keyspace.gate.exclusive();
+    let alone = server.node().keyspace.global_lock.exclusive();
     server.node().change_role(&alone, None);
     drop(alone);
     server.check("zcard z", ":0\r\n");
@@ -270,7 +270,7 @@ fn a_replica_waits_for_its_primary() {
 }
 
 #[test]
-fn what_has_ended_goes_even_if_nobody_looks() {
+fn expired_members_are_removed_without_access() {
     let mut server = Server::new();
     let (_listener, mailbox) = listener(&server);
     server.line("zadd z 1 a 2 b");
@@ -292,7 +292,7 @@ fn what_has_ended_goes_even_if_nobody_looks() {
 }
 
 #[test]
-fn a_set_goes_with_its_last_member() {
+fn a_set_is_deleted_with_its_last_member() {
     let mut server = Server::new();
     server.line("sadd s a");
     server.line("pexpiremember s a 1");
@@ -309,7 +309,7 @@ fn a_set_goes_with_its_last_member() {
 }
 
 #[test]
-fn a_set_that_is_made_small_keeps_what_expires() {
+fn a_shrunk_set_keeps_member_expiries() {
     let mut server = Server::new();
     server.line("sadd s a b c d e f g h i j k l");
     for member in "abcdefghijkl".chars() {
@@ -320,7 +320,7 @@ fn a_set_that_is_made_small_keeps_what_expires() {
 }
 
 #[test]
-fn snapshots_keep_when_members_end() {
+fn snapshots_preserve_member_expiries() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::new();
     let path = dir.path().to_string_lossy().into_owned();
@@ -345,7 +345,7 @@ fn snapshots_keep_when_members_end() {
     server.check("object encoding ranks", "$8\r\nskiplist\r\n");
 }
 
-/// Wherever the file is cut for the threads that load it.
+/// Expiries survive wherever the file is split among the loader threads.
 #[test]
 fn snapshots_of_many_and_of_large_sets_keep_it_too() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -379,7 +379,7 @@ fn snapshots_of_many_and_of_large_sets_keep_it_too() {
     server.check("pexpirememberat large 69998 1", ":1\r\n");
     server.check("scard large", ":69999\r\n");
     for key in [&b"large"[..], b"ranks"] {
-        assert_eq!(ends(&server, 0, key), [(b"69999".to_vec(), AT)]);
+        assert_eq!(expiries(&server, 0, key), [(b"69999".to_vec(), AT)]);
     }
 }
 

@@ -1,10 +1,10 @@
-//! SCAN: errors, options, and its guarantee while keys come and go.
+//! Tests of SCAN: errors, options, and its guarantee while keys are added and removed.
 
 use crate::harness::Server;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Runs one call; the next cursor and the keys.
+/// Runs one call and returns the next cursor and the keys.
 fn call(server: &mut Server, cursor: u64, options: &str) -> (u64, Vec<String>) {
     let reply = server.line(&format!("scan {cursor} {options}"));
     let mut lines = reply.split("\r\n");
@@ -66,7 +66,7 @@ fn cursors_and_options() {
 }
 
 #[test]
-fn count_bounds_a_call_and_nothing_is_answered_twice_at_rest() {
+fn count_bounds_a_call_and_an_idle_scan_has_no_duplicates() {
     let mut server = Server::new();
     for number in 0..3000 {
         server.line(&format!("set key:{number} {{tag}}"));
@@ -83,7 +83,7 @@ fn count_bounds_a_call_and_nothing_is_answered_twice_at_rest() {
 }
 
 #[test]
-fn what_has_expired_is_taken_out_and_logged() {
+fn expired_keys_are_removed_and_logged() {
     let mut server = Server::new();
     server.line("set k v pxat 1");
     server.check_log("scan 0", &["DEL k"]);
@@ -129,11 +129,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn what_stays_is_answered_and_what_never_was_is_not(steps in steps()) {
+    fn stable_keys_are_returned_and_absent_keys_are_not(steps in steps()) {
         let mut server = Server::new();
         let mut live: BTreeSet<u16> = BTreeSet::new();
         let mut ever: BTreeSet<u16> = BTreeSet::new();
-        // Per key of the running pass: there since its beginning without a break.
+        // The keys that have existed continuously since the current iteration started.
         let mut stayed: BTreeSet<u16> = BTreeSet::new();
         let mut seen: BTreeMap<String, u32> = BTreeMap::new();
         let mut cursor = 0;

@@ -13,7 +13,7 @@ fn array(words: &str) -> String {
     format!("*{}\r\n{}", words.len(), words.iter().map(bulk).collect::<String>())
 }
 
-/// Replies that are arrays, observed with stock 7.0.15.
+/// Array replies observed with Redis 7.0.15.
 #[test]
 fn orders_limits_and_patterns() {
     let mut server = Server::new();
@@ -91,9 +91,9 @@ fn what_is_stored() {
     server.check("exec", &format!("*3\r\n{}:3\r\n{wrong}", array("1 2 3")));
 }
 
-/// To a replica nothing has ended until its primary says so, which it does before what goes by it.
+/// A replica removes expired fields only when its primary replicates the removal, which precedes any dependent command.
 #[test]
-fn ended_fields_are_taken_out_first() {
+fn expired_fields_are_removed_first() {
     let mut server = Server::new();
     server.follow("127.0.0.1", 1);
     let mut link = server.session_of_primary();
@@ -103,7 +103,7 @@ fn ended_fields_are_taken_out_first() {
     server.check("sort_ro l by nosort get h*->f", &array("~"));
     server.apply(&mut link, "sort l by nosort get h*->f store d");
     server.check("lrange d 0 -1", &array("v"));
-    let alone = server.node().keyspace.gate.exclusive();
+    let alone = server.node().keyspace.global_lock.exclusive();
     server.node().change_role(&alone, None);
     drop(alone);
     server.check_log(
@@ -145,7 +145,7 @@ fn errors() {
     }
 }
 
-/// As Valkey 8 and Redis 8; 7.0.15 refuses all patterns.
+/// Matches Valkey 8 and Redis 8; Redis 7.0.15 rejects all patterns.
 #[test]
 fn sort_reads_other_keys_of_its_slot() {
     let mut server = Server::new();

@@ -1,4 +1,4 @@
-//! Searches. Replies are stock's.
+//! Tests of geo searches. The expected replies come from Redis.
 
 use crate::harness::Server;
 
@@ -50,7 +50,7 @@ fn circles_and_boxes() {
 }
 
 #[test]
-fn what_stands_beside_members() {
+fn details_are_returned_with_members() {
     let mut server = nyc();
     server.check(
         "georadius nyc -73.9798091 40.7598464 3 km withdist asc count 1",

@@ -1,5 +1,4 @@
-//! Fields that end: replies as the documentation of Redis 7.4 and 8.0 states them, what is logged, what
-//! is told.
+//! Tests of field expiry: replies (as documented for Redis 7.4 and 8.0), replication and keyspace events.
 
 use crate::harness::Server;
 use crate::traces::{events, listener};
@@ -146,7 +145,7 @@ fn members_of_keydb() {
 }
 
 #[test]
-fn the_log_says_instants_and_removals() {
+fn the_log_records_absolute_times_and_removals() {
     let mut server = Server::new();
     let expire = format!("HPEXPIREAT h {FAR} FIELDS 2 a b");
     server.line("hset h a 1 b 2 c 3 d 4");
@@ -174,7 +173,7 @@ fn the_log_says_instants_and_removals() {
     server.check_log("hsetex none exat 1 fields 1 a 5", &[]);
 }
 
-/// As Redis 8.4 has it.
+/// Matches Redis 8.4.
 #[test]
 fn fields_are_named_anywhere_among_the_options() {
     let mut server = Server::new();
@@ -211,7 +210,7 @@ fn fields_are_named_anywhere_among_the_options() {
     }
 }
 
-/// As Redis 7.4 has it: 46 bits of milliseconds.
+/// Matches Redis 7.4: milliseconds are limited to 46 bits.
 #[test]
 fn an_expiry_of_a_field_has_a_limit() {
     let mut server = Server::new();
@@ -246,7 +245,7 @@ fn an_expiry_of_a_field_has_a_limit() {
     }
 }
 
-/// A file is loaded over such a link as well.
+/// Files are loaded through the same kind of session.
 #[test]
 fn a_primary_may_go_beyond_the_limit() {
     let mut server = Server::new();
@@ -258,9 +257,9 @@ fn a_primary_may_go_beyond_the_limit() {
     server.check("hpexpiretime h fields 2 a b", &array(&[99_999_999_999_000, 99_999_999_999_000]));
 }
 
-/// As Redis's own tests of keyspace events have it.
+/// Matches the keyspace event tests of Redis.
 #[test]
-fn setting_what_has_passed_tells_of_the_setting_and_the_removal() {
+fn setting_with_a_past_expiry_emits_set_and_delete_events() {
     let mut server = Server::new();
     let (_listener, mailbox) = listener(&server);
     let (both, emptied) = (&["0 hset h", "0 hdel h"][..], &["0 hset h", "0 hdel h", "0 del h"][..]);
@@ -280,21 +279,21 @@ fn setting_what_has_passed_tells_of_the_setting_and_the_removal() {
     }
 }
 
-/// A primary whose hash `h` holds the lasting field `live` and those of `ended`, which have ended.
-fn with_ended(ended: &[&str]) -> Server {
+/// Returns a primary whose hash `h` has the permanent field `live` and the expired fields in `expired`.
+fn with_expired(expired: &[&str]) -> Server {
     let mut server = Server::new();
     server.follow("127.0.0.1", 1);
     let mut link = server.session_of_primary();
     server.apply(&mut link, "hset h live 1");
-    for field in ended {
+    for field in expired {
         server.apply(&mut link, &format!("hset h {field} 7"));
         server.apply(&mut link, &format!("hpexpireat h 1000 fields 1 {field}"));
     }
-    // To the primary's stream they are there; to clients they are not.
-    server.apply(&mut link, &format!("hincrby h {} 1", ended[0]));
-    server.check(&format!("hget h {}", ended[0]), "$-1\r\n");
+    // The fields exist for the replication stream, but not for clients.
+    server.apply(&mut link, &format!("hincrby h {} 1", expired[0]));
+    server.check(&format!("hget h {}", expired[0]), "$-1\r\n");
     server.check("hgetall h", "*2\r\n$4\r\nlive\r\n$1\r\n1\r\n");
-    let alone = server.node().keyspace.gate.exclusive();
+    let alone = server.node().keyspace.global_lock.exclusive();
     server.node().change_role(&alone, None);
     drop(alone);
     server.logged();
@@ -302,7 +301,7 @@ fn with_ended(ended: &[&str]) -> Server {
 }
 
 #[test]
-fn ended_fields_are_hidden_and_taken_out_when_asked_for() {
+fn expired_fields_are_hidden_and_removed_on_access() {
     for (line, reply, logged) in [
         ("hget h a", "$-1\r\n", &["HDEL h a"][..]),
         ("hmget h a live b", "*3\r\n$-1\r\n$1\r\n1\r\n$-1\r\n", &["HDEL h a b"]),
@@ -323,7 +322,7 @@ fn ended_fields_are_hidden_and_taken_out_when_asked_for() {
         ("hgetdel h fields 2 a live", "*2\r\n$-1\r\n$1\r\n1\r\n", &["HDEL h a", "HDEL h live"]),
         ("hsetex h fnx fields 1 a 1", ":1\r\n", &["HDEL h a", "HSET h a 1"]),
     ] {
-        let mut server = with_ended(&["a", "b"]);
+        let mut server = with_expired(&["a", "b"]);
         server.check(line, reply);
         let mut found = server.logged();
         found.retain(|line| line != "SELECT 0");

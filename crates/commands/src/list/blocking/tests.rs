@@ -1,4 +1,5 @@
-//! Who waits is served in order, by whoever feeds it, and what is logged does not wait.
+//! Tests that blocked clients are served in order by the client that pushes, and that the replicated commands do not
+//! block.
 
 use crate::harness::Server;
 use engine::Session;
@@ -6,18 +7,18 @@ use engine::context::Outcome;
 use engine::mailbox::{Answer, Message};
 use std::collections::BTreeMap;
 
-/// A server, and connections that wait.
-struct Waits {
+/// A server and its blocked connections.
+struct BlockedClients {
     server: Server,
     waiting: BTreeMap<u64, (&'static str, Session)>,
 }
 
-impl Waits {
-    fn new() -> Waits {
-        Waits { server: Server::new(), waiting: BTreeMap::new() }
+impl BlockedClients {
+    fn new() -> BlockedClients {
+        BlockedClients { server: Server::new(), waiting: BTreeMap::new() }
     }
 
-    /// Lets a new connection, called `name`, wait.
+    /// Blocks a new connection named `name`.
     #[track_caller]
     fn block(&mut self, name: &'static str, line: &str) {
         let session = self.server.other_session();
@@ -31,10 +32,10 @@ impl Waits {
         self.waiting.insert(session.info.id, (name, session));
     }
 
-    /// What those who waited were answered since the last call, in this order.
-    fn answers(&mut self) -> Vec<String> {
+    /// Returns the replies sent to blocked clients since the last call, in order.
+    fn replies(&mut self) -> Vec<String> {
         let mail = self.server.node().mailboxes()[0].take();
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for message in mail {
             if let Message::Answer(waiting, answer, _) = message {
                 let (name, _) = self.waiting.remove(&waiting.client.id).expect("it waited");
@@ -42,21 +43,21 @@ impl Waits {
                     Answer::Served(reply) => String::from_utf8(reply).unwrap(),
                     other => format!("{other:?}"),
                 };
-                answers.push(format!("{name} {}", text.replace("\r\n", " ").trim_end()));
+                replies.push(format!("{name} {}", text.replace("\r\n", " ").trim_end()));
             }
         }
-        answers
+        replies
     }
 
-    /// Runs a line that is answered with `expected`, and what it answers to those who wait.
+    /// Runs a line and checks its reply and the replies sent to blocked clients.
     #[track_caller]
-    fn check(&mut self, line: &str, expected: &str, answers: &[&str]) {
+    fn check(&mut self, line: &str, expected: &str, replies: &[&str]) {
         self.server.check(line, expected);
-        assert_eq!(self.answers(), answers, "{line}");
+        assert_eq!(self.replies(), replies, "{line}");
         assert_eq!(self.server.node().waiters.counts().0, self.waiting.len(), "{line}");
     }
 
-    /// What was logged since the last call.
+    /// Checks the commands logged since the last call.
     #[track_caller]
     fn check_log(&mut self, expected: &[&str]) {
         let logged = self.server.logged();
@@ -109,122 +110,126 @@ fn without_a_need_to_wait() {
 }
 
 #[test]
-fn those_who_wait_are_served_in_order() {
-    let mut waits = Waits::new();
-    waits.block("a", "blpop l 0");
-    waits.block("b", "brpop x l l 0");
-    waits.block("c", "blmpop 0 2 l y left count 2");
-    waits.server.logged();
-    waits.check(
+fn blocked_clients_are_served_in_order() {
+    let mut clients = BlockedClients::new();
+    clients.block("a", "blpop l 0");
+    clients.block("b", "brpop x l l 0");
+    clients.block("c", "blmpop 0 2 l y left count 2");
+    clients.server.logged();
+    clients.check(
         "rpush l 1 2 3",
         ":3\r\n",
         &["a *2 $1 l $1 1", "b *2 $1 l $1 3", "c *2 $1 l *1 $1 2"],
     );
-    waits.check_log(&["rpush l 1 2 3", "LPOP l", "RPOP l", "LPOP l 1"]);
-    waits.check("exists l", ":0\r\n", &[]);
-    // Nobody waits for the other keys any more either.
-    waits.check("rpush x 1", ":1\r\n", &[]);
-    assert_eq!(waits.server.node().waiters.counts(), (0, 0, 0));
+    clients.check_log(&["rpush l 1 2 3", "LPOP l", "RPOP l", "LPOP l 1"]);
+    clients.check("exists l", ":0\r\n", &[]);
+    // No client is blocked on the other keys any more either.
+    clients.check("rpush x 1", ":1\r\n", &[]);
+    assert_eq!(clients.server.node().waiters.counts(), (0, 0, 0));
 }
 
 #[test]
-fn one_served_feeds_another() {
-    let mut waits = Waits::new();
-    waits.block("a", "blmove l m left right 0");
-    waits.block("b", "brpoplpush m n 0");
-    waits.block("c", "blpop n 0");
-    waits.server.logged();
-    waits.check("rpush l 1", ":1\r\n", &["a $1 1", "b $1 1", "c *2 $1 n $1 1"]);
-    waits.check_log(&["rpush l 1", "LMOVE l m left right", "RPOPLPUSH m n", "LPOP n"]);
-    // Round and round, and it ends.
-    waits.block("a", "blmove l m left right 0");
-    waits.block("b", "blmove m l left right 0");
-    waits.check("rpush l 1", ":1\r\n", &["a $1 1", "b $1 1"]);
-    waits.check("lrange l 0 -1", "*1\r\n$1\r\n1\r\n", &[]);
-    waits.check("del l", ":1\r\n", &[]);
-    waits.block("a", "brpoplpush l l 0");
-    waits.check("rpush l 1 2", ":2\r\n", &["a $1 2"]);
+fn serving_one_client_unblocks_another() {
+    let mut clients = BlockedClients::new();
+    clients.block("a", "blmove l m left right 0");
+    clients.block("b", "brpoplpush m n 0");
+    clients.block("c", "blpop n 0");
+    clients.server.logged();
+    clients.check("rpush l 1", ":1\r\n", &["a $1 1", "b $1 1", "c *2 $1 n $1 1"]);
+    clients.check_log(&["rpush l 1", "LMOVE l m left right", "RPOPLPUSH m n", "LPOP n"]);
+    // A cycle of moves terminates.
+    clients.block("a", "blmove l m left right 0");
+    clients.block("b", "blmove m l left right 0");
+    clients.check("rpush l 1", ":1\r\n", &["a $1 1", "b $1 1"]);
+    clients.check("lrange l 0 -1", "*1\r\n$1\r\n1\r\n", &[]);
+    clients.check("del l", ":1\r\n", &[]);
+    clients.block("a", "brpoplpush l l 0");
+    clients.check("rpush l 1 2", ":2\r\n", &["a $1 2"]);
 }
 
 #[test]
-fn a_transaction_is_whole_before_anybody_is_served() {
-    let mut waits = Waits::new();
-    waits.block("a", "brpoplpush l1 l3 0");
-    waits.block("b", "blpop l2 0");
-    waits.block("c", "blmpop 0 2 l2 l3 left count 1");
+fn a_transaction_completes_before_clients_are_served() {
+    let mut clients = BlockedClients::new();
+    clients.block("a", "brpoplpush l1 l3 0");
+    clients.block("b", "blpop l2 0");
+    clients.block("c", "blmpop 0 2 l2 l3 left count 1");
     for line in ["multi", "lpush l1 1", "lpush l2 2"] {
-        waits.server.line(line);
+        clients.server.line(line);
     }
-    waits.check("exec", "*2\r\n:1\r\n:1\r\n", &["a $1 1", "b *2 $2 l2 $1 2", "c *2 $2 l3 *1 $1 1"]);
-    waits.block("a", "blpop l 0");
+    clients.check(
+        "exec",
+        "*2\r\n:1\r\n:1\r\n",
+        &["a $1 1", "b *2 $2 l2 $1 2", "c *2 $2 l3 *1 $1 1"],
+    );
+    clients.block("a", "blpop l 0");
     for line in ["multi", "rpush l 1", "del l"] {
-        waits.server.line(line);
+        clients.server.line(line);
     }
-    waits.check("exec", "*2\r\n:1\r\n:1\r\n", &[]);
+    clients.check("exec", "*2\r\n:1\r\n:1\r\n", &[]);
     for line in ["multi", "rpush l 1", "set l x", "del l", "rpush l 2"] {
-        waits.server.line(line);
+        clients.server.line(line);
     }
-    waits.server.logged();
-    waits.check("exec", "*4\r\n:1\r\n+OK\r\n:1\r\n:1\r\n", &["a *2 $1 l $1 2"]);
-    let whole = ["MULTI", "rpush l 1", "set l x", "del l", "rpush l 2", "EXEC", "LPOP l"];
-    waits.check_log(&whole);
+    clients.server.logged();
+    clients.check("exec", "*4\r\n:1\r\n+OK\r\n:1\r\n:1\r\n", &["a *2 $1 l $1 2"]);
+    let expected_log = ["MULTI", "rpush l 1", "set l x", "del l", "rpush l 2", "EXEC", "LPOP l"];
+    clients.check_log(&expected_log);
 }
 
 #[test]
 fn other_types_and_other_ways() {
-    let mut waits = Waits::new();
-    waits.block("a", "blpop l 0");
-    waits.check("set l x", "+OK\r\n", &[]);
-    waits.check("append l x", ":2\r\n", &[]);
-    waits.check("del l", ":1\r\n", &[]);
-    waits.check("sadd l x", ":1\r\n", &[]);
-    waits.check("rpush from 1", ":1\r\n", &[]);
-    waits.check("rename from l", "+OK\r\n", &["a *2 $1 l $1 1"]);
-    waits.block("a", "blpop l 0");
-    waits.check("rpush from 1", ":1\r\n", &[]);
-    waits.check("copy from l", ":1\r\n", &["a *2 $1 l $1 1"]);
-    waits.block("a", "blpop l 0");
-    waits.check("select 1", "+OK\r\n", &[]);
-    waits.check("rpush l 1", ":1\r\n", &[]);
-    waits.check("move l 0", ":1\r\n", &["a *2 $1 l $1 1"]);
-    waits.block("a", "blpop l 0");
-    waits.check("rpush l 1", ":1\r\n", &[]);
-    waits.check("swapdb 0 1", "+OK\r\n", &["a *2 $1 l $1 1"]);
-    waits.check("select 0", "+OK\r\n", &[]);
-    // The destination is of another type: an error, and the element stays.
-    waits.check("set s x", "+OK\r\n", &[]);
-    waits.block("a", "blmove l s left left 0");
+    let mut clients = BlockedClients::new();
+    clients.block("a", "blpop l 0");
+    clients.check("set l x", "+OK\r\n", &[]);
+    clients.check("append l x", ":2\r\n", &[]);
+    clients.check("del l", ":1\r\n", &[]);
+    clients.check("sadd l x", ":1\r\n", &[]);
+    clients.check("rpush from 1", ":1\r\n", &[]);
+    clients.check("rename from l", "+OK\r\n", &["a *2 $1 l $1 1"]);
+    clients.block("a", "blpop l 0");
+    clients.check("rpush from 1", ":1\r\n", &[]);
+    clients.check("copy from l", ":1\r\n", &["a *2 $1 l $1 1"]);
+    clients.block("a", "blpop l 0");
+    clients.check("select 1", "+OK\r\n", &[]);
+    clients.check("rpush l 1", ":1\r\n", &[]);
+    clients.check("move l 0", ":1\r\n", &["a *2 $1 l $1 1"]);
+    clients.block("a", "blpop l 0");
+    clients.check("rpush l 1", ":1\r\n", &[]);
+    clients.check("swapdb 0 1", "+OK\r\n", &["a *2 $1 l $1 1"]);
+    clients.check("select 0", "+OK\r\n", &[]);
+    // The destination has the wrong type: the client gets an error and the element stays.
+    clients.check("set s x", "+OK\r\n", &[]);
+    clients.block("a", "blmove l s left left 0");
     let wrong = "a -WRONGTYPE Operation against a key holding the wrong kind of value";
-    waits.check("rpush l 1", ":1\r\n", &[wrong]);
-    waits.check("llen l", ":1\r\n", &[]);
+    clients.check("rpush l 1", ":1\r\n", &[wrong]);
+    clients.check("llen l", ":1\r\n", &[]);
 }
 
 #[test]
-fn what_has_expired_feeds_nobody() {
-    let mut waits = Waits::new();
-    waits.block("a", "blpop l 0");
+fn an_expired_list_serves_no_client() {
+    let mut clients = BlockedClients::new();
+    clients.block("a", "blpop l 0");
     for line in ["multi", "rpush l 1", "pexpireat l 1"] {
-        waits.server.line(line);
+        clients.server.line(line);
     }
-    waits.check("exec", "*2\r\n:1\r\n:1\r\n", &[]);
+    clients.check("exec", "*2\r\n:1\r\n:1\r\n", &[]);
     for line in ["multi", "rpush l 1", "pexpire l 100000"] {
-        waits.server.line(line);
+        clients.server.line(line);
     }
-    waits.check("exec", "*2\r\n:1\r\n:1\r\n", &["a *2 $1 l $1 1"]);
+    clients.check("exec", "*2\r\n:1\r\n:1\r\n", &["a *2 $1 l $1 1"]);
 }
 
 #[test]
-fn a_wait_ends_by_order_of_others() {
-    let mut waits = Waits::new();
-    waits.block("a", "blpop l 0");
-    waits.block("b", "blpop l 0");
-    let ids: Vec<u64> = waits.waiting.keys().copied().collect();
-    waits.check(&format!("client unblock {}", ids[0]), ":1\r\n", &["a TimedOut"]);
-    waits.check(&format!("client unblock {}", ids[0]), ":0\r\n", &[]);
-    waits.check(&format!("client unblock {} error", ids[1]), ":1\r\n", &["b Unblocked"]);
-    waits.check("rpush l 1", ":1\r\n", &[]);
-    waits.check("del l", ":1\r\n", &[]);
-    waits.block("a", "blpop l 0");
-    waits.server.follow("127.0.0.1", 1);
-    assert_eq!(waits.answers(), ["a RoleChanged"]);
+fn other_clients_can_unblock_a_client() {
+    let mut clients = BlockedClients::new();
+    clients.block("a", "blpop l 0");
+    clients.block("b", "blpop l 0");
+    let ids: Vec<u64> = clients.waiting.keys().copied().collect();
+    clients.check(&format!("client unblock {}", ids[0]), ":1\r\n", &["a TimedOut"]);
+    clients.check(&format!("client unblock {}", ids[0]), ":0\r\n", &[]);
+    clients.check(&format!("client unblock {} error", ids[1]), ":1\r\n", &["b Unblocked"]);
+    clients.check("rpush l 1", ":1\r\n", &[]);
+    clients.check("del l", ":1\r\n", &[]);
+    clients.block("a", "blpop l 0");
+    clients.server.follow("127.0.0.1", 1);
+    assert_eq!(clients.replies(), ["a RoleChanged"]);
 }

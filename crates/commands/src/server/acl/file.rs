@@ -1,6 +1,6 @@
-//! ACL LOAD and SAVE: the file of users.
+//! ACL LOAD and SAVE: read and write the ACL file.
 
-use super::{ADMIN, ALONE, users};
+use super::{ADMIN, EXCLUSIVE, users};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{CommandSpec, ReplyShape};
 use std::path::PathBuf;
@@ -8,10 +8,10 @@ use std::path::PathBuf;
 pub(super) const LOAD: Command = Command {
     spec: CommandSpec {
         name: "load",
-        summary: "Reads the users from their file, all or none.",
+        summary: "Atomically replaces all users with those in the ACL file.",
         complexity: "O(N) in the users and connections.",
         reply: &[ReplyShape::Status("OK")],
-        ..ALONE
+        ..EXCLUSIVE
     },
     run: load,
     subcommands: &[],
@@ -20,7 +20,7 @@ pub(super) const LOAD: Command = Command {
 pub(super) const SAVE: Command = Command {
     spec: CommandSpec {
         name: "save",
-        summary: "Writes the users to their file.",
+        summary: "Writes all users to the ACL file.",
         complexity: "O(N) in the users.",
         reply: &[ReplyShape::Status("OK")],
         ..ADMIN
@@ -29,7 +29,7 @@ pub(super) const SAVE: Command = Command {
     subcommands: &[],
 };
 
-/// Where the file is.
+/// Returns the path of the ACL file.
 fn path(cx: &Context<'_>) -> Result<PathBuf, CommandError> {
     let path = cx.node.settings.aclfile.string();
     if path.is_empty() {

@@ -1,4 +1,4 @@
-//! ACL LOG [count | RESET]: who was refused what.
+//! ACL LOG [count | RESET]: the log of denied requests.
 
 use super::ADMIN;
 use crate::help;
@@ -8,15 +8,15 @@ use spec::{Arg, CommandSpec, ReplyShape};
 pub(super) const LOG: Command = Command {
     spec: CommandSpec {
         name: "log",
-        summary: "Answers the newest refusals, or forgets all.",
+        summary: "Returns the most recent access denials, or clears them.",
         complexity: "O(N) in the entries.",
         args: &[Arg::one_of("operation", &[Arg::integer("count"), Arg::word("reset", "RESET")])
             .optional()],
         reply: &[
-            ReplyShape::Array("For each: how often, what, where, who, when."),
-            ReplyShape::Status("OK, to RESET."),
+            ReplyShape::Array("For each entry: the count, reason, context, object, user and time."),
+            ReplyShape::Status("OK, for RESET."),
         ],
-        history: &[("7.2.0", "Shows numbers and times of entries.")],
+        history: &[("7.2.0", "Entries include IDs and timestamps.")],
         ..ADMIN
     },
     run: log,
@@ -26,7 +26,7 @@ pub(super) const LOG: Command = Command {
 fn log(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let count = match args.next() {
         None => acl::Log::COUNT_DEFAULT,
-        Some(_) if args.left() > 0 => return Err(help::wrong_words(args)),
+        Some(_) if args.left() > 0 => return Err(help::subcommand_arity_error(args)),
         Some(word) if word.eq_ignore_ascii_case(b"reset") => {
             cx.node.accounts.with_log(acl::Log::reset);
             cx.reply.ok();
@@ -39,6 +39,6 @@ fn log(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let entries: Vec<acl::Entry> =
         cx.node.accounts.with_log(|log| log.entries().take(count).cloned().collect());
-    acl::answer::entries(&mut cx.reply, entries.iter(), base::clock::unix());
+    acl::replies::entries(&mut cx.reply, entries.iter(), base::clock::unix());
     Ok(())
 }

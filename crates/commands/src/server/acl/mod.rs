@@ -1,21 +1,21 @@
-//! ACL: users, what they may do, and who was refused.
+//! ACL: manages users and permissions, and reports denied requests.
 //!
-//! Users change while the keyspace stands still: no command runs half under old rights.
+//! Users are changed with exclusive access to the keyspace, so that no command runs partly under old permissions.
 
+mod dry_run;
 mod file;
 mod log;
-mod trial;
 mod users;
 
 use crate::help;
-use engine::{Args, Command, CommandError, CommandResult, Context, Registered};
+use engine::{Args, Command, CommandEntry, CommandError, CommandResult, Context};
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 
 /// ACL.
 pub const ACL: Command = Command {
     spec: CommandSpec {
         name: "acl",
-        summary: "Commands about access.",
+        summary: "Groups the access control subcommands.",
         complexity: "Depends on the subcommand.",
         flags: &[],
         ..ROW
@@ -24,8 +24,8 @@ pub const ACL: Command = Command {
     subcommands: &[
         &CAT,
         &users::DELUSER,
-        &trial::DRYRUN,
-        &trial::GENPASS,
+        &dry_run::DRYRUN,
+        &dry_run::GENPASS,
         &users::GETUSER,
         &HELP,
         &users::LIST,
@@ -38,7 +38,7 @@ pub const ACL: Command = Command {
     ],
 };
 
-/// What everybody may ask.
+/// The base row of subcommands that any user may run.
 const ROW: CommandSpec = CommandSpec {
     since: "6.0.0",
     group: Group::Server,
@@ -46,12 +46,12 @@ const ROW: CommandSpec = CommandSpec {
     ..CommandSpec::EMPTY
 };
 
-/// What whoever looks after users asks.
+/// The base row of administrative subcommands.
 const ADMIN: CommandSpec =
     CommandSpec { flags: &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale], ..ROW };
 
-/// What changes users.
-const ALONE: CommandSpec = CommandSpec {
+/// The base row of subcommands that modify users.
+const EXCLUSIVE: CommandSpec = CommandSpec {
     flags: &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale, Flag::WholeKeyspace],
     ..ROW
 };
@@ -61,10 +61,10 @@ const HELP: Command = help::help(CommandSpec { group: Group::Server, since: "6.0
 const CAT: Command = Command {
     spec: CommandSpec {
         name: "cat",
-        summary: "Answers the categories of commands, or the commands of one.",
+        summary: "Lists the command categories, or the commands in one category.",
         complexity: "O(N) in the commands.",
         args: &[Arg::bytes("categoryname").optional()],
-        reply: &[ReplyShape::Array("Names.")],
+        reply: &[ReplyShape::Array("Category or command names.")],
         ..ROW
     },
     run: cat,
@@ -74,7 +74,7 @@ const CAT: Command = Command {
 const WHOAMI: Command = Command {
     spec: CommandSpec {
         name: "whoami",
-        summary: "Answers the name of the connection's user.",
+        summary: "Returns the name of the connection's user.",
         reply: &[ReplyShape::Bulk("The name.")],
         ..ROW
     },
@@ -91,14 +91,14 @@ fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     };
     if args.left() > 0 {
-        return Err(help::wrong_words(args));
+        return Err(help::subcommand_arity_error(args));
     }
     let is_named = |category: &&Category| category.name().as_bytes().eq_ignore_ascii_case(name);
     let category = Category::ALL.iter().find(is_named).ok_or_else(|| {
         CommandError::Text(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)))
     })?;
     let belongs =
-        |one: &&Registered| spec::categories(&one.command.spec).iter().any(|own| own == category);
+        |one: &&CommandEntry| spec::categories(&one.command.spec).iter().any(|own| own == category);
     let found: Vec<_> = cx.node.table.all().iter().copied().filter(belongs).collect();
     cx.reply.array(found.len());
     for command in found {

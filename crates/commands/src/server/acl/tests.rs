@@ -1,4 +1,4 @@
-//! Tests of ACL; texts are those of Redis 7.0.15, entries and flags those of 7.2 and up.
+//! Tests of ACL. The expected messages are those of Redis 7.0.15; log entries and flags are those of 7.2 and later.
 
 mod databases;
 mod keys;
@@ -10,7 +10,7 @@ use engine::context::Outcome;
 use engine::mailbox::{Answer, Message};
 use transport::tls::Certificate;
 
-/// A connection of a user whom these rules have made.
+/// Creates a user with these rules and returns a connection authenticated as that user.
 fn user(server: &mut Server, rules: &str) -> Session {
     server.check(&format!("acl setuser u reset on nopass {rules}"), "+OK\r\n");
     let mut session = server.other_session();
@@ -20,7 +20,7 @@ fn user(server: &mut Server, rules: &str) -> Session {
     session
 }
 
-/// Runs lines for another connection.
+/// Runs lines on another connection.
 fn check_as(server: &mut Server, session: &mut Session, lines: &[(&str, &str)]) {
     std::mem::swap(&mut server.session, session);
     for (line, expected) in lines {
@@ -36,7 +36,7 @@ const CHANNEL: &str =
     "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
 
 #[test]
-fn everybody_is_the_default_user_at_first() {
+fn connections_start_as_the_default_user() {
     let mut server = Server::new();
     for (line, expected) in [
         ("acl whoami", "$7\r\ndefault\r\n"),
@@ -83,7 +83,7 @@ fn everybody_is_the_default_user_at_first() {
 }
 
 #[test]
-fn a_user_can_do_what_the_rules_say() {
+fn rules_determine_permissions() {
     let mut server = Server::new();
     let mut session = user(&mut server, "+@all -@admin ~a* %R~r* %W~w* &news");
     let lines = [
@@ -123,7 +123,7 @@ fn a_user_can_do_what_the_rules_say() {
 }
 
 #[test]
-fn transactions_and_scripts_are_looked_through() {
+fn commands_in_transactions_and_scripts_are_checked() {
     let mut server = Server::new();
     let mut session = user(&mut server, "+@all -incr ~a");
     let incr = format!("{COMMAND} 'incr' command\r\n");
@@ -173,7 +173,7 @@ fn transactions_and_scripts_are_looked_through() {
 }
 
 #[test]
-fn refusals_are_counted_and_kept_as_long_as_asked() {
+fn denials_are_counted_and_logged_up_to_the_limit() {
     let mut server = Server::new();
     let mut session = user(&mut server, "+get ~a");
     let lines = [
@@ -205,7 +205,7 @@ fn refusals_are_counted_and_kept_as_long_as_asked() {
 }
 
 #[test]
-fn who_loses_a_right_loses_what_hangs_on_it() {
+fn revoking_a_permission_ends_dependent_operations() {
     let mut server = Server::new();
     let mut listener = user(&mut server, "+@all ~* &news &old*");
     check_as(
@@ -219,7 +219,7 @@ fn who_loses_a_right_loses_what_hangs_on_it() {
     assert!(matches!(server.run(&[b"blpop", b"k", b"0"]).1, Outcome::Blocked));
     std::mem::swap(&mut server.session, &mut waiter);
     server.node().mailboxes()[0].take();
-    // Nothing that matters to them.
+    // This change does not affect the connections.
     server.check("acl setuser u -@admin resetchannels &news", "+OK\r\n");
     assert!(server.node().mailboxes()[0].take().is_empty());
     server.check("acl setuser u -blpop", "+OK\r\n");
@@ -237,7 +237,7 @@ fn who_loses_a_right_loses_what_hangs_on_it() {
     server.check("client kill user nobody", "-ERR No such user 'nobody'\r\n");
     server.check("acl deluser u", ":1\r\n");
     assert!(closed(&server, &waiter));
-    // A connection that deletes its own user gets the answer.
+    // A connection that deletes its own user still gets the reply.
     let mut own = user(&mut server, "+@all");
     std::mem::swap(&mut server.session, &mut own);
     let (reply, outcome) = server.run(&[b"acl", b"deluser", b"u"]);
@@ -249,7 +249,7 @@ fn the_default_user_can_be_closed() {
     let mut server = Server::new();
     server.check("acl setuser admin on >pw ~* &* +@all", "+OK\r\n");
     server.check("acl setuser default off", "+OK\r\n");
-    // Who is in stays in, as in stock.
+    // Authenticated connections stay authenticated, as in Redis.
     server.check("ping", "+PONG\r\n");
     let mut other = server.other_session();
     check_as(
@@ -273,7 +273,7 @@ fn a_certificate_logs_its_user_in() {
     for user in ["app on >pw +acl", "two on +acl", "off +acl"] {
         server.check(&format!("acl setuser {user}"), "+OK\r\n");
     }
-    // Who it is, and how often such names were refused by then, as Valkey 9.1 has it.
+    // The resulting user and the cumulative count of rejected names, as in Valkey 9.1.
     for (field, common_name, uris, expected, refused) in [
         ("off", "app", &["two"][..], "default", 0),
         ("CN", "app", &["two"], "app", 0),
@@ -302,7 +302,7 @@ fn a_certificate_logs_its_user_in() {
     assert!(log.contains(newest), "{log}");
 }
 
-/// The users of the guide whose configuration `conf/tests/guide/tls.conf` is.
+/// The users from the guide that `conf/tests/guide/tls.conf` comes from.
 const GUIDE: [&str; 5] = [
     "default off",
     "admin on >strong_admin_pass ~* +@all",
@@ -315,11 +315,11 @@ fn guide() -> Server {
     let server = Server::new();
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
     let lines = GUIDE.iter().map(|line| words(line)).collect();
-    server.node().accounts.load(&*server.node().disk, lines).expect("sound lines");
+    server.node().accounts.load(&*server.node().disk, lines).expect("valid ACL lines");
     server
 }
 
-/// Words with which a command of this row can be called, its keys being `key`.
+/// Builds a valid argument list for a command, using `key` for its keys.
 fn words(name: &str, arity: i64, key: &str) -> Vec<String> {
     let mut words: Vec<String> = name.split('|').map(str::to_owned).collect();
     words.resize(usize::try_from(arity.abs()).unwrap().max(words.len()), key.to_owned());
@@ -327,7 +327,7 @@ fn words(name: &str, arity: i64, key: &str) -> Vec<String> {
 }
 
 #[test]
-fn users_may_run_the_commands_that_stock_lets_them_run() {
+fn users_may_run_the_same_commands_as_in_redis() {
     let (server, mut allowed) = (guide(), std::collections::BTreeMap::<&str, Vec<&str>>::new());
     let text = include_str!("stock-7.0.15-users.txt");
     let mut user = "";
@@ -345,7 +345,7 @@ fn users_may_run_the_commands_that_stock_lets_them_run() {
             let owned = OwnedRequest::from_words(
                 words(command, found.arity, "1").iter().map(String::as_bytes),
             );
-            let wanted = found.wanted(owned.request(), server.node(), 0);
+            let wanted = found.acl_request(owned.request(), server.node(), 0);
             let may = user.check(wanted) != Err(acl::Denial::Command);
             if may != allowed_to_user.contains(command) {
                 wrong.push(format!("{name} {command}: {may}"));
@@ -392,5 +392,5 @@ fn users_reach_the_keys_that_their_lines_name() {
     ] {
         server.check(&format!("acl dryrun {line}"), &expected);
     }
-    assert!(!server.other_session().info.login.is_let_in());
+    assert!(!server.other_session().info.login.is_authenticated());
 }

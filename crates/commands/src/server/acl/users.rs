@@ -1,8 +1,8 @@
 //! ACL SETUSER, DELUSER, GETUSER, LIST and USERS.
 
-use super::{ADMIN, ALONE};
+use super::{ADMIN, EXCLUSIVE};
 use crate::connection::client;
-use acl::{Users, answer};
+use acl::{Users, replies};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape, Secrets};
 
@@ -11,13 +11,13 @@ const USERNAME: Arg = Arg::bytes("username");
 pub(super) const SETUSER: Command = Command {
     spec: CommandSpec {
         name: "setuser",
-        summary: "Makes a user, or changes one, by rules.",
+        summary: "Creates a user or applies rules to an existing one.",
         complexity: "O(N) in the rules and connections.",
         args: &[USERNAME, Arg::bytes("rule").optional().multiple()],
         secrets: &Secrets::From(2),
         reply: &[ReplyShape::Status("OK")],
-        history: &[("6.2.0", "Takes rules of channels."), ("7.0.0", "Takes selectors.")],
-        ..ALONE
+        history: &[("6.2.0", "Accepts channel rules."), ("7.0.0", "Accepts selectors.")],
+        ..EXCLUSIVE
     },
     run: set_user,
     subcommands: &[],
@@ -26,11 +26,11 @@ pub(super) const SETUSER: Command = Command {
 pub(super) const DELUSER: Command = Command {
     spec: CommandSpec {
         name: "deluser",
-        summary: "Deletes users, and ends their connections.",
+        summary: "Deletes users and closes their connections.",
         complexity: "O(N) in the connections.",
         args: &[USERNAME.multiple()],
-        reply: &[ReplyShape::Integer("How many there were.")],
-        ..ALONE
+        reply: &[ReplyShape::Integer("The number of users deleted.")],
+        ..EXCLUSIVE
     },
     run: delete_users,
     subcommands: &[],
@@ -39,14 +39,17 @@ pub(super) const DELUSER: Command = Command {
 pub(super) const GETUSER: Command = Command {
     spec: CommandSpec {
         name: "getuser",
-        summary: "Answers what a user may do.",
+        summary: "Returns a user's permissions.",
         complexity: "O(N) in the user's rules.",
         args: &[USERNAME],
         reply: &[
-            ReplyShape::Map("Flags, hashes of passwords, and rules."),
-            ReplyShape::Null("There is no such user."),
+            ReplyShape::Map("The flags, password hashes and rules."),
+            ReplyShape::Null("The user does not exist."),
         ],
-        history: &[("6.2.0", "Shows channels."), ("7.0.0", "Shows selectors; rules are texts.")],
+        history: &[
+            ("6.2.0", "Shows channels."),
+            ("7.0.0", "Shows selectors; rules are returned as strings."),
+        ],
         ..ADMIN
     },
     run: get_user,
@@ -56,9 +59,9 @@ pub(super) const GETUSER: Command = Command {
 pub(super) const LIST: Command = Command {
     spec: CommandSpec {
         name: "list",
-        summary: "Answers the line of each user, as files have it.",
+        summary: "Returns each user's definition as a line of an ACL file.",
         complexity: "O(N) in the users.",
-        reply: &[ReplyShape::Array("Lines.")],
+        reply: &[ReplyShape::Array("One line per user.")],
         ..ADMIN
     },
     run: list,
@@ -68,9 +71,9 @@ pub(super) const LIST: Command = Command {
 pub(super) const USERS: Command = Command {
     spec: CommandSpec {
         name: "users",
-        summary: "Answers the names of the users.",
+        summary: "Lists the names of all users.",
         complexity: "O(N) in the users.",
-        reply: &[ReplyShape::Array("Names.")],
+        reply: &[ReplyShape::Array("The usernames.")],
         ..ADMIN
     },
     run: users,
@@ -100,10 +103,10 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Puts `users` in the place of those there are, and ends the connections that have lost their ground.
+/// Replaces all users with `users` and closes the connections that are no longer authorized.
 pub(super) fn replace(cx: &mut Context<'_>, users: &Users) {
-    // The rows say that these commands have it.
-    let Some(alone) = cx.alone else { return };
+    // The flags of these commands guarantee exclusive access.
+    let Some(alone) = cx.exclusive else { return };
     for client in engine::users::replace(cx.node, users, alone) {
         client::close(cx, &client);
     }
@@ -111,16 +114,16 @@ pub(super) fn replace(cx: &mut Context<'_>, users: &Users) {
 
 fn get_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let user = cx.node.accounts.user(args.bytes()?);
-    answer::user(&mut cx.reply, user.as_deref());
+    replies::user(&mut cx.reply, user.as_deref());
     Ok(())
 }
 
 fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    answer::lines(&mut cx.reply, &cx.node.accounts.users());
+    replies::lines(&mut cx.reply, &cx.node.accounts.users());
     Ok(())
 }
 
 fn users(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    answer::names(&mut cx.reply, &cx.node.accounts.users());
+    replies::names(&mut cx.reply, &cx.node.accounts.users());
     Ok(())
 }

@@ -1,22 +1,22 @@
 //! COMMAND DOCS: summaries, arguments and history.
 
-use engine::{Args, CommandResult, Context, Registered};
+use engine::{Args, CommandEntry, CommandResult, Context};
 use resp::reply::Writer;
 use spec::{Arg, ArgKind, CommandSpec};
 
 pub(super) fn docs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let mut wanted: Vec<&Registered> = Vec::new();
+    let mut requested: Vec<&CommandEntry> = Vec::new();
     if args.left() == 0 {
-        wanted.extend(cx.node.table.commands());
+        requested.extend(cx.node.table.commands());
     }
     while let Some(name) = args.next() {
-        wanted.extend(cx.node.table.find_full(name));
+        requested.extend(cx.node.table.find_full(name));
     }
-    write_all(&mut cx.reply, &wanted);
+    write_all(&mut cx.reply, &requested);
     Ok(())
 }
 
-fn write_all(reply: &mut Writer<'_>, commands: &[&Registered]) {
+fn write_all(reply: &mut Writer<'_>, commands: &[&CommandEntry]) {
     reply.map(commands.len());
     for command in commands {
         reply.bulk(&command.full_name);
@@ -24,12 +24,12 @@ fn write_all(reply: &mut Writer<'_>, commands: &[&Registered]) {
     }
 }
 
-fn write(reply: &mut Writer<'_>, command: &Registered) {
+fn write(reply: &mut Writer<'_>, command: &CommandEntry) {
     let spec = &command.command.spec;
     let container = !command.subcommands.is_empty();
     // A container's arguments are its subcommands.
     let args = if container { &[][..] } else { spec.args };
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut len = 4;
     text(reply, "summary", spec.summary);
     text(reply, "since", spec.since);
@@ -68,10 +68,11 @@ fn write(reply: &mut Writer<'_>, command: &Registered) {
         reply.bulk("subcommands");
         write_all(reply, &command.subcommands);
     }
-    reply.finish_map(place, len);
+    reply.finish_map(header, len);
 }
 
-/// `keys` counts the key arguments so far, to name the key specification of each.
+/// Writes the argument descriptions. `keys` counts the key arguments so far, to derive each one's key specification
+/// index.
 fn arguments(reply: &mut Writer<'_>, args: &[Arg], spec: &CommandSpec, keys: &mut usize) {
     reply.array(args.len());
     for arg in args {

@@ -1,10 +1,10 @@
 //! COMMAND and COMMAND INFO: name, arity, flags, keys, categories, tips, subcommands.
 
-use engine::{Args, CommandResult, Context, Registered};
+use engine::{Args, CommandEntry, CommandResult, Context};
 use resp::reply::Writer;
 use spec::{BeginSearch, FindKeys, Flag, KeySpec};
 
-/// The flags in the order in which stock shows them.
+/// The flags, in the order in which Redis lists them.
 const SHOWN: &[Flag] = &[
     Flag::Write,
     Flag::ReadOnly,
@@ -50,7 +50,7 @@ pub(super) fn named(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
     Ok(())
 }
 
-fn describe(reply: &mut Writer<'_>, command: &Registered) {
+fn describe(reply: &mut Writer<'_>, command: &CommandEntry) {
     let spec = &command.command.spec;
     reply.array(10);
     reply.bulk(&command.full_name);
@@ -87,8 +87,8 @@ fn describe(reply: &mut Writer<'_>, command: &Registered) {
     }
 }
 
-/// First key, last key and step, as clients from before key specifications expect them; zeros if the
-/// keys do not stand at fixed places.
+/// Returns the first key, last key and step, for clients that predate key specifications. Returns zeros if the keys are
+/// not at fixed positions.
 fn legacy_range(keys: &[KeySpec]) -> (i64, i64, i64) {
     let mut range: Option<(i64, i64, i64)> = None;
     for spec in keys {
@@ -155,7 +155,7 @@ fn by_keyword(reply: &mut Writer<'_>, keyword: &str, from: i64) {
     pair(reply, "startfrom", from);
 }
 
-/// The head of one step of a key specification with `len` parameters.
+/// Writes the header of one step of a key specification with `len` parameters.
 fn search(reply: &mut Writer<'_>, kind: &str, len: usize) {
     reply.map(2);
     reply.bulk("type");

@@ -1,13 +1,13 @@
-//! COMMAND GETKEYS and GETKEYSANDFLAGS: the keys among a command's words.
+//! COMMAND GETKEYS and GETKEYSANDFLAGS: find the keys among a command's arguments.
 
 use engine::args::OwnedRequest;
 use engine::{Args, CommandError, CommandResult, Context};
 use spec::{Flag, KeyFlag, KeySpec};
 
-/// A key and what the command does to it.
-type Found = (Vec<u8>, Vec<KeyFlag>);
+/// A key and its access flags.
+type KeyWithFlags = (Vec<u8>, Vec<KeyFlag>);
 
-fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<Found>, CommandError> {
+fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<KeyWithFlags>, CommandError> {
     let words = std::iter::from_fn(|| args.next());
     let owned = OwnedRequest::from_words(words);
     let request = owned.request();
@@ -23,7 +23,7 @@ fn find(cx: &Context<'_>, args: &mut Args<'_>) -> Result<Vec<Found>, CommandErro
         return Err(CommandError::text("ERR Invalid number of arguments specified for command"));
     }
     let flags = |spec: &KeySpec| spec.flags_of(request.len(), |at| request.word(at));
-    let found: Vec<Found> =
+    let found: Vec<KeyWithFlags> =
         command.keys(request).map(|(spec, key)| (key.to_vec(), flags(spec))).collect();
     if found.is_empty() && !command.flags.has(Flag::NoMandatoryKeys) {
         return Err(CommandError::text("ERR Invalid arguments specified for command"));

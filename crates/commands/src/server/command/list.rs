@@ -1,9 +1,9 @@
 //! COMMAND LIST [FILTERBY (MODULE name | ACLCAT category | PATTERN pattern)].
 
 use base::glob;
-use engine::{Args, CommandError, CommandResult, Context, Registered};
+use engine::{Args, CommandEntry, CommandError, CommandResult, Context};
 
-/// Which commands are listed.
+/// The filter that selects the commands to list.
 enum Filter<'a> {
     All,
     None,
@@ -12,13 +12,13 @@ enum Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn passes(&self, command: &Registered) -> bool {
+    fn passes(&self, command: &CommandEntry) -> bool {
         match self {
             Filter::All => true,
             Filter::None => false,
-            Filter::Category(wanted) => spec::categories(&command.command.spec)
+            Filter::Category(requested) => spec::categories(&command.command.spec)
                 .iter()
-                .any(|category| category.name().as_bytes() == wanted),
+                .any(|category| category.name().as_bytes() == requested),
             Filter::Pattern(pattern) => glob::matches(pattern, command.full_name.as_bytes(), true),
         }
     }

@@ -1,4 +1,4 @@
-//! COMMAND and its subcommands: what commands there are, computed from their rows.
+//! COMMAND and its subcommands: command introspection, derived from the command rows.
 
 mod docs;
 mod info;
@@ -13,7 +13,7 @@ const FLAGS: &[Flag] = &[Flag::Loading, Flag::Stale];
 const CATEGORIES: &[Category] = &[Category::Connection];
 const NAMES: &[Arg] = &[Arg::bytes("command-name").optional().multiple()];
 
-/// A row that all of them share.
+/// The base row of COMMAND and its subcommands.
 const ROW: CommandSpec = CommandSpec {
     since: "2.8.13",
     group: Group::Server,
@@ -40,8 +40,8 @@ pub const COMMAND: Command = Command {
 const COUNT: Command = Command {
     spec: CommandSpec {
         name: "count",
-        summary: "Answers how many commands there are.",
-        reply: &[ReplyShape::Integer("The number, subcommands not counted.")],
+        summary: "Counts the commands that the server supports.",
+        reply: &[ReplyShape::Integer("The number of commands, excluding subcommands.")],
         ..ROW
     },
     run: count,
@@ -52,7 +52,7 @@ const DOCS: Command = Command {
     spec: CommandSpec {
         name: "docs",
         since: "7.0.0",
-        summary: "Documents the commands named, or all.",
+        summary: "Returns the documentation of the given commands, or of all commands.",
         complexity: "O(N) in the commands.",
         args: NAMES,
         reply: &[ReplyShape::Map("Names and documentation.")],
@@ -66,8 +66,8 @@ const DOCS: Command = Command {
 const GETKEYS: Command = Command {
     spec: CommandSpec {
         name: "getkeys",
-        summary: "Answers which words of a command are keys.",
-        complexity: "O(N) in the words.",
+        summary: "Returns the arguments of a command that are keys.",
+        complexity: "O(N) in the arguments.",
         args: &[Arg::bytes("command"), Arg::bytes("arg").multiple()],
         reply: &[ReplyShape::Array("The keys.")],
         ..ROW
@@ -80,8 +80,8 @@ const GETKEYSANDFLAGS: Command = Command {
     spec: CommandSpec {
         name: "getkeysandflags",
         since: "7.0.0",
-        summary: "Answers which words of a command are keys, and what it does to each.",
-        complexity: "O(N) in the words.",
+        summary: "Returns the arguments of a command that are keys, with their access flags.",
+        complexity: "O(N) in the arguments.",
         args: &[Arg::bytes("command"), Arg::bytes("arg").multiple()],
         reply: &[ReplyShape::Array("Each key and its flags.")],
         ..ROW
@@ -96,10 +96,10 @@ const HELP: Command =
 const INFO: Command = Command {
     spec: CommandSpec {
         name: "info",
-        summary: "Describes the commands named, or all.",
+        summary: "Describes the given commands, or all commands.",
         complexity: "O(N) in the commands.",
         args: NAMES,
-        reply: &[ReplyShape::Array("A description of each; null for what is no command.")],
+        reply: &[ReplyShape::Array("A description of each command, or null for an unknown name.")],
         tips: &["nondeterministic_output_order"],
         history: &[("7.0.0", "Without a name it describes all commands.")],
         ..ROW
@@ -112,7 +112,7 @@ const LIST: Command = Command {
     spec: CommandSpec {
         name: "list",
         since: "7.0.0",
-        summary: "Answers the names of commands.",
+        summary: "Lists command names, optionally filtered.",
         complexity: "O(N) in the commands.",
         args: &[Arg::one_of(
             "filterby",
@@ -124,7 +124,9 @@ const LIST: Command = Command {
         )
         .token("FILTERBY")
         .optional()],
-        reply: &[ReplyShape::Array("The names, subcommands with their container's.")],
+        reply: &[ReplyShape::Array(
+            "The names. Subcommands are prefixed with their container's name.",
+        )],
         tips: &["nondeterministic_output_order"],
         ..ROW
     },

@@ -9,7 +9,7 @@ fn status(words: &str) -> String {
 }
 
 #[test]
-fn rows_describe_commands_as_stock_does() {
+fn rows_describe_commands_as_redis_does() {
     let mut server = Server::new();
     let rows = [
         ("replicaof", 3, "admin noscript stale no_async_loading", "@admin @slow @dangerous"),

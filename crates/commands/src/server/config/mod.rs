@@ -1,4 +1,4 @@
-//! CONFIG: settings read, changed and written back, and statistics cleared.
+//! CONFIG: reads, changes and persists settings, and resets statistics.
 
 pub(super) mod rewrite;
 mod set;
@@ -18,7 +18,7 @@ pub const CONFIG: Command = Command {
         name: "config",
         since: "2.0.0",
         group: Group::Server,
-        summary: "Commands about settings.",
+        summary: "Groups the configuration subcommands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -31,12 +31,12 @@ const GET: Command = Command {
         name: "get",
         since: "2.0.0",
         group: Group::Server,
-        summary: "Answers the settings whose names match patterns.",
+        summary: "Returns the settings whose names match the given patterns.",
         complexity: "O(N) in the patterns.",
         flags: FLAGS,
         args: &[Arg::block("parameter", &[Arg::bytes("parameter")]).multiple()],
         reply: &[ReplyShape::Map("Names and values.")],
-        history: &[("7.0.0", "Takes several patterns.")],
+        history: &[("7.0.0", "Accepts several patterns.")],
         ..CommandSpec::EMPTY
     },
     run: get,
@@ -50,7 +50,7 @@ const RESETSTAT: Command = Command {
         name: "resetstat",
         since: "2.0.0",
         group: Group::Server,
-        summary: "Sets the statistics of INFO to zero.",
+        summary: "Resets the statistics that INFO reports.",
         flags: FLAGS,
         reply: &[ReplyShape::Status("OK")],
         ..CommandSpec::EMPTY
@@ -67,9 +67,10 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let found = cx.node.settings.get(&patterns);
     cx.reply.map(found.len());
     for (name, value) in found {
-        // A name is given back as it was asked for.
-        let asked = patterns.iter().find(|asked| asked.eq_ignore_ascii_case(name.as_bytes()));
-        cx.reply.bulk(asked.copied().unwrap_or(name.as_bytes()));
+        // Each name is returned with the spelling that the client used.
+        let requested =
+            patterns.iter().find(|requested| requested.eq_ignore_ascii_case(name.as_bytes()));
+        cx.reply.bulk(requested.copied().unwrap_or(name.as_bytes()));
         cx.reply.bulk(value);
     }
     Ok(())

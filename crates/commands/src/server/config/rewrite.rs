@@ -1,4 +1,4 @@
-//! CONFIG REWRITE: writes the settings of now into the configuration file.
+//! CONFIG REWRITE: writes the current settings to the configuration file.
 
 use super::FLAGS;
 use acl::Users;
@@ -25,7 +25,7 @@ fn rewrite(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     write(cx, false)
 }
 
-/// The users as the file is to have them; `None` if they have a file of their own.
+/// Returns the user lines for the configuration file, or `None` if users are stored in an ACL file.
 fn user_lines(cx: &Context<'_>) -> Option<UserLines> {
     let (accounts, settings) = (&cx.node.accounts, &cx.node.settings);
     if !settings.aclfile.is_empty() {
@@ -42,15 +42,15 @@ fn user_lines(cx: &Context<'_>) -> Option<UserLines> {
     })
 }
 
-/// Writes what differs, or `everything`.
+/// Writes the settings that differ, or all settings if `everything` is set.
 pub(in crate::server) fn write(cx: &mut Context<'_>, everything: bool) -> CommandResult {
     let Some(path) = &cx.node.config_path else {
         return Err(CommandError::text("ERR The server is running without a config file"));
     };
     let users = user_lines(cx);
     let context = RewriteContext { everything, users, ..RewriteContext::default() };
-    let by_program = cx.node.services().and_then(|services| services.rewrite_settings(&context));
-    let written = by_program.unwrap_or_else(|| cx.node.settings.rewrite(path, &context));
+    let by_services = cx.node.services().and_then(|services| services.rewrite_settings(&context));
+    let written = by_services.unwrap_or_else(|| cx.node.settings.rewrite(path, &context));
     if let Err(error) = written {
         tracing::warn!("CONFIG REWRITE failed: {error}");
         return Err(CommandError::Text(format!("ERR Rewriting config file: {error}")));

@@ -1,7 +1,7 @@
-//! CONFIG SET name value ...: changes settings, all of them or none.
+//! CONFIG SET name value ...: changes settings atomically.
 //!
-//! The whole keyspace stands still meanwhile: two changes never meet, and no command runs half under
-//! the old settings.
+//! The command has exclusive access to the keyspace, so changes never overlap and no command runs partly under the old
+//! settings.
 
 use conf::{Action, Caller, SetError, table};
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -14,7 +14,7 @@ pub(super) const SET: Command = Command {
         name: "set",
         since: "2.0.0",
         group: Group::Server,
-        summary: "Changes settings, all of those given or none.",
+        summary: "Changes one or more settings atomically.",
         complexity: "O(N) in the settings given.",
         flags: &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale, Flag::WholeKeyspace],
         args: &[Arg::block("parameter_value", &[Arg::bytes("parameter"), Arg::bytes("value")])
@@ -22,19 +22,19 @@ pub(super) const SET: Command = Command {
         secrets: &Secrets::Settings,
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        history: &[("7.0.0", "Takes several settings.")],
+        history: &[("7.0.0", "Accepts several settings.")],
         ..CommandSpec::EMPTY
     },
     run: set,
     subcommands: &[],
 };
 
-/// The allocator does not tell what lies badly: there is none of ours, or one without statistics.
+/// The error for an allocator that cannot report fragmentation: it is not Redoubt's, or has no statistics.
 const NO_DEFRAGMENTATION: &str = "Active defragmentation cannot be enabled: it requires a Redis \
 server compiled with a modified Jemalloc like the one shipped by default with the Redis source \
 distribution";
 
-/// The least `repl-backlog-size` that is set at run time, as in stock.
+/// The minimum `repl-backlog-size` that can be set at run time, as in Redis.
 const BACKLOG_BYTES_MIN: i64 = 16 << 10;
 
 fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -55,21 +55,23 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let actions = change.actions();
     if let Err((failed, error)) = perform(cx, actions.range(..)) {
         settings.undo(change);
-        // What was done by then is done back.
+        // Revert the actions that have already been performed.
         if let Err((_, error)) = perform(cx, actions.range(..=failed)) {
-            tracing::warn!("An old setting cannot be had any more: {error}");
+            tracing::warn!(
+                "Failed to restore the previous settings after CONFIG SET failed: {error}"
+            );
         }
         return Err(refusal(&error));
     }
     if let Some(services) = cx.node.services() {
-        services.settings_changed(cx.alone);
+        services.settings_changed(cx.exclusive);
     }
     cx.node.refresh();
     cx.reply.ok();
     Ok(())
 }
 
-/// Does what settings ask for, up to the first action that is refused.
+/// Performs the actions that the changed settings require, stopping at the first failure.
 fn perform<'a>(
     cx: &Context<'_>,
     actions: impl Iterator<Item = (&'a Action, &'a &'static str)>,
@@ -93,7 +95,7 @@ fn act(cx: &Context<'_>, action: Action) -> Result<(), String> {
             return node.services().map_or(Ok(()), |services| services.act(action));
         }
         Action::AppendOnly => {
-            if let Some(alone) = cx.alone {
+            if let Some(alone) = cx.exclusive {
                 append_only::toggled(node, alone);
             }
         }
@@ -103,11 +105,11 @@ fn act(cx: &Context<'_>, action: Action) -> Result<(), String> {
             node.log.resize(settings.repl_backlog_size.count());
         }
         Action::DefaultPassword => {
-            if let Some(alone) = cx.alone {
+            if let Some(alone) = cx.exclusive {
                 let mut users = node.accounts.users();
                 let book = node.accounts.book();
                 users.set_default_password(&settings.requirepass.get(), &book);
-                // Nobody loses a right.
+                // No user loses a permission, so no connection needs to be closed.
                 engine::users::replace(node, &users, alone);
             }
         }
@@ -123,7 +125,7 @@ fn refusal(error: &SetError) -> CommandError {
     CommandError::Text(format!("ERR {error}"))
 }
 
-/// Whether the client sits on this machine.
+/// Returns whether the client is connected from the local host.
 pub(in crate::server) fn caller(cx: &Context<'_>) -> Caller {
     let info = &cx.session.info;
     let local = ["127.", "[::1]", "::1"].iter().any(|start| info.address.starts_with(start));

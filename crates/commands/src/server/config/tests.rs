@@ -1,4 +1,4 @@
-//! Tests of CONFIG; texts are those of Redis 7.0.15.
+//! Tests of CONFIG. The expected messages are those of Redis 7.0.15.
 
 use crate::harness::Server;
 
@@ -67,7 +67,7 @@ fn the_backlog_keeps_some_bytes_whatever_is_set() {
 }
 
 #[test]
-fn the_primary_of_now_is_shown() {
+fn the_current_primary_is_shown() {
     let mut server = Server::new();
     server.check("config get replicaof", "*2\r\n$9\r\nreplicaof\r\n$0\r\n\r\n");
     server.check("replicaof 10.0.0.1 6380", "+OK\r\n");

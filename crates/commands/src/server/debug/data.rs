@@ -1,10 +1,10 @@
-//! DEBUG DIGEST, DIGEST-VALUE, LOADAOF, OBJECT, POPULATE, RELOAD: tools that look at the data set.
+//! DEBUG DIGEST, DIGEST-VALUE, LOADAOF, OBJECT, POPULATE and RELOAD: subcommands that operate on the dataset.
 
 use crate::generic::object::references;
 use base::Millis;
 use engine::functions::Libraries;
 use engine::image;
-use engine::keys::{Place, kind_of};
+use engine::keys::{KeyLocation, kind_of};
 use engine::{Args, CommandError, CommandResult, Context};
 use keyspace::{Entry, Keyspace, Shard};
 use persist::append_only::{self, load};
@@ -18,8 +18,8 @@ use std::thread;
 use values::digest::{DatasetDigest, Digest, KeysDigest, ValueDigest};
 use values::{Kind, List, ListRef};
 
-fn digest_of(begun: ValueDigest, entry: &Entry) -> Digest {
-    image::digest(begun, entry).finish(entry.expire_at().is_some())
+fn digest_of(initial: ValueDigest, entry: &Entry) -> Digest {
+    image::digest(initial, entry).finish(entry.expire_at().is_some())
 }
 
 pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
@@ -51,9 +51,9 @@ pub(super) fn digest_value(cx: &mut Context<'_>, args: &mut Args<'_>) -> Command
     Ok(())
 }
 
-/// What DEBUG OBJECT adds for a list of so many nodes, elements and bytes.
+/// Formats the extra DEBUG OBJECT fields for a list with the given numbers of nodes, elements and bytes.
 fn about_nodes(cx: &Context<'_>, (nodes, count, bytes): (usize, usize, usize)) -> String {
-    // Hundredths, cut off.
+    // In hundredths, truncated.
     let Some(average) = (count * 100).checked_div(nodes) else { return String::new() };
     let settings = &cx.node.settings;
     format!(
@@ -71,14 +71,14 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let key = args.bytes()?;
     let clock = cx.node.access_clock();
     let mut encoder = Encoder::new(cx.node.settings.rdbcompression.get());
-    // Expired or not.
-    let (db, place) = (cx.keys.db, Place::of(key));
+    // Include expired keys.
+    let (db, place) = (cx.keys.db, KeyLocation::of(key));
     let shard = cx.keys.shard_at(place.shard());
     let entry = shard.and_then(|shard| shard.find(db, place.hash, key));
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
     let references = references(entry, &cx.node.settings);
     let encoding = image::encoding(entry);
-    // Without the type before the value and what stands behind it.
+    // Exclude the leading type byte and the trailer.
     let len = payload::dump(&mut encoder, image::saved(entry)).len() - payload::FRAME_LEN;
     let (access, place) = (entry.access(), std::ptr::from_ref(entry));
     let idle_s = clock.idle_s(access);
@@ -127,7 +127,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
     Ok(())
 }
 
-/// How a reload treats what it finds.
+/// Returns the load options for a reload.
 fn load_options<'a>(cx: &Context<'a>, expired_before: Option<Millis>) -> LoadOptions<'a> {
     let options = LoadOptions::of(cx.node, expired_before);
     let checksum = options.checksum && !cx.node.skip_checksums.load(Ordering::Relaxed);
@@ -136,7 +136,7 @@ fn load_options<'a>(cx: &Context<'a>, expired_before: Option<Millis>) -> LoadOpt
 
 pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     args.end()?;
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let node = cx.node;
     let directory = append_only::directory(&node.settings, &node.disk);
@@ -144,7 +144,7 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
         let found = load::find(&directory, None).map_err(|error| error.to_string())?;
         let found = found.ok_or("there is no append-only file")?;
         let options = load_options(cx, None);
-        // The node in which it is built has a gate of its own, and this thread holds one already.
+        // The staging node has its own global keyspace lock, and this thread already holds one.
         let load = || load::load(node, &directory, found, options);
         let loaded = thread::scope(|scope| scope.spawn(load).join());
         loaded.map_err(|_| "the load panicked")?.map_err(|error| error.to_string())
@@ -162,9 +162,9 @@ pub(super) fn load_append_only(cx: &mut Context<'_>, args: &mut Args<'_>) -> Com
     Ok(())
 }
 
-/// Puts what was there before a load beside what was loaded. False if something is in both and `merges` does not say that
-/// what was loaded stays: then all is as before.
-fn bring_back(
+/// Merges the data from before a load with the loaded data. On a conflict, the loaded data wins if `merges` is set.
+/// Otherwise this restores the previous state and returns false.
+fn merge_previous(
     cx: &mut Context<'_>,
     mut before: Vec<Shard>,
     libraries: &Arc<Libraries>,
@@ -223,7 +223,7 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
             return Err(CommandError::text(text));
         }
     }
-    let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let alone = cx.exclusive.ok_or(CommandError::Internal)?;
     if saves {
         save_now(cx.node, alone).map_err(|error| CommandError::Text(format!("ERR {error}")))?;
     }
@@ -234,7 +234,7 @@ pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     let is_loaded = loaded.is_some_and(|dataset| {
         let libraries = cx.node.functions.libraries();
         let keys = dataset.install(cx.node, alone);
-        flushes || bring_back(cx, keys, &libraries, merges)
+        flushes || merge_previous(cx, keys, &libraries, merges)
     });
     if !is_loaded {
         let text = "ERR Error trying to load the RDB dump, check server logs.";

@@ -1,6 +1,6 @@
-//! DEBUG: tools for tests of servers and clients. Everything stands still while one runs.
+//! DEBUG: subcommands for testing servers and clients. All other commands wait while one runs.
 //!
-//! Off unless `enable-debug-command` says otherwise, as in stock.
+//! As in Redis, DEBUG is disabled unless `enable-debug-command` allows it.
 
 mod data;
 mod protocol;
@@ -25,7 +25,7 @@ pub const DEBUG: Command = Command {
         name: "debug",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Commands for tests.",
+        summary: "Runs subcommands intended for testing and debugging.",
         complexity: "Depends on the subcommand.",
         flags: &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale, Flag::WholeKeyspace],
         args: &[Arg::bytes("subcommand"), Arg::bytes("arg").optional().multiple()],
@@ -36,233 +36,234 @@ pub const DEBUG: Command = Command {
     subcommands: &[],
 };
 
-/// A subcommand: its name, the words it takes, what it does, and how it runs.
-struct Tool {
+/// A subcommand: its name, argument syntax, description and handler.
+struct Subcommand {
     name: &'static str,
-    words: &'static str,
-    least: usize,
-    most: usize,
+    syntax: &'static str,
+    args_min: usize,
+    args_max: usize,
     summary: &'static str,
     run: fn(&mut Context<'_>, &mut Args<'_>) -> CommandResult,
 }
 
-const TOOLS: &[Tool] = &[
-    Tool {
+const SUBCOMMANDS: &[Subcommand] = &[
+    Subcommand {
         name: "aof-flush-sleep",
-        words: "<microseconds>",
-        least: 1,
-        most: 1,
-        summary: "Makes each sync of the append-only file take so much longer.",
+        syntax: "<microseconds>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Adds this delay to each sync of the append-only file.",
         run: flush_sleep,
     },
-    Tool {
+    Subcommand {
         name: "close-cluster-link-on-packet-drop",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether a connection of the cluster bus ends with a message that is dropped.",
-        run: cluster::ask,
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether dropping a cluster bus message also closes its connection.",
+        run: cluster::delegate,
     },
-    Tool {
+    Subcommand {
         name: "clusterlink",
-        words: "kill <to|from|all> <node-id>",
-        least: 3,
-        most: 3,
-        summary: "Ends the connections of the cluster bus with a node.",
-        run: cluster::ask,
+        syntax: "kill <to|from|all> <node-id>",
+        args_min: 3,
+        args_max: 3,
+        summary: "Closes the cluster bus connections to or from a node.",
+        run: cluster::delegate,
     },
-    Tool {
+    Subcommand {
         name: "config-rewrite-force-all",
-        words: "",
-        least: 0,
-        most: 0,
+        syntax: "",
+        args_min: 0,
+        args_max: 0,
         summary: "Writes every setting into the configuration file.",
         run: |cx, _| super::config::rewrite::write(cx, true),
     },
-    Tool {
+    Subcommand {
         name: "delay-rdb-client-free-seconds",
-        words: "<seconds>",
-        least: 1,
-        most: 1,
-        summary: "How long a replica with a snapshot may take to ask for the stream; 0 is the usual time.",
+        syntax: "<seconds>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets how long a replica may take to request the stream after its snapshot. 0 restores the default.",
         run: main_wait,
     },
-    Tool {
+    Subcommand {
         name: "dict-resizing",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Is answered; tables grow and shrink by one bucket at a time.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Accepted for compatibility; has no effect. Hash tables are always resized incrementally.",
         run: dict_resizing,
     },
-    Tool {
+    Subcommand {
         name: "digest",
-        words: "",
-        least: 0,
-        most: 0,
-        summary: "Answers a digest of all keys, equal to that of any server with the same data.",
+        syntax: "",
+        args_min: 0,
+        args_max: 0,
+        summary: "Returns a digest of all keys, which is equal on servers with the same data.",
         run: data::digest,
     },
-    Tool {
+    Subcommand {
         name: "digest-value",
-        words: "<key> [<key> ...]",
-        least: 0,
-        most: usize::MAX,
-        summary: "Answers a digest of the value of each key.",
+        syntax: "<key> [<key> ...]",
+        args_min: 0,
+        args_max: usize::MAX,
+        summary: "Returns a digest of the value of each key.",
         run: data::digest_value,
     },
-    Tool {
+    Subcommand {
         name: "drop-cluster-packet-filter",
-        words: "<type>",
-        least: 1,
-        most: 1,
-        summary: "Drops messages of that type that arrive by the cluster bus; -1 is none.",
-        run: cluster::ask,
+        syntax: "<type>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Drops incoming cluster bus messages of this type. -1 disables the filter.",
+        run: cluster::delegate,
     },
-    Tool {
+    Subcommand {
         name: "error",
-        words: "<text>",
-        least: 1,
-        most: 1,
-        summary: "Answers this error.",
+        syntax: "<text>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Returns the given text as an error reply.",
         run: error,
     },
-    Tool {
+    Subcommand {
         name: "log",
-        words: "<message>",
-        least: 1,
-        most: 1,
-        summary: "Writes a message into the log.",
+        syntax: "<message>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Writes a message to the server log.",
         run: log,
     },
-    Tool {
+    Subcommand {
         name: "mallctl",
-        words: "<name> [<value>]",
-        least: 1,
-        most: 2,
-        summary: "Answers a number of the allocator, and sets it.",
+        syntax: "<name> [<value>]",
+        args_min: 1,
+        args_max: 2,
+        summary: "Reads an integer control of the allocator and optionally sets it.",
         run: mallctl,
     },
-    Tool {
+    Subcommand {
         name: "loadaof",
-        words: "",
-        least: 0,
-        most: 0,
+        syntax: "",
+        args_min: 0,
+        args_max: 0,
         summary: "Makes the append-only file durable and loads it again.",
         run: data::load_append_only,
     },
-    Tool {
+    Subcommand {
         name: "object",
-        words: "<key>",
-        least: 1,
-        most: 1,
-        summary: "Answers how a value is held.",
+        syntax: "<key>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Returns low-level details of how a value is stored.",
         run: data::object,
     },
-    Tool {
+    Subcommand {
         name: "panic-on-change",
-        words: "<key>",
-        least: 1,
-        most: 1,
-        summary: "Lets the next command that changes this key panic before the change is logged.",
+        syntax: "<key>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Makes the next command that changes this key panic before the change is logged.",
         run: panic_on_change,
     },
-    Tool {
+    Subcommand {
         name: "pause-after-fork",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether the process stops, until SIGCONT, once it has sent a snapshot or is to get one.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether the process stops, until SIGCONT, after it has sent a snapshot or before it receives \
+            one.",
         run: stop_at_syncs,
     },
-    Tool {
+    Subcommand {
         name: "pause-cron",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether the node's housekeeping rests.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Pauses or resumes the node's periodic housekeeping.",
         run: pause_cron,
     },
-    Tool {
+    Subcommand {
         name: "populate",
-        words: "<count> [<prefix>] [<size>]",
-        least: 1,
-        most: 3,
-        summary: "Makes many string keys, which replicas are not told of.",
+        syntax: "<count> [<prefix>] [<size>]",
+        args_min: 1,
+        args_max: 3,
+        summary: "Creates many string keys without replicating them.",
         run: data::populate,
     },
-    Tool {
+    Subcommand {
         name: "protocol",
-        words: "<type>",
-        least: 1,
-        most: 1,
-        summary: "Answers a value of a type of the protocol.",
+        syntax: "<type>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Returns a sample value of the given protocol type.",
         run: protocol::protocol,
     },
-    Tool {
+    Subcommand {
         name: "quicklist-packed-threshold",
-        words: "<size>",
-        least: 1,
-        most: 1,
-        summary: "Bytes from which an element of a list has a node to itself; 0 is as ever.",
+        syntax: "<size>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets the size in bytes from which a list element gets its own node. 0 restores the default.",
         run: packed_threshold,
     },
-    Tool {
+    Subcommand {
         name: "reload",
-        words: "[NOSAVE] [NOFLUSH] [MERGE]",
-        least: 0,
-        most: 3,
-        summary: "Saves the data set and loads it again; with NOSAVE loads what was saved before, with NOFLUSH beside \
-                  what is there, with MERGE also in its place.",
+        syntax: "[NOSAVE] [NOFLUSH] [MERGE]",
+        args_min: 0,
+        args_max: 3,
+        summary: "Saves the dataset and reloads it. NOSAVE loads the existing snapshot, NOFLUSH keeps the current \
+            keys, and MERGE lets loaded keys replace them.",
         run: data::reload,
     },
-    Tool {
+    Subcommand {
         name: "replybuffer",
-        words: "<peak-reset-time|resizing> <value>",
-        least: 2,
-        most: 2,
-        summary: "Is answered; output buffers are given back as soon as they are empty.",
+        syntax: "<peak-reset-time|resizing> <value>",
+        args_min: 2,
+        args_max: 2,
+        summary: "Accepted for compatibility; has no effect. Output buffers are released as soon as they are empty.",
         run: reply_buffer,
     },
-    Tool {
+    Subcommand {
         name: "set-active-expire",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether expired keys are looked for; they are never shown.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Enables or disables active expiry. Expired keys are never returned in either case.",
         run: set_active_expire,
     },
-    Tool {
+    Subcommand {
         name: "set-skip-checksum-validation",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether checksums of snapshots and of RESTORE's payloads are believed unseen.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether checksum validation is skipped for snapshots and RESTORE payloads.",
         run: skip_checksums,
     },
-    Tool {
+    Subcommand {
         name: "set-disable-deny-scripts",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether scripts may call commands that are not for them.",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether scripts may call commands that are normally forbidden in scripts.",
         run: allow_all_in_scripts,
     },
-    Tool {
+    Subcommand {
         name: "sleep",
-        words: "<seconds>",
-        least: 1,
-        most: 1,
-        summary: "Lets the whole server stand still.",
+        syntax: "<seconds>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Blocks the entire server for the given time.",
         run: sleep,
     },
-    Tool {
+    Subcommand {
         name: "turn-cpu",
-        words: "<0|1>",
-        least: 1,
-        most: 1,
-        summary: "Whether loops measure how long their threads run in a turn (INFO debug, \
-                  eventloop_cpu_max; eventloop_cpu_long for those above 2 ms).",
+        syntax: "<0|1>",
+        args_min: 1,
+        args_max: 1,
+        summary: "Sets whether event loops measure their CPU time per iteration (INFO debug: eventloop_cpu_max, and \
+            eventloop_cpu_long for iterations above 2 ms).",
         run: turn_cpu,
     },
 ];
@@ -282,19 +283,20 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let name = args.bytes()?.to_ascii_lowercase();
     if name == b"help" {
-        let lines = TOOLS.iter().flat_map(|tool| {
-            let head = format!("{} {}", tool.name.to_ascii_uppercase(), tool.words);
-            [head.trim_end().to_owned(), format!("    {}", tool.summary)]
+        let lines = SUBCOMMANDS.iter().flat_map(|subcommand| {
+            let head = format!("{} {}", subcommand.name.to_ascii_uppercase(), subcommand.syntax);
+            [head.trim_end().to_owned(), format!("    {}", subcommand.summary)]
         });
         help::write(cx, "debug", &lines.collect::<Vec<_>>());
         return Ok(());
     }
-    let found = TOOLS.iter().find(|tool| {
-        tool.name.as_bytes() == name && (tool.least..=tool.most).contains(&args.left())
+    let found = SUBCOMMANDS.iter().find(|subcommand| {
+        subcommand.name.as_bytes() == name
+            && (subcommand.args_min..=subcommand.args_max).contains(&args.left())
     });
-    let tool = found.ok_or_else(|| help::wrong_words(args))?;
+    let subcommand = found.ok_or_else(|| help::subcommand_arity_error(args))?;
     cx.keys.release();
-    (tool.run)(cx, args)
+    (subcommand.run)(cx, args)
 }
 
 fn mallctl(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -348,7 +350,7 @@ fn main_wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let seconds = values::string::parse_i64(args.bytes()?).unwrap_or(0);
     cx.node.replication.main_wait_s.store(seconds.unsigned_abs(), Ordering::Relaxed);
     if let Some(services) = cx.node.services() {
-        services.settings_changed(cx.alone);
+        services.settings_changed(cx.exclusive);
     }
     cx.reply.ok();
     Ok(())

@@ -1,8 +1,8 @@
-//! DEBUG PROTOCOL type: a value of each type of the protocol, for tests of clients.
+//! DEBUG PROTOCOL type: returns a sample value of a protocol type, for testing clients.
 
 use engine::{Args, CommandError, CommandResult, Context};
 
-/// The double that stock answers.
+/// The double that Redis returns.
 #[allow(clippy::approx_constant, reason = "it is meant to be this number, not pi")]
 const DOUBLE: f64 = 3.141;
 

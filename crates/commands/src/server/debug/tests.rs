@@ -25,7 +25,7 @@ fn is_off_unless_allowed() {
 }
 
 #[test]
-fn answers_as_stock_does() {
+fn replies_match_redis() {
     let mut server = server();
     let wrong = |name: &str| {
         format!(
@@ -64,7 +64,7 @@ fn answers_as_stock_does() {
 }
 
 #[test]
-fn populates_without_telling_replicas() {
+fn populates_without_replicating() {
     let mut server = server();
     let before = server.node().log.end();
     server.check("debug populate 3", "+OK\r\n");
@@ -93,7 +93,7 @@ fn reloads_what_it_saved() {
 }
 
 #[test]
-fn an_append_only_file_is_loaded_as_slowly_as_is_asked_for() {
+fn loading_an_append_only_file_honors_the_configured_delay() {
     const KEYS: u64 = 60;
     let mut server = server();
     let dir = tempfile::tempdir().expect("a directory");
@@ -107,7 +107,7 @@ fn an_append_only_file_is_loaded_as_slowly_as_is_asked_for() {
     node.settings.key_load_delay.set(2_000);
     let began = base::clock::monotonic();
     server.check("debug loadaof", "+OK\r\n");
-    // The clock has milliseconds.
+    // The clock has millisecond resolution.
     let waited_ms = base::clock::monotonic().since(began).0;
     assert!(waited_ms >= KEYS * 2 - 1, "{waited_ms}");
     server.check("dbsize", &format!(":{KEYS}\r\n"));

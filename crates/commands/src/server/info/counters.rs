@@ -3,7 +3,7 @@
 use super::facts::{Facts, ratio};
 use std::fmt::Write;
 
-/// A line for each command that was called or refused.
+/// Writes a line for each command that was called or rejected.
 pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
     for command in facts.node.table.all() {
         let [calls, usec, rejected, failed] = facts.node.stats.command(command.index);
@@ -20,14 +20,14 @@ pub(super) fn commands(facts: &Facts<'_>, text: &mut String) {
     }
 }
 
-/// A line for each error code that was answered.
+/// Writes a line for each error code that was returned.
 pub(super) fn errors(facts: &Facts<'_>, text: &mut String) {
     for (code, count) in facts.node.stats.errors() {
         let _ = write!(text, "errorstat_{code}:count={count}\r\n");
     }
 }
 
-/// A line of percentiles, in microseconds, for each command whose latency was measured.
+/// Writes a line of percentiles, in microseconds, for each command whose latency was measured.
 pub(super) fn latencies(facts: &Facts<'_>, text: &mut String) {
     let percentiles = facts.node.settings.latency_tracking_info_percentiles.get();
     for command in facts.node.table.all() {

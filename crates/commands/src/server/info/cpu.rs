@@ -1,7 +1,7 @@
-//! INFO cpu: processor time of the process and of its main thread, from `/proc`.
+//! INFO cpu: the CPU time of the process and of its main thread, from `/proc`.
 //!
-//! The kernel counts in ticks (usually 10 ms), which is as exact as these fields are. Nothing forks,
-//! so that children have used nothing.
+//! The kernel counts in ticks (usually 10 ms), which limits the precision of these fields. Redoubt never forks, so the
+//! CPU time of child processes is zero.
 
 use super::Field::{self, Always};
 
@@ -14,7 +14,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("used_cpu_user_main_thread", |facts| facts.times().main_thread(USER)),
 ];
 
-/// The same for a program without a node.
+/// Returns the INFO cpu fields for a process without a node.
 pub fn times() -> Vec<(&'static str, String)> {
     let times = Times::read();
     vec![
@@ -27,7 +27,8 @@ pub fn times() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// What the kernel tells of the process and of its main thread. It goes through all threads for the first.
+/// The kernel's `stat` lines for the process and its main thread. The kernel iterates over all threads to produce the
+/// former.
 pub(super) struct Times {
     process: String,
     main_thread: String,
@@ -50,7 +51,7 @@ impl Times {
     }
 }
 
-/// Places of fields in `/proc/*/stat` behind the command's name (see proc(5)).
+/// The indexes of fields in `/proc/*/stat`, counted after the command name (see proc(5)).
 const USER: usize = 11;
 const SYSTEM: usize = 12;
 const USER_CHILDREN: usize = 13;
@@ -61,10 +62,10 @@ fn seconds(stat: &str, field: usize) -> String {
     format!("{:.6}", super::facts::ratio(ticks(stat, field), rate))
 }
 
-/// A field of a `stat` line; the name in parentheses may hold blanks.
+/// Parses a field of a `stat` line. The name in parentheses may contain spaces.
 fn ticks(stat: &str, field: usize) -> u64 {
-    let behind_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    behind_name.split(' ').nth(field).and_then(|ticks| ticks.parse().ok()).unwrap_or(0)
+    let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
+    after_name.split(' ').nth(field).and_then(|ticks| ticks.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_stand_behind_the_name() {
+    fn fields_follow_the_name() {
         let line = "42 (a) b) R 1 2 3 4 5 6 7 8 9 10 110 120 13 14 20 0 1";
         assert_eq!(ticks(line, USER), 110);
         assert_eq!(ticks(line, SYSTEM), 120);

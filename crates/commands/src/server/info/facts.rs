@@ -1,4 +1,4 @@
-//! What the fields of INFO are computed from, read once per INFO and only if a section asks.
+//! The data that INFO fields are computed from. It is read at most once per INFO, and only if a section needs it.
 
 use super::cpu::Times;
 use base::{HostPort, Millis, RunId};
@@ -12,13 +12,13 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Looks at what is in use until two figures of it are of one moment.
-const LOOKS_MAX: usize = 5;
+/// The maximum number of attempts to read the two memory counters consistently.
+const READ_ATTEMPTS_MAX: usize = 5;
 
-/// The facts of one instant.
+/// A lazily collected view of the node's state for one INFO reply.
 pub(in crate::server) struct Facts<'a> {
     pub(in crate::server) node: &'a Node,
-    /// Monotonic.
+    /// The current monotonic time.
     pub(in crate::server) now: Millis,
     memory: OnceCell<Memory>,
     replication: OnceCell<ReplicationFacts>,
@@ -29,22 +29,22 @@ pub(in crate::server) struct Facts<'a> {
 /// The memory of the process, in bytes.
 pub(in crate::server) struct Memory {
     pub(in crate::server) used: u64,
-    /// The part of it that is no reason to evict.
+    /// The part of `used` that does not count toward eviction.
     pub(in crate::server) not_counted: u64,
     pub(in crate::server) peak: u64,
     pub(in crate::server) rss: u64,
     pub(in crate::server) active: u64,
     pub(in crate::server) resident: u64,
     pub(in crate::server) total_system: u64,
-    /// Buffers of clients, without those of replicas, which read the log.
+    /// Client buffers, excluding replicas, which read from the replication log.
     pub(in crate::server) clients: u64,
-    /// What the log holds, and what is on its way from it to replicas.
+    /// The replication log and the output buffers of replicas.
     pub(in crate::server) log: u64,
-    /// The part of it that is there for slow replicas, beyond the backlog.
+    /// The part of `log` beyond the backlog, which is retained for slow replicas.
     pub(in crate::server) replicas: u64,
 }
 
-/// The node's place in replication.
+/// The node's replication state.
 pub(in crate::server) struct ReplicationFacts {
     pub(in crate::server) primary: Option<HostPort>,
     pub(in crate::server) history: History,
@@ -70,7 +70,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// How many connections there are to and from other nodes of the cluster, and the bytes that they take.
+    /// Returns the number of cluster bus connections and their memory usage in bytes.
     pub(in crate::server) fn cluster_links(&self) -> (usize, usize) {
         self.node.services().map_or((0, 0), engine::Services::cluster_links)
     }
@@ -129,19 +129,19 @@ impl<'a> Facts<'a> {
         self.clients.get_or_init(|| self.node.clients.all())
     }
 
-    /// Seconds since the start.
+    /// Returns the uptime in seconds.
     pub(in crate::server) fn uptime_s(&self) -> u64 {
         self.now.since(self.node.started).0 / 1000
     }
 }
 
-/// Bytes that a client's buffers hold.
+/// Returns the size of a client's buffers in bytes.
 fn buffer_bytes(client: &ClientInfo) -> u64 {
     let counters = [&client.query_buffer, &client.query_buffer_free, &client.output_bytes];
     counters.iter().map(|bytes| bytes.load(Ordering::Relaxed) as u64).sum()
 }
 
-/// The resident set, zero where the system does not tell.
+/// Returns the resident set size, or 0 if the system does not report it.
 fn resident_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages = text.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok());
@@ -155,12 +155,12 @@ fn total_system_bytes() -> u64 {
     total * u64::from(info.mem_unit)
 }
 
-/// A counter's value.
+/// Formats a counter's value.
 pub(in crate::server) fn count(counter: &AtomicU64) -> String {
     counter.load(Ordering::Relaxed).to_string()
 }
 
-/// Bytes for people, as stock writes them: two decimals and a letter.
+/// Formats a human-readable size as Redis does: two decimals and a unit suffix.
 pub(in crate::server) fn human(bytes: u64) -> String {
     const UNITS: [(u64, char); 4] =
         [(1 << 40, 'T'), (1 << 30, 'G'), (1 << 20, 'M'), (1 << 10, 'K')];
@@ -170,22 +170,22 @@ pub(in crate::server) fn human(bytes: u64) -> String {
     }
 }
 
-/// `part / whole`, zero if there is no whole.
+/// Returns `part / whole`, or 0 if `whole` is 0.
 #[allow(clippy::cast_precision_loss, reason = "shown with two decimals")]
 pub(in crate::server) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-/// `yes` as 1.
+/// Formats a boolean as 1 or 0.
 pub(in crate::server) fn flag(holds: bool) -> String {
     u8::from(holds).to_string()
 }
 
-/// Bytes in use, and those of them that are no reason to evict: of one moment, unless they change all the
-/// time.
+/// Returns the bytes in use and the part that does not count toward eviction. The two are consistent unless they change
+/// continuously.
 fn used_and_not_counted(node: &Node) -> (u64, u64) {
     let mut before = not_counted(node);
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..READ_ATTEMPTS_MAX {
         let used = used_memory();
         let after = not_counted(node);
         if after == before {
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_for_people() {
+    fn human_readable_sizes() {
         let rows = [
             (0, "0B"),
             (1023, "1023B"),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_tells_its_memory() {
+    fn the_system_reports_its_memory() {
         assert!(resident_bytes() > 0 && total_system_bytes() > resident_bytes());
     }
 }

@@ -1,10 +1,9 @@
-//! INFO keysizes: how long strings are and how many elements collections have, by powers of two.
+//! INFO keysizes: the distribution of string lengths and collection sizes, in power-of-two buckets.
 //!
-//! The figures are counted when they are asked for, shard after shard, and not kept: keeping them would
-//! put a second look at the length before and after each change of each collection on the hot path, for
-//! a section that people ask for a few times a day. The price is a walk over all keys (about 50 ns a
-//! key), during which only one shard at a time is held, and only by the loop that was asked; so the
-//! section is no part of INFO ALL.
+//! The distribution is computed on request, one shard at a time. Maintaining it continuously would add a length check
+//! before and after every change of every collection on the hot path, for a section that is requested a few times a
+//! day. The cost is a scan of all keys (about 50 ns per key), which locks one shard at a time and occupies only the
+//! event loop that received the request. The section is therefore not part of INFO ALL.
 
 use super::facts::Facts;
 use engine::keys::{Text, kind_of, view};
@@ -13,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use values::{Hash, HashRef, Kind, List, ListRef, Set, SetRef, SortedSet, SortedSetRef};
 
-/// What each type is called, and whether it has elements or bytes.
+/// The field name of each type, which also indicates whether it counts elements or bytes.
 const NAMES: &[(Kind, &str)] = &[
     (Kind::String, "strings_sizes"),
     (Kind::List, "lists_items"),
@@ -22,8 +21,8 @@ const NAMES: &[(Kind, &str)] = &[
     (Kind::Hash, "hashes_items"),
 ];
 
-/// A line for each type of each database: `length=keys` pairs, a length standing for all from it to its
-/// double.
+/// Writes a line of `length=keys` pairs for each type in each database. A bucket covers the lengths from `length` up to
+/// twice that.
 pub(super) fn distributions(facts: &Facts<'_>, text: &mut String) {
     let mut counts: BTreeMap<(u32, usize), BTreeMap<u64, u64>> = BTreeMap::new();
     facts.node.keyspace.each_shard(|_, shard| {
@@ -39,15 +38,15 @@ pub(super) fn distributions(facts: &Facts<'_>, text: &mut String) {
     for ((number, at), sizes) in counts {
         // Writing to a string cannot fail.
         let _ = write!(text, "db{number}_distrib_{}:", NAMES[at].1);
-        for (place, (size, keys)) in sizes.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (index, (size, keys)) in sizes.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             let _ = write!(text, "{comma}{}={keys}", short(*size));
         }
         text.push_str("\r\n");
     }
 }
 
-/// The bytes of a string, the elements of a collection.
+/// Returns the length of a string in bytes, or the number of elements in a collection.
 fn length(kind: Kind, entry: &Entry) -> Option<usize> {
     match kind {
         Kind::String => Text::of(entry).ok().map(|text| text.len()),
@@ -55,17 +54,17 @@ fn length(kind: Kind, entry: &Entry) -> Option<usize> {
         Kind::Set => view::<Set>(entry).ok().map(SetRef::len),
         Kind::SortedSet => view::<SortedSet>(entry).ok().map(SortedSetRef::len),
         Kind::Hash => view::<Hash>(entry).ok().map(HashRef::len),
-        // Stock has no figures of them.
+        // Redis does not report these types.
         Kind::Stream | Kind::Module => None,
     }
 }
 
-/// The largest power of two that is not above `len`; zero is itself.
+/// Rounds `len` down to a power of two. Zero stays zero.
 fn floor(len: u64) -> u64 {
     len.checked_ilog2().map_or(0, |power| 1 << power)
 }
 
-/// A power of two in short: 512, 1K, 4M.
+/// Abbreviates a power of two: 512, 1K, 4M.
 fn short(size: u64) -> String {
     const UNITS: [(u32, char); 5] = [(50, 'P'), (40, 'T'), (30, 'G'), (20, 'M'), (10, 'K')];
     match UNITS.iter().find(|(power, _)| size >> power > 0) {

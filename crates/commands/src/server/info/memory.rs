@@ -35,8 +35,8 @@ pub(super) const FIELDS: &[Field] = &[
     Always("used_memory_vm_total", |facts| (lua(facts).0 + lua(facts).1).to_string()),
     Always("used_memory_vm_total_human", |facts| human(lua(facts).0 + lua(facts).1)),
     Always("used_memory_functions", |facts| libraries(facts).to_string()),
-    Always("used_memory_scripts", |facts| programs(facts).to_string()),
-    Always("used_memory_scripts_human", |facts| human(programs(facts))),
+    Always("used_memory_scripts", |facts| scripts_and_libraries(facts).to_string()),
+    Always("used_memory_scripts_human", |facts| human(scripts_and_libraries(facts))),
     Always("maxmemory", |facts| facts.node.settings.maxmemory.get().to_string()),
     Always("maxmemory_human", |facts| human(facts.node.settings.maxmemory.count())),
     Always("maxmemory_policy", |facts| facts.node.settings.maxmemory_policy.get().to_string()),
@@ -60,7 +60,7 @@ pub(super) const FIELDS: &[Field] = &[
     // A table grows by one bucket at a time.
     Always("mem_overhead_db_hashtable_rehashing", |_| "0".into()),
     Always("mem_allocator", |_| "jemalloc-5.3.0".into()),
-    Always("active_defrag_running", |facts| facts.node.defrag.figures().running.to_string()),
+    Always("active_defrag_running", |facts| facts.node.defrag.stats().running.to_string()),
     Always("lazyfree_pending_objects", |facts| facts.node.lazyfree.pending().to_string()),
     Always("lazyfreed_objects", |facts| facts.node.lazyfree.freed().to_string()),
 ];
@@ -78,19 +78,19 @@ pub(in crate::server) fn dataset(facts: &Facts<'_>) -> u64 {
     facts.memory().used.saturating_sub(overhead(facts))
 }
 
-/// Bytes that Lua holds for scripts, and for functions.
+/// Returns the Lua memory usage in bytes for scripts and for functions.
 fn lua(facts: &Facts<'_>) -> (u64, u64) {
     let stats = &facts.node.stats;
     (stats.sum(|one| &one.scripts_bytes), stats.sum(|one| &one.functions_bytes))
 }
 
-/// Bytes of the function libraries, besides what Lua holds.
+/// Returns the size of the function libraries in bytes, excluding Lua memory.
 fn libraries(facts: &Facts<'_>) -> u64 {
     facts.node.functions.libraries().codes().map(|code| code.len() as u64).sum()
 }
 
-/// Bytes of scripts and libraries, besides what Lua holds.
-fn programs(facts: &Facts<'_>) -> u64 {
+/// Returns the size of scripts and libraries in bytes, excluding Lua memory.
+fn scripts_and_libraries(facts: &Facts<'_>) -> u64 {
     facts.node.scripts.size().1 as u64 + libraries(facts)
 }
 

@@ -1,7 +1,7 @@
-//! INFO [section ...]: what the server knows of itself, as tables of fields.
+//! INFO [section ...]: server information and statistics, defined as tables of fields.
 //!
-//! A section is a table, a file each; a field is a name and a function of the [`Facts`]. The order of
-//! sections and fields is stock's. To add a field, add a line to its section.
+//! Each section is a table in its own file. A field is a name and a function of the [`Facts`]. Sections and fields are
+//! in the same order as in Redis. To add a field, add a line to its section.
 
 mod clients;
 mod counters;
@@ -30,14 +30,14 @@ pub const INFO: Command = Command {
         name: "info",
         since: "1.0.0",
         group: Group::Server,
-        summary: "Answers facts and statistics of the server, by section.",
+        summary: "Reports the server's state and statistics, by section.",
         complexity: "O(1)",
         flags: &[Flag::Loading, Flag::Stale, Flag::EntersShards],
         categories: &[Category::Dangerous],
         args: &[Arg::bytes("section").optional().multiple()],
-        reply: &[ReplyShape::Bulk("Lines `name:value`, sections begin with `# Name`.")],
+        reply: &[ReplyShape::Bulk("Lines of `name:value`. Each section starts with `# Name`.")],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-        history: &[("7.0.0", "Takes several sections.")],
+        history: &[("7.0.0", "Accepts several sections.")],
         ..CommandSpec::EMPTY
     },
     run: info,
@@ -46,11 +46,11 @@ pub const INFO: Command = Command {
 
 /// One field, or several whose number varies.
 enum Field {
-    /// Always there.
+    /// A field that is always present.
     Always(&'static str, fn(&Facts<'_>) -> String),
-    /// The same, of a version after stock 7.0: sentinels leave it out.
+    /// A field that is always present and was added after Redis 7.0. Sentinels omit it.
     Later(&'static str, fn(&Facts<'_>) -> String),
-    /// There when its function gives something.
+    /// A field that is present if its function returns a value.
     When(&'static str, fn(&Facts<'_>) -> Option<String>),
     /// Lines that the function writes.
     Lines(fn(&Facts<'_>, &mut String)),
@@ -58,15 +58,15 @@ enum Field {
 
 /// One section.
 struct Section {
-    /// What a client asks for.
+    /// The names by which a client can request the section.
     names: &'static [&'static str],
-    /// Its head line.
+    /// The heading of the section.
     heading: &'static str,
-    /// Part of a plain INFO.
+    /// Whether INFO without arguments includes the section.
     by_default: bool,
-    /// No part of INFO ALL either.
+    /// Whether the section is excluded even from INFO ALL.
     by_name_only: bool,
-    /// Its fields.
+    /// The fields of the section.
     fields: &'static [Field],
 }
 
@@ -121,10 +121,10 @@ const SECTIONS: &[Section] = &[
 
 fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.keys.release();
-    let mut wanted = [false; SECTIONS.len()];
+    let mut requested = [false; SECTIONS.len()];
     let mut want = |which: &dyn Fn(&Section) -> bool| {
-        for (wanted, section) in wanted.iter_mut().zip(SECTIONS) {
-            *wanted |= which(section);
+        for (requested, section) in requested.iter_mut().zip(SECTIONS) {
+            *requested |= which(section);
         }
     };
     if args.left() == 0 {
@@ -139,7 +139,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let facts = Facts::new(cx.node);
     let mut text = String::new();
-    for (section, _) in SECTIONS.iter().zip(wanted).filter(|(_, wanted)| *wanted) {
+    for (section, _) in SECTIONS.iter().zip(requested).filter(|(_, requested)| *requested) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }

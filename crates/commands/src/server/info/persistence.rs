@@ -1,5 +1,5 @@
-//! INFO persistence. Nothing forks; in place of what copy-on-write would cost stands the memory of what
-//! writers had to save ahead of the saver.
+//! INFO persistence. Redoubt never forks, so the copy-on-write fields report the memory used by entries that writers
+//! had to save ahead of the snapshot scan.
 
 use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag};
@@ -25,7 +25,7 @@ pub(super) const FIELDS: &[Field] = &[
         let saved = facts.node.saves.state().saved_changes;
         facts.node.changes.load(Ordering::Relaxed).saturating_sub(saved).to_string()
     }),
-    // As in stock, a snapshot for replicas is one, too.
+    // As in Redis, a snapshot for replicas counts as a background save.
     Always("rdb_bgsave_in_progress", |facts| {
         flag(is_saving(facts) || facts.replication().snapshots > 0)
     }),
@@ -113,7 +113,7 @@ fn opaque_keys(facts: &Facts<'_>, text: &mut String) {
     }
 }
 
-/// A field of the load under way, if there is one.
+/// Returns a field of the load in progress, if any.
 fn while_loading(facts: &Facts<'_>, field: impl Fn(&LoadProgress) -> String) -> Option<String> {
     facts.node.loading.load(Ordering::Acquire).then(|| field(&facts.node.load.progress()))
 }
@@ -122,8 +122,11 @@ fn status(is_ok: bool) -> String {
     if is_ok { "ok" } else { "err" }.into()
 }
 
-/// A field of the append-only file, if there is one.
-fn when_open(facts: &Facts<'_>, field: impl Fn(&append_only::Facts) -> String) -> Option<String> {
+/// Returns a field of the append-only file, if it is open.
+fn when_open(
+    facts: &Facts<'_>,
+    field: impl Fn(&append_only::AofStatus) -> String,
+) -> Option<String> {
     let file = facts.node.append_only.facts();
     file.is_open.then(|| field(&file))
 }
@@ -132,7 +135,7 @@ fn is_saving(facts: &Facts<'_>) -> bool {
     facts.node.saves.state().running.is_some()
 }
 
-/// What writers have saved ahead of the save under way.
+/// Returns the bytes that writers have saved ahead of the running snapshot scan.
 fn ahead_bytes(facts: &Facts<'_>) -> String {
     let state = facts.node.saves.state();
     state.running.as_ref().map_or(0, |walk| walk.ahead_bytes()).to_string()

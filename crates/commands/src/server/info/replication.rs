@@ -1,4 +1,4 @@
-//! INFO replication: what sentinels and the promotion of replicas go by.
+//! INFO replication: the fields that sentinels use for monitoring and for replica promotion.
 
 use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag, ratio};
@@ -55,7 +55,7 @@ pub(super) const FIELDS: &[Field] = &[
         (is_replica(facts) && repeated > 0).then(|| repeated.to_string())
     }),
     When("replica_data_incomplete", |facts| {
-        (is_replica(facts) && facts.node.failure.is_there()).then(|| flag(true))
+        (is_replica(facts) && facts.node.failure.has_failed()).then(|| flag(true))
     }),
     When("replica_apply_errors", |facts| {
         apply_errors(facts).map(|errors| errors.count.to_string())
@@ -67,15 +67,15 @@ pub(super) const FIELDS: &[Field] = &[
     When("replicas_repl_buffer_size", |facts| of_two_channels(facts, |(now, _)| now)),
     When("replicas_repl_buffer_peak", |facts| of_two_channels(facts, |(_, peak)| peak)),
     When("slave_priority", |facts| {
-        // Nobody is to promote one that has nothing yet, or whose data may be half changed.
-        let is_barred = facts.node.failure.is_there() || awaits_data(facts);
-        let told = if is_barred { 0 } else { facts.node.settings.replica_priority.get() };
-        of_replica(facts, || told.to_string())
+        // Priority 0 prevents promoting a replica that has no data yet or may have inconsistent data.
+        let is_barred = facts.node.failure.has_failed() || awaits_data(facts);
+        let reported = if is_barred { 0 } else { facts.node.settings.replica_priority.get() };
+        of_replica(facts, || reported.to_string())
     }),
-    // Of ours: sentinels that know it may promote one without data if nobody else has any.
+    // Redoubt-specific: sentinels that support it may promote an empty replica if no other has data.
     When("slave_priority_once_synced", |facts| {
         let priority = facts.node.settings.replica_priority.get();
-        (awaits_data(facts) && !facts.node.failure.is_there()).then(|| priority.to_string())
+        (awaits_data(facts) && !facts.node.failure.has_failed()).then(|| priority.to_string())
     }),
     When("slave_read_only", |facts| {
         of_replica(facts, || flag(facts.node.settings.replica_read_only.get()))
@@ -91,7 +91,7 @@ pub(super) const FIELDS: &[Field] = &[
         counts.then(|| facts.replication().good_replicas.to_string())
     }),
     Lines(replicas),
-    // Of Valkey 8.
+    // From Valkey 8.
     Always("replicas_waiting_psync", |facts| facts.replication().awaited_replicas.to_string()),
     Always("master_failover_state", |facts| facts.replication().failover.into()),
     Always("master_replid", |facts| facts.replication().history.replid.to_string()),
@@ -108,7 +108,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("repl_backlog_histlen", |facts| {
         facts.node.log.backlog().map_or(0, |window| window.end - window.first).to_string()
     }),
-    // Of ours: what is on disk for replicas that are away, or lack much.
+    // Redoubt-specific: the on-disk backlog for disconnected or lagging replicas.
     When("repl_backlog_disk_size", |facts| {
         let size = facts.node.settings.repl_backlog_disk_size.get();
         (size > 0).then(|| size.to_string())
@@ -120,15 +120,16 @@ pub(super) const FIELDS: &[Field] = &[
     }),
 ];
 
-/// A line for each replica.
+/// Writes a line for each replica.
 fn replicas(facts: &Facts<'_>, text: &mut String) {
     for (number, replica) in facts.replication().replicas.iter().enumerate() {
         let (host, port, state) = (&replica.host, replica.port, replica.state);
         let (offset, lag) = (replica.offset, replica.lag_ms / 1000);
-        // Valkey 8 tells this always. Scripts for Redis take what is behind `lag=` for a number.
-        let is_told =
+        // Valkey 8 always reports the type, but scripts written for Redis parse everything after `lag=` as a number.
+        let shows_type =
             state != "online" || facts.node.settings.dual_channel_replication_enabled.get();
-        let (word, channel) = if is_told { (",type=", replica.channel.as_str()) } else { ("", "") };
+        let (word, channel) =
+            if shows_type { (",type=", replica.channel.as_str()) } else { ("", "") };
         // Writing to a string cannot fail.
         let _ = write!(
             text,
@@ -149,7 +150,8 @@ fn is_up(facts: &Facts<'_>) -> bool {
     facts.replication().link.state == LinkState::Connected
 }
 
-/// Whether a replica is still to get its first data. One that was started again has some from its disk, and an offset.
+/// Returns whether this is a replica that has not received any data yet. A restarted replica has data and an offset
+/// from its disk.
 fn awaits_data(facts: &Facts<'_>) -> bool {
     let was_up = is_up(facts) || facts.replication().link.down_since.is_some();
     is_replica(facts) && !was_up && facts.node.log.end() <= Offset(1)
@@ -163,7 +165,8 @@ fn of_replica(facts: &Facts<'_>, value: impl FnOnce() -> String) -> Option<Strin
     is_replica(facts).then(value)
 }
 
-/// What a replica keeps of the stream beside a snapshot, if it may come over two connections.
+/// Returns a size of the stream that a replica buffers during a snapshot transfer, if dual-channel replication is
+/// enabled.
 fn of_two_channels(
     facts: &Facts<'_>,
     bytes: impl FnOnce((usize, usize)) -> usize,
@@ -172,7 +175,7 @@ fn of_two_channels(
     (is_replica(facts) && may).then(|| bytes(facts.replication().link.kept_bytes).to_string())
 }
 
-/// A field of a full sync under way: of the bytes announced and read.
+/// Returns a field of the full sync in progress, computed from the announced and received bytes.
 fn of_sync(facts: &Facts<'_>, value: impl FnOnce(u64, u64) -> String) -> Option<String> {
     let (total, read) = facts.replication().link.sync_bytes;
     (is_replica(facts) && is_syncing(facts)).then(|| value(total, read))

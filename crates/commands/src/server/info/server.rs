@@ -52,7 +52,7 @@ pub(super) const FIELDS: &[Field] = &[
     When("redoubt_failure", |facts| facts.node.failure.reason()),
 ];
 
-/// The system's name, release and machine.
+/// Returns the operating system's name, release and architecture.
 pub fn os() -> String {
     let name = rustix::system::uname();
     let text = |part: &std::ffi::CStr| part.to_string_lossy().into_owned();

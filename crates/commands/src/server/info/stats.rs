@@ -2,8 +2,8 @@
 
 use super::Field::{self, Always, Later, When};
 use super::facts::{Facts, count, ratio};
-use acl::Refusal;
-use engine::defrag::Figures;
+use acl::DenialReason;
+use engine::defrag::DefragStats;
 use engine::pubsub::Kind;
 use engine::rate::Rate;
 use engine::stats::{LoopStats, Rates};
@@ -37,13 +37,13 @@ pub(super) const FIELDS: &[Field] = &[
     Always("sync_full", |facts| count(&facts.node.stats.sync_full)),
     Always("sync_partial_ok", |facts| count(&facts.node.stats.sync_partial_ok)),
     Always("sync_partial_err", |facts| count(&facts.node.stats.sync_partial_err)),
-    // An alarm of ours.
+    // A Redoubt-specific alarm.
     When("sync_diverged", |facts| {
         let diverged = facts.node.stats.sync_diverged.load(Ordering::Relaxed);
         (diverged > 0).then(|| diverged.to_string())
     }),
     Always("expired_keys", |facts| count(&facts.node.stats.expired_keys)),
-    // Of Redis 7.4, shown once it says something.
+    // From Redis 7.4; shown only if nonzero.
     When("expired_subkeys", |facts| {
         let expired = facts.node.stats.expired_subkeys.load(Ordering::Relaxed);
         (expired > 0).then(|| expired.to_string())
@@ -96,12 +96,12 @@ pub(super) const FIELDS: &[Field] = &[
     Later("client_output_buffer_limit_disconnections", |facts| {
         count(&facts.node.stats.output_buffer_limit_disconnections)
     }),
-    Later("acl_access_denied_auth", |facts| refused(facts, Refusal::Auth)),
-    Later("acl_access_denied_cmd", |facts| refused(facts, Refusal::Command)),
-    Later("acl_access_denied_key", |facts| refused(facts, Refusal::Key)),
-    Later("acl_access_denied_channel", |facts| refused(facts, Refusal::Channel)),
-    Later("acl_access_denied_tls_cert", |facts| refused(facts, Refusal::Certificate)),
-    Later("acl_access_denied_db", |facts| refused(facts, Refusal::Database)),
+    Later("acl_access_denied_auth", |facts| refused(facts, DenialReason::Auth)),
+    Later("acl_access_denied_cmd", |facts| refused(facts, DenialReason::Command)),
+    Later("acl_access_denied_key", |facts| refused(facts, DenialReason::Key)),
+    Later("acl_access_denied_channel", |facts| refused(facts, DenialReason::Channel)),
+    Later("acl_access_denied_tls_cert", |facts| refused(facts, DenialReason::Certificate)),
+    Later("acl_access_denied_db", |facts| refused(facts, DenialReason::Database)),
     When("cluster_incompatible_ops", |facts| {
         let percent = facts.node.stats.cluster_incompatible_percent.load(Ordering::Relaxed);
         facts.node.examines_for_cluster().then(|| (percent / 100).to_string())
@@ -118,12 +118,12 @@ pub(super) const FIELDS: &[Field] = &[
     }),
 ];
 
-/// The fields that every server has, which a sentinel shows as well.
+/// Returns the names of the fields that every server has, which a sentinel also reports.
 pub fn names() -> impl Iterator<Item = &'static str> {
     FIELDS.iter().filter_map(|field| if let Always(name, _) = field { Some(*name) } else { None })
 }
 
-/// INFO debug: figures of the loops that only an explicit question shows.
+/// INFO debug: event loop statistics that are shown only on explicit request.
 pub(super) const DEBUG_FIELDS: &[Field] = &[
     Always("eventloop_duration_aof_sum", |_| "0".into()),
     Always("eventloop_duration_cron_sum", |facts| sum(facts, |loops| &loops.cron_us)),
@@ -139,12 +139,12 @@ pub(super) const DEBUG_FIELDS: &[Field] = &[
     }),
 ];
 
-fn refused(facts: &Facts<'_>, refusal: Refusal) -> String {
+fn refused(facts: &Facts<'_>, refusal: DenialReason) -> String {
     facts.node.accounts.refused(refusal).to_string()
 }
 
-fn defrag(facts: &Facts<'_>) -> Figures {
-    facts.node.defrag.figures()
+fn defrag(facts: &Facts<'_>) -> DefragStats {
+    facts.node.defrag.stats()
 }
 
 fn sum(facts: &Facts<'_>, counter: fn(&LoopStats) -> &AtomicU64) -> String {
@@ -155,7 +155,7 @@ fn rate(facts: &Facts<'_>, counter: fn(&Rates) -> &Rate) -> u64 {
     facts.node.stats.rate(counter)
 }
 
-/// Bytes in a second as INFO shows them.
+/// Formats bytes per second as kilobytes per second for INFO.
 pub fn kilobytes(bytes_per_s: u64) -> String {
     format!("{:.2}", ratio(bytes_per_s, 1024))
 }

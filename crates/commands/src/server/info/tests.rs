@@ -1,4 +1,4 @@
-//! Tests of INFO; names of fields are those of Redis 7.0.15.
+//! Tests of INFO. The expected field names are those of Redis 7.0.15.
 
 use crate::harness::Server;
 use base::Offset;
@@ -23,7 +23,7 @@ fn names(server: &mut Server, line: &str) -> Vec<String> {
 }
 
 #[test]
-fn sections_are_chosen_as_in_stock() {
+fn sections_are_chosen_as_in_redis() {
     let mut server = Server::new();
     let default = [
         "Server",
@@ -50,9 +50,9 @@ fn sections_are_chosen_as_in_stock() {
 }
 
 #[test]
-fn the_fields_are_those_of_stock() {
+fn the_fields_match_redis() {
     let mut server = Server::new();
-    // Names in the order in which Redis 7.0.15 shows them; the third is of Valkey 8.
+    // The names in the order of Redis 7.0.15; the third is from Valkey 8.
     let replication = "role connected_slaves replicas_waiting_psync master_failover_state master_replid master_replid2 \
          master_repl_offset second_repl_offset repl_backlog_active repl_backlog_size \
          repl_backlog_first_byte_offset repl_backlog_histlen";
@@ -60,7 +60,7 @@ fn the_fields_are_those_of_stock() {
     let clients = "connected_clients cluster_connections maxclients \
          client_recent_max_input_buffer client_recent_max_output_buffer blocked_clients \
          tracking_clients clients_in_timeout_table";
-    // Those that came later.
+    // Fields added in later versions.
     let later = "total_blocking_keys total_blocking_keys_on_nokey pubsub_clients watching_clients \
          total_watched_keys";
     let clients = format!("{clients} {later}");
@@ -97,7 +97,7 @@ fn keys_and_calls_are_counted() {
 }
 
 #[test]
-fn a_replica_tells_its_link() {
+fn a_replica_reports_its_link_state() {
     let mut server = Server::new();
     server.check("replicaof 10.0.0.1 6380", "+OK\r\n");
     let down = text(&mut server, "info replication");

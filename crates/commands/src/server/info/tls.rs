@@ -1,4 +1,4 @@
-//! INFO tls: which certificates are in use, and when they end. As in Valkey 9.1; nothing without TLS.
+//! INFO tls: the certificates in use and their expiry, as in Valkey 9.1. Empty without TLS.
 
 use super::Field::{self, When};
 use super::facts::Facts;
@@ -17,7 +17,7 @@ pub(super) const FIELDS: &[Field] = &[
     When("tls_handshake_last_error", |facts| facts.node.tls.handshake_failures()?.last),
 ];
 
-/// The server's certificate, the one that it shows when it connects, or that of the authority.
+/// Returns the server certificate (0), the client certificate (1) or the CA certificate (2).
 fn certificate(facts: &Facts<'_>, which: usize) -> Option<Certificate> {
     facts.node.tls.certificates().into_iter().nth(which).flatten()
 }
@@ -26,7 +26,7 @@ fn serial(facts: &Facts<'_>, which: usize) -> Option<String> {
     Some(certificate(facts, which)?.serial)
 }
 
-/// Below zero once it has ended.
+/// Returns the seconds until the certificate expires, which are negative once it has expired.
 fn seconds_left(facts: &Facts<'_>, which: usize) -> Option<String> {
     let seconds = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     let until = seconds(certificate(facts, which)?.until_s);

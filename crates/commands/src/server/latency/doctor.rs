@@ -1,39 +1,37 @@
-//! The report of LATENCY DOCTOR: what each kind of event has cost, and what usually helps.
+//! The LATENCY DOCTOR report: the latency of each event type, and common remedies.
 
 use engine::Node;
 use engine::latency::Series;
 use std::fmt::Write;
 
-/// What usually helps against a kind of event.
+/// The advice for each event type.
 const ADVICE: &[(&str, &str)] = &[
     (
         "command",
-        "Look for slow commands with SLOWLOG GET; commands whose time grows with the size of a value \
-         should meet small values only.",
+        "Find slow commands with SLOWLOG GET. Avoid commands whose cost grows with the size of a value on large \
+         values.",
     ),
     (
         "fast-command",
-        "Commands of constant time were slow: look for other programs on this machine, for swapped \
-         memory, and for processors that are shared.",
+        "Constant-time commands were slow. Check for other processes on this host, swapping, and shared CPUs.",
     ),
     (
         "expire-cycle",
-        "Many keys expire in the same second, or large ones do: spread their expiries, or set \
+        "Many keys expire in the same second, or large keys expire. Spread their expiration times, or enable \
          lazyfree-lazy-expire.",
     ),
     (
         "eviction-cycle",
-        "Much has to be evicted at once: give more memory, write less at once, or set \
-         lazyfree-lazy-eviction.",
+        "Many keys are evicted at once. Add memory, reduce write bursts, or enable lazyfree-lazy-eviction.",
     ),
 ];
 
-/// The report on a node.
+/// Builds the report for a node.
 pub(super) fn report(node: &Node) -> String {
     let threshold = node.settings.latency_monitor_threshold.get();
     let all = node.latency.all();
     if threshold <= 0 && all.is_empty() {
-        return "Latency monitoring is disabled in this instance. It begins with \"CONFIG SET \
+        return "Latency monitoring is disabled in this instance. Enable it with \"CONFIG SET \
                 latency-monitor-threshold <milliseconds>\".\n"
             .to_owned();
     }
@@ -52,11 +50,11 @@ pub(super) fn report(node: &Node) -> String {
     text
 }
 
-fn describe(place: usize, event: &str, series: &Series, text: &mut String) {
+fn describe(number: usize, event: &str, series: &Series, text: &mut String) {
     let count = series.samples.len() as u64;
     let sum: u64 = series.samples.iter().map(|sample| sample.latency_ms).sum();
     let mean = sum / count.max(1);
-    let apart: u64 =
+    let deviation: u64 =
         series.samples.iter().map(|sample| sample.latency_ms.abs_diff(mean)).sum::<u64>()
             / count.max(1);
     let first = series.samples.front().map_or(0, |sample| sample.time_s);
@@ -64,7 +62,7 @@ fn describe(place: usize, event: &str, series: &Series, text: &mut String) {
     let period = last.saturating_sub(first) / count.max(1);
     let _ = writeln!(
         text,
-        "{place}. {event}: {count} latency spikes (average {mean}ms, mean deviation {apart}ms, \
+        "{number}. {event}: {count} latency spikes (average {mean}ms, mean deviation {deviation}ms, \
          period {period} sec). Worst all time event {}ms.",
         series.max_ms
     );

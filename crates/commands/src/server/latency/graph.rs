@@ -1,15 +1,14 @@
-//! The graph of LATENCY GRAPH: a column for each sample, four rows of three heights each, and below it
-//! how long ago the sample was.
+//! The graph of LATENCY GRAPH: one column per sample, four rows of three levels each, and the age of each sample below.
 
 use engine::latency::Series;
 use std::fmt::Write;
 
 const ROWS: u64 = 4;
 const COLUMNS: usize = 80;
-/// How high a column stands within its row.
+/// The characters for the three levels within a row.
 const HEIGHTS: [char; 3] = ['_', 'o', '#'];
 
-/// How long ago, in the largest unit that is not zero.
+/// Formats an age in the largest nonzero unit.
 fn age(seconds: u64) -> String {
     match seconds {
         ..60 => format!("{seconds}s"),
@@ -19,7 +18,7 @@ fn age(seconds: u64) -> String {
     }
 }
 
-/// Draws the samples of `event` at the Unix time `now_s`.
+/// Renders the samples of `event` at the Unix time `now_s`.
 pub(super) fn draw(event: &str, series: &Series, now_s: u64) -> String {
     let values = || series.samples.iter().map(|sample| sample.latency_ms);
     let (high, low) = (values().max().unwrap_or(0), values().min().unwrap_or(0));
@@ -52,7 +51,7 @@ fn draw_part(columns: &[(u64, String)], span: u64, text: &mut String) {
         }));
         text.push('\n');
     }
-    // A row of blanks, then the ages from top to bottom.
+    // A blank row, then the ages written vertically.
     let longest = columns.iter().map(|(_, age)| age.len()).max().unwrap_or(0);
     text.extend(columns.iter().map(|_| ' '));
     text.push('\n');
@@ -68,7 +67,7 @@ mod tests {
     use engine::latency::Sample;
 
     #[test]
-    fn columns_stand_on_their_ages() {
+    fn columns_are_above_their_ages() {
         let samples = [(100, 10), (130, 500), (158, 250)];
         let samples = samples.map(|(time_s, latency_ms)| Sample { time_s, latency_ms });
         let series = Series { samples: samples.into(), max_ms: 600 };

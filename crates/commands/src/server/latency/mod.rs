@@ -1,18 +1,18 @@
-//! LATENCY: delays that the monitor has noted, and how long commands take.
+//! LATENCY: the spikes recorded by the latency monitor, and command latency histograms.
 
 mod doctor;
 mod graph;
 
 use crate::help;
 use engine::latency::Series;
-use engine::{Args, Command, CommandError, CommandResult, Context, Registered};
+use engine::{Args, Command, CommandEntry, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 const FLAGS: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
 const TIPS: &[&str] =
     &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];
 
-/// What the subcommands have in common.
+/// The base row of the subcommands.
 const ROW: CommandSpec = CommandSpec {
     since: "2.8.13",
     group: Group::Server,
@@ -27,7 +27,7 @@ pub const LATENCY: Command = Command {
         name: "latency",
         since: "2.8.13",
         group: Group::Server,
-        summary: "Commands about delays.",
+        summary: "Groups the latency monitoring subcommands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -38,7 +38,7 @@ pub const LATENCY: Command = Command {
 const DOCTOR: Command = Command {
     spec: CommandSpec {
         name: "doctor",
-        summary: "Answers a report on the delays, for people.",
+        summary: "Analyzes the recorded latency spikes and suggests remedies.",
         reply: &[ReplyShape::Bulk("The report.")],
         ..ROW
     },
@@ -49,7 +49,7 @@ const DOCTOR: Command = Command {
 const GRAPH: Command = Command {
     spec: CommandSpec {
         name: "graph",
-        summary: "Draws the delays of a kind of event with letters.",
+        summary: "Plots the latency spikes of an event type as ASCII art.",
         args: &[Arg::bytes("event")],
         reply: &[ReplyShape::Bulk("The graph.")],
         ..ROW
@@ -65,11 +65,11 @@ const HISTOGRAM: Command = Command {
     spec: CommandSpec {
         name: "histogram",
         since: "7.0.0",
-        summary: "Answers how long commands take, as cumulative distributions.",
+        summary: "Returns cumulative latency histograms of commands.",
         complexity: "O(N) in the commands shown.",
         args: &[Arg::bytes("command").optional().multiple()],
         reply: &[ReplyShape::Map(
-            "For each command: its calls, and how many took at most so many microseconds.",
+            "For each command: the number of calls, and the cumulative count per bucket in microseconds.",
         )],
         ..ROW
     },
@@ -80,9 +80,11 @@ const HISTOGRAM: Command = Command {
 const HISTORY: Command = Command {
     spec: CommandSpec {
         name: "history",
-        summary: "Answers the delays of a kind of event.",
+        summary: "Returns the recorded latency spikes of an event type.",
         args: &[Arg::bytes("event")],
-        reply: &[ReplyShape::Array("For each second with a delay: Unix time and milliseconds.")],
+        reply: &[ReplyShape::Array(
+            "For each second with a spike: the Unix time and the latency in milliseconds.",
+        )],
         ..ROW
     },
     run: history,
@@ -92,9 +94,9 @@ const HISTORY: Command = Command {
 const LATEST: Command = Command {
     spec: CommandSpec {
         name: "latest",
-        summary: "Answers the last delay of each kind of event.",
+        summary: "Returns the most recent latency spike of each event type.",
         reply: &[ReplyShape::Array(
-            "For each kind: name, Unix time, milliseconds, the longest delay of all time.",
+            "For each event type: the name, Unix time, latency in milliseconds and all-time maximum.",
         )],
         ..ROW
     },
@@ -105,9 +107,9 @@ const LATEST: Command = Command {
 const RESET: Command = Command {
     spec: CommandSpec {
         name: "reset",
-        summary: "Forgets the delays of some kinds of events, or all.",
+        summary: "Clears the latency spikes of the given event types, or of all.",
         args: &[Arg::bytes("event").optional().multiple()],
-        reply: &[ReplyShape::Integer("The kinds that were forgotten.")],
+        reply: &[ReplyShape::Integer("The number of event types cleared.")],
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         ..ROW
     },
@@ -176,12 +178,12 @@ fn reset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn histogram(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let table = &cx.node.table;
-    let mut wanted: Vec<&Registered> = Vec::new();
+    let mut requested: Vec<&CommandEntry> = Vec::new();
     if args.left() == 0 {
-        wanted.extend(table.all());
+        requested.extend(table.all());
     }
     while let Some(name) = args.next() {
-        // A container stands for itself and its subcommands; unknown names are passed over.
+        // A container includes its subcommands. Unknown names are ignored.
         let (parent, child) = match name.iter().position(|&byte| byte == b'|') {
             Some(bar) => (&name[..bar], Some(&name[bar + 1..])),
             None => (name, None),
@@ -194,11 +196,11 @@ fn histogram(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             .copied()
             .filter(|sub| child.is_none() || sub.full_name.as_bytes() == full);
         if child.is_none() {
-            wanted.push(command);
+            requested.push(command);
         }
-        wanted.extend(named);
+        requested.extend(named);
     }
-    let measured: Vec<_> = wanted
+    let measured: Vec<_> = requested
         .into_iter()
         .map(|command| (&command.full_name, cx.node.stats.latency(command.index)))
         .filter(|(_, measured)| measured.total() > 0)
@@ -225,7 +227,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn delays_are_shown_and_forgotten() {
+    fn spikes_are_reported_and_reset() {
         let mut server = Server::new();
         let rows = [
             ("latency latest", "*0\r\n"),

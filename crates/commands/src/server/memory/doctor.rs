@@ -1,17 +1,17 @@
-//! The report of MEMORY DOCTOR: what is unusual about the memory of this node, and what helps.
+//! The MEMORY DOCTOR report: memory anomalies of this node, and remedies.
 
 use crate::server::info::facts::{Facts, Memory, ratio};
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-/// Nodes with less are not judged: fixed costs would look like faults.
-const JUDGED_BYTES_MIN: u64 = 5 << 20;
-/// Fragmented bytes below this are none of a fault.
+/// Nodes that use less memory than this are not analyzed, because fixed overhead would look like a problem.
+const ANALYZED_BYTES_MIN: u64 = 5 << 20;
+/// Fragmentation below this number of bytes is not reported.
 const FRAGMENTED_BYTES_MIN: u64 = 10 << 20;
-/// Bytes of a client's buffers that are large.
+/// The average size above which client buffers count as large.
 const CLIENT_BYTES_LARGE: u64 = 200 << 10;
 
-/// Something unusual: whether it is there, its name, and what is to be said of it.
+/// An anomaly: its condition, name and explanation.
 struct Finding {
     holds: fn(&Facts<'_>, &Memory) -> bool,
     name: &'static str,
@@ -26,40 +26,38 @@ const FINDINGS: &[Finding] = &[
     Finding {
         holds: |_, memory| ratio(memory.peak, memory.used) > 1.5,
         name: "Peak memory",
-        text: "In the past this node used more than 150 % of the memory it uses now. The allocator may \
-               hold memory for it that the system sees as used: that is harmless, and will be used again \
-               before more is asked for.",
+        text: "This node previously used more than 150% of its current memory. The allocator may retain memory that \
+            the system reports as used. This is harmless: it is reused before more is requested.",
     },
     Finding {
         holds: |_, memory| fragmented(memory.rss, memory.used, 1.4),
         name: "High total RSS",
-        text: "The resident memory is more than 1.4 times what the allocator has handed out. MEMORY PURGE \
-               gives back what can be given back.",
+        text: "Resident memory is more than 1.4 times the allocated memory. Run MEMORY PURGE to return unused pages \
+            to the system.",
     },
     Finding {
         holds: |_, memory| fragmented(memory.active, memory.used, 1.1),
         name: "High allocator fragmentation",
-        text: "Pages of the allocator are partly empty, usually after many values of one size were \
-               deleted. New values of that size fill them again.",
+        text: "Allocator pages are partly empty, usually because many values of one size were deleted. New values of \
+            that size will fill them again.",
     },
     Finding {
         holds: |_, memory| fragmented(memory.resident, memory.active, 1.1),
         name: "High allocator RSS overhead",
-        text: "The allocator keeps pages that are empty. MEMORY PURGE gives them back to the system.",
+        text: "The allocator retains empty pages. Run MEMORY PURGE to return them to the system.",
     },
     Finding {
         holds: |_, memory| fragmented(memory.rss, memory.resident, 1.1),
         name: "High process RSS overhead",
-        text: "Memory that the allocator does not know is resident: stacks of threads, or the program \
-               itself.",
+        text: "Memory outside the allocator is resident, such as thread stacks or the executable itself.",
     },
     Finding {
         holds: |facts, memory| {
             memory.clients / (facts.clients().len() as u64).max(1) > CLIENT_BYTES_LARGE
         },
         name: "Big client buffers",
-        text: "The buffers of clients are large on average. CLIENT LIST shows whose; maxmemory-clients and \
-               client-output-buffer-limit bound them.",
+        text: "Client buffers are large on average. Use CLIENT LIST to find the clients, and limit the buffers with \
+            maxmemory-clients and client-output-buffer-limit.",
     },
     Finding {
         holds: |facts, memory| {
@@ -67,17 +65,17 @@ const FINDINGS: &[Finding] = &[
             memory.replicas > 10 << 20 && replicas > 0
         },
         name: "Big replica buffers",
-        text: "Replicas are behind, and what they lack is kept for them. INFO replication shows how far.",
+        text: "Replicas are lagging, so the replication stream is being buffered for them. INFO replication shows \
+            the lag.",
     },
 ];
 
-/// The report on a node.
+/// Builds the report for a node.
 pub(super) fn report(facts: &Facts<'_>) -> String {
     let memory = facts.memory();
     let startup = facts.node.stats.startup_memory.load(Ordering::Relaxed);
-    if memory.used.saturating_sub(startup.min(memory.used)) < JUDGED_BYTES_MIN {
-        return "This node is empty or holds very little: there is nothing to be judged yet.\n"
-            .into();
+    if memory.used.saturating_sub(startup.min(memory.used)) < ANALYZED_BYTES_MIN {
+        return "This node is empty or uses too little memory to be analyzed.\n".into();
     }
     let mut text = String::new();
     for finding in FINDINGS.iter().filter(|finding| (finding.holds)(facts, memory)) {

@@ -1,4 +1,4 @@
-//! MEMORY: what keys take, and what the allocator can say and do.
+//! MEMORY: memory usage of keys, and allocator statistics and control.
 
 mod doctor;
 mod stats;
@@ -9,7 +9,7 @@ use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use structures::ValueRef;
 
-/// Bytes of a slot of the table, the share of a key in its bucket.
+/// The size of a hash table slot, which is a key's share of its bucket.
 const SLOT_BYTES: usize = size_of::<usize>();
 
 /// MEMORY.
@@ -18,7 +18,7 @@ pub const MEMORY: Command = Command {
         name: "memory",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Commands about memory.",
+        summary: "Groups the memory diagnostics subcommands.",
         complexity: "Depends on the subcommand.",
         ..CommandSpec::EMPTY
     },
@@ -34,7 +34,7 @@ const DOCTOR: Command = Command {
         name: "doctor",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Answers a report on memory problems, for people.",
+        summary: "Analyzes memory usage and suggests remedies.",
         reply: &[ReplyShape::Bulk("The report.")],
         tips: TIPS,
         ..CommandSpec::EMPTY
@@ -48,7 +48,7 @@ const MALLOC_STATS: Command = Command {
         name: "malloc-stats",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Answers the statistics of the allocator, for people.",
+        summary: "Returns the allocator's statistics as human-readable text.",
         reply: &[ReplyShape::Bulk("The statistics.")],
         tips: TIPS,
         ..CommandSpec::EMPTY
@@ -62,7 +62,7 @@ const PURGE: Command = Command {
         name: "purge",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Asks the allocator to give pages back to the system.",
+        summary: "Makes the allocator return unused pages to the system.",
         reply: &[ReplyShape::Status("OK")],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         ..CommandSpec::EMPTY
@@ -76,7 +76,7 @@ const STATS: Command = Command {
         name: "stats",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Answers what memory is used for.",
+        summary: "Returns a breakdown of memory usage.",
         flags: &[Flag::EntersShards],
         reply: &[ReplyShape::Map("Bytes, counts and ratios by name.")],
         tips: TIPS,
@@ -93,12 +93,15 @@ const USAGE: Command = Command {
         name: "usage",
         since: "4.0.0",
         group: Group::Server,
-        summary: "Answers how many bytes a key and its value take.",
+        summary: "Returns the number of bytes that a key and its value use.",
         complexity: "O(1).",
         flags: &[Flag::ReadOnly],
         keys: &[KeySpec::one(2, &[KeyFlag::ReadOnly])],
         args: &[Arg::key("key"), Arg::integer("count").token("SAMPLES").optional()],
-        reply: &[ReplyShape::Integer("Bytes."), ReplyShape::Null("There is no such key.")],
+        reply: &[
+            ReplyShape::Integer("The size in bytes."),
+            ReplyShape::Null("The key does not exist."),
+        ],
         ..CommandSpec::EMPTY
     },
     run: usage,
@@ -139,7 +142,7 @@ fn malloc_stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 fn usage(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     while args.left() > 0 {
-        // Sizes are known without sampling: the count is read and checked only.
+        // Sizes are known without sampling, so the count is only validated.
         if !args.take_token("SAMPLES") || args.left() == 0 || args.integer()? < 0 {
             return Err(CommandError::Syntax);
         }
@@ -163,7 +166,7 @@ mod tests {
     use crate::harness::Server;
 
     #[test]
-    fn memory_is_told_in_numbers_and_words() {
+    fn memory_stats_and_reports() {
         let mut server = Server::new();
         let names = |reply: &str| {
             let all = ["peak.allocated", "overhead.db.hashtable.lut", "dataset.percentage", "db.0"];

@@ -1,4 +1,4 @@
-//! MEMORY STATS: the figures of INFO memory as numbers, and what each database costs beside its values.
+//! MEMORY STATS: the values of INFO memory as numbers, and the overhead of each database.
 
 use crate::server::info::facts::{Facts, ratio};
 use crate::server::info::memory::{dataset, overhead, startup};
@@ -6,7 +6,7 @@ use keyspace::Db;
 use resp::reply::Writer;
 use std::collections::BTreeMap;
 
-/// What a table costs, by database.
+/// The key count and hash table overhead of a database.
 struct Tables {
     keys: u64,
     bytes: u64,
@@ -31,15 +31,15 @@ fn signed(number: u64) -> i64 {
 }
 
 /// A value of the reply.
-enum Figure {
+enum StatValue {
     Bytes(u64),
-    Beyond(u64, u64),
+    Difference(u64, u64),
     Ratio(f64),
 }
 
 /// Writes the reply.
 pub(super) fn write(facts: &Facts<'_>, reply: &mut Writer<'_>) {
-    use Figure::{Beyond, Bytes, Ratio};
+    use StatValue::{Bytes, Difference, Ratio};
     let memory = facts.memory();
     let tables = tables(facts);
     let keys: u64 = tables.values().map(|table| table.keys).sum();
@@ -74,13 +74,13 @@ pub(super) fn write(facts: &Facts<'_>, reply: &mut Writer<'_>) {
         ("allocator.resident", Bytes(memory.resident)),
         ("allocator.muzzy", Bytes(0)),
         ("allocator-fragmentation.ratio", Ratio(ratio(memory.active, memory.used))),
-        ("allocator-fragmentation.bytes", Beyond(memory.active, memory.used)),
+        ("allocator-fragmentation.bytes", Difference(memory.active, memory.used)),
         ("allocator-rss.ratio", Ratio(ratio(memory.resident, memory.active))),
-        ("allocator-rss.bytes", Beyond(memory.resident, memory.active)),
+        ("allocator-rss.bytes", Difference(memory.resident, memory.active)),
         ("rss-overhead.ratio", Ratio(ratio(memory.rss, memory.resident))),
-        ("rss-overhead.bytes", Beyond(memory.rss, memory.resident)),
+        ("rss-overhead.bytes", Difference(memory.rss, memory.resident)),
         ("fragmentation", Ratio(ratio(memory.rss, memory.used))),
-        ("fragmentation.bytes", Beyond(memory.rss, memory.used)),
+        ("fragmentation.bytes", Difference(memory.rss, memory.used)),
     ];
     reply.map(before.len() + tables.len() + after.len());
     for (name, bytes) in before {
@@ -92,15 +92,15 @@ pub(super) fn write(facts: &Facts<'_>, reply: &mut Writer<'_>) {
         reply.map(2);
         reply.bulk("overhead.hashtable.main");
         reply.integer(signed(table.bytes));
-        // An expiry lies in the entry of its key.
+        // An expiry is stored in its key's entry.
         reply.bulk("overhead.hashtable.expires");
         reply.integer(0);
     }
-    for (name, figure) in after {
+    for (name, value) in after {
         reply.bulk(name);
-        match figure {
+        match value {
             Bytes(bytes) => reply.integer(signed(bytes)),
-            Beyond(larger, smaller) => reply.integer(signed(larger) - signed(smaller)),
+            Difference(larger, smaller) => reply.integer(signed(larger) - signed(smaller)),
             Ratio(ratio) => reply.double(ratio),
         }
     }

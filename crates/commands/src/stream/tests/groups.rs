@@ -1,10 +1,10 @@
-//! Groups: what they are given, hold, are told and log.
+//! Tests of consumer groups: delivery, pending entries, introspection and replication.
 
 use super::*;
 use crate::traces::{events, listener};
 
 #[test]
-fn groups_share_entries_out() {
+fn groups_distribute_entries() {
     let mut server = with_stream();
     let entry = |id: &str, name: &str, value: &str| {
         format!("*2\r\n$3\r\n{id}\r\n*2\r\n$1\r\n{name}\r\n$1\r\n{value}\r\n")
@@ -150,7 +150,7 @@ fn errors_of_claims_and_counters() {
 }
 
 #[test]
-fn what_is_known_of_a_stream() {
+fn xinfo_describes_a_stream() {
     let mut server = with_stream();
     for line in ["xgroup create s g 0", "xreadgroup group g c count 1 streams s >"] {
         server.line(line);
@@ -188,7 +188,7 @@ fn what_is_known_of_a_stream() {
 }
 
 #[test]
-fn the_log_says_what_was_done() {
+fn the_log_records_the_effects() {
     let mut server = Server::new();
     server.check_log("xadd s 5-* a b", &["xadd s 5-0 a b"]);
     server.check_log("xadd s 5-7 a b", &["xadd s 5-7 a b"]);
@@ -224,7 +224,7 @@ fn the_log_says_what_was_done() {
 }
 
 #[test]
-fn deletion_minds_who_holds_an_entry() {
+fn deletion_respects_pending_entries() {
     let mut server = with_stream();
     server.line("xgroup create s g 0");
     server.line("xgroup create s h 0");
@@ -253,9 +253,9 @@ fn deletion_minds_who_holds_an_entry() {
     server.check("xpending s g", "*4\r\n:0\r\n$-1\r\n$-1\r\n*-1\r\n");
 }
 
-/// As the documentation of Redis 8.2 states it for XADD and XTRIM.
+/// Follows the documentation of XADD and XTRIM in Redis 8.2.
 #[test]
-fn trims_mind_who_holds_an_entry() {
+fn trims_respect_pending_entries() {
     let mut server = Server::new();
     for id in 1..=5 {
         server.line(&format!("xadd s {id}-0 f v"));
@@ -264,7 +264,7 @@ fn trims_mind_who_holds_an_entry() {
     check_all(
         &mut server,
         &[
-            // Nobody has read anything.
+            // No consumer has read anything.
             ("xadd s maxlen = 1 acked 6-0 f v", "$3\r\n6-0\r\n"),
             ("xlen s", ":6\r\n"),
             ("xtrim s maxlen 1 acked", ":0\r\n"),
@@ -286,7 +286,7 @@ fn trims_mind_who_holds_an_entry() {
         ],
     );
     server.check_log("xtrim s minid 3-0 acked", &["XDEL s 2-0"]);
-    // Held entries go, and so does that they are held.
+    // Pending entries are deleted together with their references.
     server.line("xreadgroup group g c count 2 streams s >");
     server.check_log(
         "xtrim s delref maxlen 3",
@@ -309,7 +309,7 @@ fn trims_mind_who_holds_an_entry() {
     );
     server.check("xtrim s maxlen 0 keepref acked", SYNTAX);
     server.check("xadd s keepref", "-ERR wrong number of arguments for 'xadd' command\r\n");
-    // Without groups everything has been read.
+    // Without groups, every entry counts as read.
     server.line("xgroup destroy s g");
     server.check("xadd s maxlen 0 acked 9-0 f v", "$3\r\n9-0\r\n");
     server.check("xlen s", ":0\r\n");
@@ -332,9 +332,9 @@ fn idle_entries_are_claimed_while_reading() {
     );
 }
 
-/// As the documentation of Redis 8.2 states it: what is not in the stream may still be referred to.
+/// Follows the documentation of Redis 8.2: an entry that is no longer in the stream can still be referenced.
 #[test]
-fn delref_takes_references_to_what_is_gone() {
+fn delref_removes_references_to_deleted_entries() {
     let mut server = with_stream();
     for group in ["g", "h"] {
         server.line(&format!("xgroup create s {group} 0"));
@@ -358,9 +358,9 @@ fn delref_takes_references_to_what_is_gone() {
     assert_eq!(events(mailbox), [""; 0]);
 }
 
-/// As the documentation of Redis 8.2 states it: one condition, and IDS before or behind it.
+/// Follows the documentation of Redis 8.2: one condition, with IDS before or after it.
 #[test]
-fn options_of_deletion_stand_in_any_order_and_once() {
+fn deletion_options_are_accepted_once_in_any_order() {
     let mut server = with_stream();
     server.line("xgroup create s g 0");
     server.line("xreadgroup group g c streams s >");
@@ -401,16 +401,18 @@ fn options_of_deletion_stand_in_any_order_and_once() {
     );
 }
 
-/// What is logged is read as a signed number by every replica, so no count goes beyond the greatest.
+/// Replicas parse replicated counts as signed integers, so counts saturate at `i64::MAX`.
 #[test]
 fn counts_end_at_the_greatest_signed_number() {
     let mut server = with_stream();
     let most = "9223372036854775807";
-    let told = format!("XCLAIM s g c 0 1-1 TIME 1000 RETRYCOUNT {most} FORCE JUSTID LASTID 2-0");
+    let expected_claim =
+        format!("XCLAIM s g c 0 1-1 TIME 1000 RETRYCOUNT {most} FORCE JUSTID LASTID 2-0");
     server.line("xgroup create s g 0");
     server.line("xreadgroup group g c streams s >");
-    server.check_log(&format!("xclaim s g c 0 1-1 time 1000 retrycount {most}"), &[&told]);
-    server.check_log("xclaim s g c 0 1-1 time 1000", &[&told]);
+    server
+        .check_log(&format!("xclaim s g c 0 1-1 time 1000 retrycount {most}"), &[&expected_claim]);
+    server.check_log("xclaim s g c 0 1-1 time 1000", &[&expected_claim]);
     server.line("xreadgroup group g c count 1 streams s 0");
     server.line("xautoclaim s g c 0 0 count 1");
     let logged = server.logged();
@@ -426,7 +428,7 @@ fn counts_end_at_the_greatest_signed_number() {
     );
 }
 
-/// As Redis 8.2 has it; before, the lag became negative.
+/// Matches Redis 8.2; in earlier versions the lag became negative.
 #[test]
 fn a_group_has_read_no_more_than_was_added() {
     for order in ["create", "setid"] {
@@ -435,14 +437,17 @@ fn a_group_has_read_no_more_than_was_added() {
         server.line("xadd s 1-2 a b");
         server.line(if order == "setid" { "xgroup create s g 0" } else { "exists s" });
         server.check(&format!("xgroup {order} s g 1-1 entriesread 5"), "+OK\r\n");
-        let told = server.line("xinfo groups s");
-        assert!(told.ends_with("$12\r\nentries-read\r\n:2\r\n$3\r\nlag\r\n:0\r\n"), "{told}");
+        let expected_claim = server.line("xinfo groups s");
+        assert!(
+            expected_claim.ends_with("$12\r\nentries-read\r\n:2\r\n$3\r\nlag\r\n:0\r\n"),
+            "{expected_claim}"
+        );
     }
 }
 
-/// Numbers of entries that are gone cannot be told from those that were never there: then nothing is said.
+/// The lag is null if deleted entries cannot be distinguished from entries that never existed.
 #[test]
-fn the_lag_is_what_is_left_to_read_whatever_was_taken_out() {
+fn the_lag_counts_unread_entries_despite_deletions() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let steps = proptest::collection::vec((0..9_u8, 0..12_u8), 1..30);
     let checked = runner.run(&steps, |steps| {
@@ -466,18 +471,21 @@ fn the_lag_is_what_is_left_to_read_whatever_was_taken_out() {
                 _ => "xgroup setid s g $".to_owned(),
             };
             server.line(&line);
-            let told = server.line("xinfo groups s");
-            let last = ids(&told).pop().unwrap_or_default();
+            let expected_claim = server.line("xinfo groups s");
+            let last = ids(&expected_claim).pop().unwrap_or_default();
             let left = ids(&server.line(&format!("xrange s ({last} +"))).len();
-            let is_right = told.ends_with(&format!("lag\r\n:{left}\r\n"));
-            assert!(is_right || told.ends_with("lag\r\n$-1\r\n"), "{left} are left: {told}");
+            let is_right = expected_claim.ends_with(&format!("lag\r\n:{left}\r\n"));
+            assert!(
+                is_right || expected_claim.ends_with("lag\r\n$-1\r\n"),
+                "{left} are left: {expected_claim}"
+            );
         }
         Ok(())
     });
     checked.unwrap();
 }
 
-/// The ids of entries in a reply.
+/// Returns the IDs of the entries in a reply.
 fn ids(reply: &str) -> Vec<String> {
     let is_id = |line: &&str| line.split_once('-').is_some_and(|(ms, _)| ms.parse::<u64>().is_ok());
     reply.lines().filter(is_id).map(str::to_owned).collect()

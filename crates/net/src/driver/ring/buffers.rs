@@ -1,15 +1,17 @@
-//! Buffers that the kernel fills, in a ring of which it takes the front and we give back the end.
+//! The ring of provided receive buffers. The kernel takes buffers from its head, and the driver returns them at its
+//! tail.
 //!
 //! ```text
-//! ring:    [addr 8][len 4][id 2][-- 2]  a buffer that the kernel may take     x BUFFERS
+//! ring:    [addr 8][len 4][id 2][-- 2]  a buffer available to the kernel      x BUFFERS
 //!          [addr 8][len 4][id 2][-- 2]  the first entry's last two bytes are the ring's tail
 //! memory:  BUFFERS times BUFFER_BYTES
 //! ```
 //!
-//! Both come from the system, not from the allocator: they are no data, and do not count against `maxmemory`.
+//! Both are mapped directly instead of allocated, because they are not user data and must not count against
+//! `maxmemory`.
 //!
-//! Invariant: a buffer is either in the ring, and the kernel's, or was told of by an event and not yet
-//! given back, and ours. The memory is never freed, since receives may end after the ring is closed.
+//! Invariant: a buffer is either in the ring and owned by the kernel, or reported by an event and owned by the driver
+//! until it is recycled. The memory is never freed, because receives may complete after the ring is closed.
 //!
 //! Source: `io_uring_register_buf_ring(3)`.
 
@@ -20,12 +22,12 @@ use std::io;
 use std::ptr;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Buffers of a loop. A power of two.
+/// The number of buffers per event loop. Must be a power of two.
 const BUFFERS: u16 = 256;
-/// Bytes of a buffer. Not a power of two: small requests use only the beginnings of buffers, and those
-/// are not to fall into the same few sets of the caches.
+/// The size of a buffer. It is not a power of two, because small requests use only the start of each buffer, and those
+/// would all map to the same few cache sets.
 const BUFFER_BYTES: usize = (8 << 10) + 64;
-/// The number under which receives name the ring.
+/// The buffer group ID that receives refer to.
 pub(super) const GROUP: u16 = 0;
 
 /// The buffers of a ring.
@@ -38,17 +40,17 @@ pub(super) struct Buffers {
 
 #[allow(unsafe_code, reason = "memory that the kernel writes to")]
 impl Buffers {
-    /// Gives `ring` its buffers.
+    /// Allocates the buffers and registers them with `ring`.
     pub(super) fn register(ring: &IoUring) -> io::Result<Buffers> {
         let ring_bytes = usize::from(BUFFERS) * size_of::<BufRingEntry>();
         let bytes = ring_bytes + usize::from(BUFFERS) * BUFFER_BYTES;
         let access = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: it is new memory, where the system wants it to be.
+        // SAFETY: this creates a new mapping at an address that the kernel chooses.
         let start = unsafe { mmap_anonymous(ptr::null_mut(), bytes, access, MapFlags::PRIVATE)? };
         let entries: *mut BufRingEntry = start.cast();
         let memory = start.cast::<u8>().wrapping_add(ring_bytes);
         let mut buffers = Buffers { entries, memory, tail: 0 };
-        // SAFETY: the entries begin on a page, are BUFFERS and stay there for as long as the process lives.
+        // SAFETY: the `BUFFERS` entries are page-aligned and stay mapped for the life of the process.
         unsafe {
             ring.submitter().register_buf_ring_with_flags(entries as u64, BUFFERS, GROUP, 0)?;
         }
@@ -56,21 +58,21 @@ impl Buffers {
         Ok(buffers)
     }
 
-    /// The first `len` bytes of a buffer that an event told of.
+    /// Returns the first `len` bytes of a buffer that an event has reported.
     pub(super) fn bytes(&self, buffer: u16, len: usize) -> &[u8] {
         let (at, len) = (usize::from(buffer % BUFFERS) * BUFFER_BYTES, len.min(BUFFER_BYTES));
-        // SAFETY: (1) in bounds by the two limits; (2) zero when it was made; (3) the kernel does
-        // not write to it before it is given back, for which this borrow must have ended.
+        // SAFETY: (1) the two limits above keep the range in bounds; (2) the mapping is zero-initialized; (3) the
+        // kernel does not write to the buffer until it is recycled, which requires this borrow to have ended.
         unsafe { std::slice::from_raw_parts(self.memory.add(at), len) }
     }
 
-    /// Gives a buffer back to the kernel.
+    /// Returns a buffer to the kernel.
     pub(super) fn recycle(&mut self, buffer: u16) {
         let at = usize::from(buffer % BUFFERS) * BUFFER_BYTES;
-        // SAFETY: (1) both are in bounds; (2) an entry at the tail is ours, since no more entries are in
-        // the ring than there are buffers; (3) the first entry's tail is not touched by setting the
-        // other fields; (4) it is aligned to two bytes, and storing it with release order after the
-        // entry is what the kernel expects.
+        // SAFETY: (1) both pointers are in bounds; (2) the kernel does not own the entry at the tail, because the ring
+        // never has more entries than there are buffers; (3) setting the other fields does not touch the tail in the
+        // first entry; (4) the tail is 2-byte aligned, and the kernel expects a release store of it after the entry is
+        // written.
         unsafe {
             let entry = &mut *self.entries.add(usize::from(self.tail % BUFFERS));
             entry.set_addr(self.memory.add(at) as u64);

@@ -1,4 +1,4 @@
-//! A ring with one connection, and the test at its other end. Where rings are forbidden nothing is tested.
+//! Tests a ring with one connection, whose peer is the test. The tests pass trivially where `io_uring` is forbidden.
 
 use super::*;
 use crate::listener::Listeners;
@@ -10,18 +10,18 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
-/// A ring with one connection in slot 3, and its peer; `None` where rings are forbidden.
+/// Returns a ring with one connection in slot 3, and its peer, or `None` if `io_uring` is forbidden.
 fn connected() -> Option<(Ring, Connection, UnixStream)> {
     let mut ring = Ring::open().ok()?;
-    let (ours, theirs) = UnixStream::pair().unwrap();
-    ours.set_nonblocking(true).unwrap();
+    let (local, remote) = UnixStream::pair().unwrap();
+    local.set_nonblocking(true).unwrap();
     let session = Session::new(Clients::default().add(Origin::default()));
-    let connection = Connection::new(OwnedFd::from(ours).into(), session);
+    let connection = Connection::new(OwnedFd::from(local).into(), session);
     ring.add(3, connection.socket.as_fd(), false).unwrap();
-    Some((ring, connection, theirs))
+    Some((ring, connection, remote))
 }
 
-/// The next event, with a second's patience.
+/// Returns the next event, waiting for up to 1 s.
 fn event(ring: &mut Ring) -> Option<Event> {
     let end = base::clock::monotonic() + Millis(1000);
     while base::clock::monotonic() < end {
@@ -33,7 +33,7 @@ fn event(ring: &mut Ring) -> Option<Event> {
     None
 }
 
-/// Takes `len` bytes and gives the buffers back.
+/// Receives `len` bytes and recycles the buffers.
 fn take(ring: &mut Ring, len: usize) -> Vec<u8> {
     let mut taken = Vec::new();
     while taken.len() < len {
@@ -49,14 +49,14 @@ fn take(ring: &mut Ring, len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn words_have_three_parts() {
-    let told = word(SEND, 0x00ab_cdef, 77);
-    assert_eq!(parts(told), (SEND, 0x00ab_cdef, 77));
-    assert_eq!(parts(word(WAKE, 0xff00_0001, 0)), (WAKE, 1, 0));
+fn tags_round_trip() {
+    let tag = encode_tag(SEND, 0x00ab_cdef, 77);
+    assert_eq!(decode_tag(tag), (SEND, 0x00ab_cdef, 77));
+    assert_eq!(decode_tag(encode_tag(WAKE, 0xff00_0001, 0)), (WAKE, 1, 0));
 }
 
 #[test]
-fn a_receive_goes_on_through_more_bytes_than_there_are_buffers() {
+fn receive_continues_beyond_the_buffer_capacity() {
     let Some((mut ring, _connection, mut peer)) = connected() else { return };
     let bytes: Vec<u8> = (0..5 << 20).map(|n: u32| n.to_le_bytes()[1]).collect();
     let sent = bytes.clone();
@@ -70,12 +70,12 @@ fn a_receive_goes_on_through_more_bytes_than_there_are_buffers() {
 }
 
 #[test]
-fn a_large_send_ends_when_the_peer_has_taken_it() {
+fn large_send_completes_when_the_peer_has_read_it() {
     let Some((mut ring, mut connection, mut peer)) = connected() else { return };
     connection.output = vec![7; 3 << 20];
     assert_eq!(ring.send(3, &mut connection).unwrap(), 3 << 20);
     assert_eq!((connection.unsent(), connection.output.len()), (3 << 20, 0));
-    // One at a time.
+    // Only one send is in flight at a time.
     connection.output.push(8);
     assert_eq!(ring.send(3, &mut connection).unwrap(), 0);
     ring.wait(1).unwrap();
@@ -97,23 +97,23 @@ fn a_large_send_ends_when_the_peer_has_taken_it() {
 }
 
 #[test]
-fn what_concerns_a_slot_s_last_connection_is_not_told_to_the_next() {
+fn reused_slot_gets_no_stale_events() {
     let Some((mut ring, connection, mut peer)) = connected() else { return };
     peer.write_all(b"old").unwrap();
     ring.wait(1000).unwrap();
     ring.forget(3, connection.socket.as_fd());
     drop(connection);
-    // Its peer sees the end, once the kernel has let go of the receive.
+    // The peer sees end of file once the kernel has released the receive.
     ring.wait(10).unwrap();
     assert_eq!(peer.read(&mut [0; 8]).unwrap_or(0), 0);
-    let (ours, mut peer) = UnixStream::pair().unwrap();
-    ring.add(3, ours.as_fd(), false).unwrap();
+    let (local, mut peer) = UnixStream::pair().unwrap();
+    ring.add(3, local.as_fd(), false).unwrap();
     peer.write_all(b"new").unwrap();
     assert_eq!(take(&mut ring, 3), b"new");
 }
 
 #[test]
-fn a_released_connection_keeps_what_came() {
+fn released_connection_keeps_its_input_and_output() {
     let Some((mut ring, mut connection, mut peer)) = connected() else { return };
     peer.write_all(b"PSYNC").unwrap();
     ring.wait(1000).unwrap();
@@ -122,7 +122,7 @@ fn a_released_connection_keeps_what_came() {
     ring.wait(1).unwrap();
     connection.output = b"end".to_vec();
     ring.release(3, &mut connection);
-    // What the socket has not taken comes back.
+    // The bytes that the socket has not accepted are returned.
     assert!(
         (4..3 << 20).contains(&connection.output.len()) && connection.output.ends_with(b"\x07end")
     );
@@ -136,7 +136,7 @@ fn a_released_connection_keeps_what_came() {
 }
 
 #[test]
-fn input_that_is_not_wanted_stays_in_the_socket() {
+fn unwatched_input_stays_in_the_socket() {
     let Some((mut ring, connection, mut peer)) = connected() else { return };
     ring.watch(3, connection.socket.as_fd(), false, true).unwrap();
     ring.wait(1).unwrap();

@@ -2,11 +2,11 @@
 
 use super::super::fields::Fields;
 use super::super::settings::{self, Settings};
-use super::super::{Beside, Refused};
+use super::super::{ManifestError, RelatedObjects};
 use crate::group::Group;
 use kube::core::DynamicObject;
 
-/// Fields that name a config map, or hold what would be in it, and the key that counts there.
+/// The fields that name a config map or contain its settings inline, each with the config map key to read.
 const ADDITIONAL: [(&str, &str); 5] = [
     ("redisConfig.additionalRedisConfig", SERVERS),
     ("redisLeader.redisConfig.additionalRedisConfig", SERVERS),
@@ -17,7 +17,7 @@ const ADDITIONAL: [(&str, &str); 5] = [
 const SERVERS: &str = "redis-additional.conf";
 const SENTINELS: &str = "redis-sentinel-additional.conf";
 
-/// The config maps that an object names.
+/// Returns the config maps that an object references.
 pub fn config_maps(object: &DynamicObject) -> Vec<String> {
     let spec = object.data.get("spec");
     let text = |(path, _): &(&str, &str)| {
@@ -27,8 +27,8 @@ pub fn config_maps(object: &DynamicObject) -> Vec<String> {
     ADDITIONAL.iter().filter_map(text).collect()
 }
 
-/// Upstream takes the name of a config map here. People write the settings themselves, which never look like one: a setting
-/// has a value behind a blank.
+/// Returns whether `text` is a config map name, as `OpsTree`'s operator expects. Users also write settings inline,
+/// which never look like a name because a space precedes the value.
 fn is_name(text: &str) -> bool {
     let is_allowed =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
@@ -39,28 +39,28 @@ fn is_name(text: &str) -> bool {
 pub(super) fn take(
     fields: &mut Fields,
     path: &str,
-    beside: &Beside,
+    related: &RelatedObjects,
     all: &mut Settings,
-) -> Result<(), Refused> {
+) -> Result<(), ManifestError> {
     let file = format!("{path}.additionalRedisConfig");
-    let additional = additional(fields, &file, beside)?;
+    let additional = additional(fields, &file, related)?;
     all.extend(settings::allowed(fields, &file, additional)?);
     settings::set_at_run_time(all, settings::take(fields, &format!("{path}.dynamicConfig"))?);
     Ok(())
 }
 
-/// The lines in a field of [`ADDITIONAL`], or in the config map that it names.
+/// Returns the settings in a field of [`ADDITIONAL`], or in the config map that the field names.
 pub(super) fn additional(
     fields: &mut Fields,
     path: &str,
-    beside: &Beside,
-) -> Result<Settings, Refused> {
+    related: &RelatedObjects,
+) -> Result<Settings, ManifestError> {
     let Some(text) = fields.text(path)? else { return Ok(Settings::new()) };
     let given = if is_name(&text) {
         let key = ADDITIONAL.iter().find(|field| field.0 == path).map_or(SERVERS, |field| field.1);
-        let map = beside.config_maps.get(&text);
+        let map = related.config_maps.get(&text);
         let map =
-            map.ok_or_else(|| fields.refused(path, format!("there is no config map {text}")))?;
+            map.ok_or_else(|| fields.refused(path, format!("config map {text} not found")))?;
         let found = map.get(key).cloned();
         found.ok_or_else(|| fields.refused(path, format!("config map {text} has no key {key}")))?
     } else {
@@ -70,7 +70,7 @@ pub(super) fn additional(
 }
 
 /// Applies `maxMemoryPercentOfLimit`, unless `maxmemory` is set. Leaders and followers can have different limits.
-pub(super) fn maxmemory(fields: &mut Fields, group: &mut Group) -> Result<(), Refused> {
+pub(super) fn maxmemory(fields: &mut Fields, group: &mut Group) -> Result<(), ManifestError> {
     let percent = fields.count("redisConfig.maxMemoryPercentOfLimit")?;
     let Some(percent) = percent.filter(|_| !settings::has(&group.settings, "maxmemory")) else {
         return Ok(());

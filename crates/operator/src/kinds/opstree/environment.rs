@@ -1,7 +1,7 @@
 //! The variables in `env` that the entry point of `OpsTree`'s image turns into settings.
 
 use super::super::fields::Fields;
-use super::super::{Refused, protection, settings};
+use super::super::{ManifestError, protection, settings};
 use crate::group::{Group, SecretKey};
 use k8s_openapi::api::core::v1::EnvVar;
 
@@ -14,7 +14,7 @@ const SETTINGS: [&str; 4] =
 const MANAGED: [&str; 4] = ["NODE_CONF_DIR", "NODEPORT", "REDIS_PORT", "SETUP_MODE"];
 
 /// Applies the variables to `group`. They also stay in the container's environment.
-pub(super) fn apply(fields: &mut Fields, group: &mut Group) -> Result<(), Refused> {
+pub(super) fn apply(fields: &mut Fields, group: &mut Group) -> Result<(), ManifestError> {
     group.password = password(fields)?.or(group.password.take());
     for EnvVar { name, value, value_from } in fields.peek::<Vec<EnvVar>>("env").unwrap_or_default()
     {
@@ -49,8 +49,8 @@ pub(super) fn apply(fields: &mut Fields, group: &mut Group) -> Result<(), Refuse
     Ok(())
 }
 
-/// The secret of the variable `REDIS_PASSWORD`.
-pub(super) fn password(fields: &Fields) -> Result<Option<SecretKey>, Refused> {
+/// Returns the secret of the variable `REDIS_PASSWORD`.
+pub(super) fn password(fields: &Fields) -> Result<Option<SecretKey>, ManifestError> {
     let variables = fields.peek::<Vec<EnvVar>>("env").unwrap_or_default();
     let is_set = |variable: &EnvVar| {
         variable.value_from.is_some()

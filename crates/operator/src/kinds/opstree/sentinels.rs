@@ -1,7 +1,7 @@
-//! The sentinels of a `RedisReplication`: its own, or those of a `RedisSentinel` beside it.
+//! The sentinels of a `RedisReplication`, configured inline or by a separate `RedisSentinel`.
 
 use super::super::fields::Fields;
-use super::super::{Beside, Refused, monitored, scheduling, settings};
+use super::super::{ManifestError, RelatedObjects, monitored, scheduling, settings};
 use super::{config, environment, pods};
 use crate::group::{Group, SERVER_CONTAINER, SecretKey, Shape};
 use kube::core::DynamicObject;
@@ -23,13 +23,17 @@ const GLOBAL: [&str; 7] = [
     "sentinel-user",
 ];
 
-pub(super) fn read(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<(), Refused> {
+pub(super) fn read(
+    fields: &mut Fields,
+    group: &mut Group,
+    related: &RelatedObjects,
+) -> Result<(), ManifestError> {
     let servers = fields.count("clusterSize")?.unwrap_or(3);
     let mut wanted = 0;
     if fields.has("sentinel") {
         wanted = fields.count("sentinel.size")?.unwrap_or(3);
         group.sentinel_service = format!("{}-s-hl", group.owner.name);
-        read_settings(fields, "sentinel", wanted, group, beside)?;
+        read_settings(fields, "sentinel", wanted, group, related)?;
         image(fields, "sentinel")?;
         let password = super::password(fields, "sentinel.redisSecret")?;
         require_password(fields, "sentinel.redisSecret", password.as_ref(), group)?;
@@ -42,16 +46,20 @@ pub(super) fn read(fields: &mut Fields, group: &mut Group, beside: &Beside) -> R
         pods::placed(fields, "sentinel.", &mut pod)?;
         group.other_pod = Some(pod);
     }
-    let mut objects = beside.objects.iter();
+    let mut objects = related.objects.iter();
     if let Some(object) = objects.find(|object| monitored(object) == Some(&group.owner.name)) {
-        wanted = beside_it(object, group, beside)?;
+        wanted = read_sentinel_object(object, group, related)?;
     }
     group.shape = Shape::replicated(servers, wanted);
     Ok(())
 }
 
-/// Takes what a `RedisSentinel` wants; how many there should be.
-fn beside_it(object: &DynamicObject, group: &mut Group, beside: &Beside) -> Result<u16, Refused> {
+/// Applies a `RedisSentinel` to the group, and returns the desired number of sentinels.
+fn read_sentinel_object(
+    object: &DynamicObject,
+    group: &mut Group,
+    related: &RelatedObjects,
+) -> Result<u16, ManifestError> {
     let name = object.metadata.name.clone().unwrap_or_default();
     let mut fields = Fields::of(object, &format!("RedisSentinel {name}: spec"));
     let size = fields.count("clusterSize")?.unwrap_or(3);
@@ -69,7 +77,7 @@ fn beside_it(object: &DynamicObject, group: &mut Group, beside: &Beside) -> Resu
     let named = fields.text("redisSentinelConfig.masterGroupName")?;
     group.sentinel_name = named.unwrap_or_else(|| "myMaster".into());
     fields.agrees("redisSentinelConfig.redisPort", group.port);
-    read_settings(&mut fields, "redisSentinelConfig", size, group, beside)?;
+    read_settings(&mut fields, "redisSentinelConfig", size, group, related)?;
     image(&mut fields, "kubernetesConfig")?;
     let resources = fields.part("kubernetesConfig.resources")?;
     let mut pod = pods::common(&mut fields, "volumeMount")?;
@@ -86,7 +94,7 @@ fn require_password(
     path: &str,
     password: Option<&SecretKey>,
     group: &mut Group,
-) -> Result<(), Refused> {
+) -> Result<(), ManifestError> {
     if password.is_none() {
         return Ok(());
     }
@@ -103,14 +111,15 @@ fn read_settings(
     path: &str,
     size: u16,
     group: &mut Group,
-    beside: &Beside,
-) -> Result<(), Refused> {
+    related: &RelatedObjects,
+) -> Result<(), ManifestError> {
     for (field, setting, default) in SETTINGS {
         let value = fields.text(&format!("{path}.{field}"))?;
         group.sentinel_settings.push((setting.into(), value.unwrap_or_else(|| default.into())));
     }
     let file = format!("{path}.additionalSentinelConfig");
-    let lines = config::additional(fields, &file, beside)?.into_iter().map(without_group).collect();
+    let lines =
+        config::additional(fields, &file, related)?.into_iter().map(without_group).collect();
     let lines = settings::allowed(fields, &file, lines)?;
     for (name, value) in settings::for_sentinels(fields, &file, lines)? {
         if GLOBAL.contains(&name.as_str()) || name == "monitor" {
@@ -119,7 +128,7 @@ fn read_settings(
             group.sentinel_settings.push((name, value));
         }
     }
-    // A majority decides, and names are announced, since addresses change with pods.
+    // The quorum is always a majority, and host names are announced because pod addresses change.
     fields.agrees(&format!("{path}.quorum"), size / 2 + 1);
     fields.agrees(&format!("{path}.resolveHostnames"), "yes");
     fields.agrees(&format!("{path}.announceHostnames"), "yes");
@@ -137,8 +146,8 @@ fn without_group((name, value): (String, String)) -> (String, String) {
     (option, rest.join(" "))
 }
 
-/// Sentinels run in the image of the servers.
-fn image(fields: &mut Fields, path: &str) -> Result<(), Refused> {
+/// Consumes the image fields. Sentinels run in the image of the servers.
+fn image(fields: &mut Fields, path: &str) -> Result<(), ManifestError> {
     super::super::image(fields, &format!("{path}.image"))?;
     fields.text(&format!("{path}.imagePullPolicy"))?;
     Ok(())

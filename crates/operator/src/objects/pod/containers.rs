@@ -1,6 +1,6 @@
-//! The containers of a pod: the server's own, the exporter, and the user's.
+//! The containers of a pod: the server, the exporter and the user's containers.
 
-use crate::facts::{AGENT_PORT, INTERNAL_USER, MEMORY_LIMIT_VARIABLE, SENTINEL_PORT, TLS_FOLDER};
+use crate::facts::{AGENT_PORT, INTERNAL_USER, MEMORY_LIMIT_VARIABLE, SENTINEL_PORT, TLS_DIR};
 use crate::group::{Group, Member, SERVER_CONTAINER as SERVER, SecretKey};
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction,
@@ -9,29 +9,29 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// What a server's container runs, and an exporter whose image nobody has named.
+/// The commands of the server container and of the default exporter.
 const AGENT: [&str; 2] = ["redoubt-operator", "instance"];
 const EXPORTER: [&str; 2] = ["redoubt", "exporter"];
-/// Nodes of a cluster talk at the port of clients plus this.
+/// The offset of the cluster bus port from the client port.
 const BUS: u16 = 10_000;
 
-/// Completes the containers of `spec`, the server's own first.
+/// Completes the containers of `spec`, and puts the server container first.
 pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
     let at = spec.containers.iter().position(|container| container.name == SERVER);
-    let wish = at.map(|at| spec.containers.remove(at)).unwrap_or_default();
+    let overrides = at.map(|at| spec.containers.remove(at)).unwrap_or_default();
     if !member.is_witness {
-        spec.containers.extend(group.exporter.clone().map(|wish| exporter(group, wish)));
+        spec.containers.extend(group.exporter.clone().map(|overrides| exporter(group, overrides)));
     }
     for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
         if container.name.ends_with("-exporter") {
             add_env(container, exporter_tls(group));
         }
-        add_env(container, beside(group));
+        add_env(container, sidecar_env(group));
     }
-    spec.containers.insert(0, server(group, member, wish));
+    spec.containers.insert(0, server(group, member, overrides));
 }
 
-fn server(group: &Group, member: &Member, wish: Container) -> Container {
+fn server(group: &Group, member: &Member, overrides: Container) -> Container {
     let mut server = Container {
         name: SERVER.into(),
         image: Some(image(group)),
@@ -45,7 +45,7 @@ fn server(group: &Group, member: &Member, wish: Container) -> Container {
         }),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         readiness_probe: Some(probe("/ready", 2, 2)),
-        ..wish
+        ..overrides
     };
     server.ports.get_or_insert_default().extend(ports(group, member));
     server.security_context.get_or_insert_with(confined);
@@ -76,8 +76,8 @@ pub(in crate::objects) fn image(group: &Group) -> String {
     group.image.clone().unwrap_or_else(|| group.environment.image.clone())
 }
 
-/// The resources of a container without data. It gets those that the servers specify, because a quota requires them of every
-/// container.
+/// Returns the resources of a container without data. It gets the same resource types as the servers, because a quota
+/// requires them of every container.
 pub(in crate::objects) fn small_resources(group: &Group) -> Option<ResourceRequirements> {
     let ResourceRequirements { requests, limits, .. } = &group.resources;
     let amount = |(name, amount): (&str, &str)| (name.to_owned(), Quantity(amount.to_owned()));
@@ -110,7 +110,7 @@ fn ports(group: &Group, member: &Member) -> Vec<ContainerPort> {
     ports
 }
 
-/// Asks the agent, which knows more than whether somebody answers.
+/// Returns an HTTP probe of the agent, which checks more than whether the server responds.
 pub(in crate::objects) fn probe(path: &str, seconds: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
@@ -125,7 +125,7 @@ pub(in crate::objects) fn probe(path: &str, seconds: i32, failures: i32) -> Prob
     }
 }
 
-/// As the strictest of Kubernetes' standards for pods wants it.
+/// Returns a security context that satisfies the restricted Pod Security Standard.
 pub(in crate::objects) fn confined() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),
@@ -135,9 +135,9 @@ pub(in crate::objects) fn confined() -> SecurityContext {
     }
 }
 
-/// The exporter, which shows who it speaks for, and trusts and is trusted as the servers are.
-fn exporter(group: &Group, wish: Container) -> Container {
-    let mut exporter = wish;
+/// Completes the exporter container with its image, its credentials and the name of its pod.
+fn exporter(group: &Group, overrides: Container) -> Container {
+    let mut exporter = overrides;
     if exporter.image.is_none() {
         exporter.image = Some(image(group));
         exporter.command = Some(EXPORTER.map(str::to_owned).to_vec());
@@ -156,21 +156,21 @@ fn exporter(group: &Group, wish: Container) -> Container {
     exporter
 }
 
-/// The TLS configuration of an exporter.
+/// Returns the TLS configuration of an exporter.
 fn exporter_tls(group: &Group) -> Vec<EnvVar> {
-    let file = |name: &str, file: &str| text(name, format!("{TLS_FOLDER}/{file}"));
+    let file = |name: &str, file: &str| text(name, format!("{TLS_DIR}/{file}"));
     let variables = [
         file("REDIS_EXPORTER_TLS_CA_CERT_FILE", "ca.crt"),
         file("REDIS_EXPORTER_TLS_CLIENT_CERT_FILE", "tls.crt"),
         file("REDIS_EXPORTER_TLS_CLIENT_KEY_FILE", "tls.key"),
-        // It connects to the loopback address, which a certificate from elsewhere does not name.
+        // The exporter connects to the loopback address, which a user-provided certificate does not contain.
         text("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true".into()),
     ];
     variables.into_iter().filter(|_| group.tls.is_some()).collect()
 }
 
-/// What containers beside the server are told of it.
-fn beside(group: &Group) -> Vec<EnvVar> {
+/// Returns the environment variables with which sidecars connect to the server.
+fn sidecar_env(group: &Group) -> Vec<EnvVar> {
     let scheme = if group.tls.is_some() { "rediss" } else { "redis" };
     let mut env = vec![
         text("REDIS_ADDR", format!("{scheme}://127.0.0.1:{}", group.port)),
@@ -181,7 +181,7 @@ fn beside(group: &Group) -> Vec<EnvVar> {
     env
 }
 
-/// An environment variable with the value of a secret's key.
+/// Returns an environment variable with the value of a secret's key.
 pub(in crate::objects) fn secret_variable(
     name: &str,
     at: &SecretKey,
@@ -196,7 +196,7 @@ pub(in crate::objects) fn secret_variable(
     EnvVar { name: name.into(), value_from: Some(value_from), value: None }
 }
 
-/// Adds what the container does not have yet: the user's word counts.
+/// Adds the variables that the container does not define yet, so the user's values take precedence.
 pub(super) fn add_env(container: &mut Container, env: Vec<EnvVar>) {
     let all = container.env.get_or_insert_default();
     for variable in env {

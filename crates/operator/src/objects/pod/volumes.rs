@@ -1,10 +1,9 @@
-//! What a pod mounts, where its agent looks for it: the data, the config map of the group, and its secrets.
+//! The volumes of a pod, mounted where its agent expects them: the data, the group's config map and its secrets.
 
 use super::super::config;
 use super::containers::{add_env, secret_variable};
 use crate::facts::{
-    DATA_FOLDER, FORMER_PASSWORD, GROUP_FOLDER, INTERNAL_FOLDER, PASSWORD_FOLDER, TLS_FOLDER,
-    USERS_FOLDER,
+    DATA_DIR, FORMER_PASSWORD, GROUP_DIR, INTERNAL_DIR, PASSWORD_DIR, TLS_DIR, USERS_DIR,
 };
 use crate::group::{Group, Member, Naming, SERVER_CONTAINER as SERVER, SecretKey, Tls, Users};
 use k8s_openapi::api::core::v1::{
@@ -21,56 +20,54 @@ const INTERNAL: &str = "redoubt-internal";
 /// Completes the volumes of `spec`, and mounts them.
 pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
     let data = group.data_volume(member);
-    let mut ours = vec![
-        (claim_volume(&data, member.claim.as_ref()), DATA_FOLDER),
-        (facts(group, member), GROUP_FOLDER),
+    let mut owned = vec![
+        (claim_volume(&data, member.claim.as_ref()), DATA_DIR),
+        (facts(group, member), GROUP_DIR),
     ];
     if let Some(password) = &group.password {
-        ours.push((one_key(PASSWORD, password, "password"), PASSWORD_FOLDER));
+        owned.push((one_key(PASSWORD, password, "password"), PASSWORD_DIR));
     }
-    ours.push((internal_volume(group), INTERNAL_FOLDER));
+    owned.push((internal_volume(group), INTERNAL_DIR));
     match &group.users {
-        Some(Users::Secret(users)) => {
-            ours.push((one_key("users", users, "users.acl"), USERS_FOLDER))
-        }
+        Some(Users::Secret(users)) => owned.push((one_key("users", users, "users.acl"), USERS_DIR)),
         Some(Users::Claim { claim, .. }) if !member.is_witness => {
-            ours.push((claim_volume("users", Some(claim)), USERS_FOLDER));
+            owned.push((claim_volume("users", Some(claim)), USERS_DIR));
         }
         _ => {}
     }
     if let Some(tls) = &group.tls {
-        ours.push((tls_volume(tls), TLS_FOLDER));
+        owned.push((tls_volume(tls), TLS_DIR));
     }
     let volumes = spec.volumes.get_or_insert_default();
-    for (volume, folder) in ours {
+    for (volume, directory) in owned {
         for container in &mut spec.containers {
-            // The exporter shows the server's certificate.
-            let is_told = container.name == SERVER
-                || (folder == TLS_FOLDER && container.name.ends_with("-exporter"));
-            if is_told {
-                let mount = mount(&volume, folder);
+            // The exporter presents the server's certificate.
+            let needs_mount = container.name == SERVER
+                || (directory == TLS_DIR && container.name.ends_with("-exporter"));
+            if needs_mount {
+                let mount = mount(&volume, directory);
                 container.volume_mounts.get_or_insert_default().push(mount);
             }
         }
         // The init container of `OpsTree`'s operator restores backups into the data volume.
-        if folder == DATA_FOLDER && group.naming == Naming::OpsTree {
+        if directory == DATA_DIR && group.naming == Naming::OpsTree {
             for container in spec.init_containers.iter_mut().flatten() {
-                container.volume_mounts.get_or_insert_default().push(mount(&volume, folder));
+                container.volume_mounts.get_or_insert_default().push(mount(&volume, directory));
             }
         }
-        // The user may have said how the volume for data is that goes with the pod.
+        // The user may have defined a custom ephemeral data volume.
         if volumes.iter().all(|known| known.name != volume.name) {
             volumes.push(volume);
         }
     }
 }
 
-/// Lets a pod know by which password the others go that were made before the manifest named another one, or none: it has to
-/// follow them. What a pod was made from does not change by that.
-pub fn tell_former_password(pod: &mut Pod, former: &SecretKey) {
+/// Mounts the previous password into a pod after the password was changed or removed. The pod needs it to replicate
+/// from older pods. The pod's template hash does not change.
+pub fn mount_former_password(pod: &mut Pod, former: &SecretKey) {
     let Some(spec) = &mut pod.spec else { return };
     let source = |secret| VolumeProjection { secret: Some(secret), ..VolumeProjection::default() };
-    // The user may have deleted it.
+    // The user may have deleted the previous secret.
     let mut sources = vec![source(SecretProjection {
         name: former.secret.clone(),
         items: Some(vec![item(&former.key, FORMER_PASSWORD)]),
@@ -90,10 +87,10 @@ pub fn tell_former_password(pod: &mut Pod, former: &SecretKey) {
     volumes.push(volume.clone());
     for container in &mut spec.containers {
         if container.name == SERVER {
-            let mount = mount(&volume, PASSWORD_FOLDER);
+            let mount = mount(&volume, PASSWORD_DIR);
             container.volume_mounts.get_or_insert_default().push(mount);
         } else {
-            // Its server asks for it until all are new.
+            // The server requires the previous password until all pods have been replaced.
             add_env(container, vec![secret_variable("REDIS_PASSWORD", former, true)]);
         }
     }
@@ -103,35 +100,35 @@ fn projected(sources: Vec<VolumeProjection>) -> ProjectedVolumeSource {
     ProjectedVolumeSource { sources: Some(sources), default_mode: None }
 }
 
-fn mount(volume: &Volume, folder: &str) -> VolumeMount {
-    let is_writable = folder == DATA_FOLDER || volume.persistent_volume_claim.is_some();
+fn mount(volume: &Volume, directory: &str) -> VolumeMount {
+    let is_writable = directory == DATA_DIR || volume.persistent_volume_claim.is_some();
     VolumeMount {
         name: volume.name.clone(),
-        mount_path: folder.into(),
+        mount_path: directory.into(),
         read_only: (!is_writable).then_some(true),
         ..VolumeMount::default()
     }
 }
 
-/// The password of the internal user.
+/// Returns the volume with the password of the internal user.
 pub(in crate::objects) fn internal_volume(group: &Group) -> Volume {
     one_key(INTERNAL, &group.internal_secret(), "password")
 }
 
-/// Whether a pod was created by a release that has the internal user.
+/// Returns whether a pod was created by a release that has the internal user.
 pub fn has_internal_user(pod: &Pod) -> bool {
     let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes.any(|volume| volume.name == INTERNAL)
 }
 
-/// The certificates.
+/// Returns the volume with the certificates.
 pub(in crate::objects) fn tls_volume(tls: &Tls) -> Volume {
     let files = tls.keys.iter().zip(["tls.crt", "tls.key", "ca.crt"]);
     let items = files.map(|(key, file)| item(key, file)).collect();
     secret("tls", &tls.secret, items)
 }
 
-/// The volume of a claim, or an empty directory.
+/// Returns the volume of a PVC, or an `emptyDir` volume.
 fn claim_volume(name: &str, claim: Option<&String>) -> Volume {
     let claim = claim
         .cloned()

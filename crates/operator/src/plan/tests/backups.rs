@@ -1,22 +1,22 @@
-//! A new cluster that begins with a backup, and the pod that restores it.
+//! Simulates a new cluster that starts from a backup, and the pod that restores it.
 
 use super::world::World;
 use crate::group::Shape;
-use crate::plan::{Restorer, Restoring, Stage, Step, conditions};
+use crate::plan::{RestorePhase, RestorePod, Stage, Step, conditions};
 
 const CLUSTER: Shape = Shape::Sharded { shards: 3, replicas: 1, forwards: false };
-/// Turns that it takes to restore it.
+/// The number of ticks that a restore takes.
 const TURNS: u64 = 4;
 
-/// A backup, and what has become of it.
+/// A backup and the state of its restore.
 #[derive(Clone, Debug, Default)]
 pub struct Backup {
-    /// As the manifest describes it, while it does.
+    /// The backup that the manifest specifies, if any.
     pub version: Option<u64>,
     pod: Option<Worker>,
-    /// All of it was in the cluster once.
+    /// The backup has been completely restored at least once.
     pub is_there: bool,
-    /// Clients write.
+    /// Clients are writing.
     pub is_served: bool,
 }
 
@@ -39,25 +39,25 @@ impl Backup {
         self.version.map(|version| version.to_string())
     }
 
-    pub fn seen(&self) -> Option<Restorer> {
+    pub fn seen(&self) -> Option<RestorePod> {
         let pod = self.pod.as_ref()?;
         let stage = match () {
-            () if pod.ends => Stage::Ending,
-            () if pod.is_done() => Stage::Ended,
+            () if pod.ends => Stage::Terminating,
+            () if pod.is_done() => Stage::Terminated,
             () => Stage::Ready,
         };
-        Some(Restorer {
+        Some(RestorePod {
             name: "db-restore".to_owned(),
             uid: pod.uid.to_string(),
             template: pod.template.clone(),
             stage,
             is_done: pod.is_done(),
-            complaint: None,
+            failure_message: None,
         })
     }
 
     pub fn make(&mut self, uid: u64) {
-        assert!(!self.is_served, "what clients have written is removed");
+        assert!(!self.is_served, "the restore would delete client writes");
         let template = self.wanted().unwrap();
         self.pod.get_or_insert(Worker { uid, template, turns: 0, ends: false });
     }
@@ -68,24 +68,27 @@ impl Backup {
         }
     }
 
-    /// The pod dies.
+    /// Kills the restore pod.
     pub fn kill(&mut self) {
         self.pod.iter_mut().for_each(|pod| pod.ends = true);
     }
 
-    /// Clients find the cluster, or do not.
+    /// Updates whether clients can reach the cluster.
     pub fn serve(&mut self, awaits: bool) {
         assert!(awaits || self.is_there || self.version.is_none(), "clients find no data");
-        assert!(awaits || self.pod.as_ref().is_none_or(Worker::is_done), "clients are overwritten");
-        assert!(!awaits || !self.is_served, "clients are sent away");
+        assert!(
+            awaits || self.pod.as_ref().is_none_or(Worker::is_done),
+            "the restore overwrites client writes"
+        );
+        assert!(!awaits || !self.is_served, "clients lost access to the cluster");
         self.is_served = !awaits;
     }
 
-    /// True as long as it has keys.
-    pub fn pass(&mut self, is_whole: bool) -> bool {
+    /// Advances the restore by one tick. Returns whether the cluster has keys.
+    pub fn pass(&mut self, is_healthy: bool) -> bool {
         self.pod.take_if(|pod| pod.ends);
-        // It waits for nodes that are away.
-        if let Some(pod) = self.pod.as_mut().filter(|pod| is_whole && !pod.is_done()) {
+        // The restore waits for unavailable nodes.
+        if let Some(pod) = self.pod.as_mut().filter(|pod| is_healthy && !pod.is_done()) {
             pod.turns += 1;
             self.is_there |= pod.is_done();
         }
@@ -93,7 +96,7 @@ impl Backup {
     }
 }
 
-/// A cluster that is to begin with one.
+/// Returns a cluster that starts from a backup.
 pub fn new() -> World {
     let mut world = World::new(CLUSTER);
     world.backup = Some(Backup { version: Some(1), ..Backup::default() });
@@ -104,7 +107,7 @@ fn restores(world: &World) -> usize {
     world.steps.iter().filter(|step| **step == Step::Restore).count()
 }
 
-/// Lets time go by until `holds`.
+/// Runs the simulation until `holds` is true.
 fn until(world: &mut World, holds: impl Fn(&World) -> bool) {
     for _ in 0..200 {
         if holds(world) {
@@ -113,7 +116,7 @@ fn until(world: &mut World, holds: impl Fn(&World) -> bool) {
         world.act();
         world.pass();
     }
-    panic!("it does not come about: {:#?}", world.steps);
+    panic!("the condition never became true: {:#?}", world.steps);
 }
 
 fn condition(world: &mut World, kind: &str) -> (bool, String) {
@@ -124,7 +127,7 @@ fn condition(world: &mut World, kind: &str) -> (bool, String) {
 }
 
 #[test]
-fn a_new_cluster_is_found_once_it_has_its_backup() {
+fn new_cluster_is_available_after_its_restore() {
     let mut world = new();
     until(&mut world, |world| restores(world) == 1);
     assert!(!condition(&mut world, "Ready").0 && !condition(&mut world, "Restored").0);
@@ -132,7 +135,7 @@ fn a_new_cluster_is_found_once_it_has_its_backup() {
     world.settle();
     assert!(world.backup.as_ref().unwrap().is_served);
     assert!(condition(&mut world, "Ready").0 && condition(&mut world, "Restored").0);
-    // Nor does it get another one, whatever the manifest says later.
+    // Later changes to the manifest do not trigger another restore.
     for version in [None, Some(2)] {
         world.backup.as_mut().unwrap().version = version;
         world.settle();
@@ -141,7 +144,7 @@ fn a_new_cluster_is_found_once_it_has_its_backup() {
 }
 
 #[test]
-fn a_backup_is_restored_anew_if_its_pod_was_lost_or_its_manifest_was_wrong() {
+fn restore_restarts_after_pod_loss_or_manifest_change() {
     let mut world = new();
     until(&mut world, |world| restores(world) == 1);
     world.backup.as_mut().unwrap().kill();
@@ -152,18 +155,18 @@ fn a_backup_is_restored_anew_if_its_pod_was_lost_or_its_manifest_was_wrong() {
 }
 
 #[test]
-fn whoever_wants_the_backup_no_more_has_the_cluster_as_it_is() {
+fn cancelled_restore_leaves_the_cluster_as_it_is() {
     let mut world = new();
     until(&mut world, |world| restores(world) == 1);
     world.backup.as_mut().unwrap().version = None;
     world.settle();
-    assert_eq!(world.memory.restoring, Restoring::Done);
+    assert_eq!(world.memory.restoring, RestorePhase::Done);
     assert!(world.backup.as_ref().unwrap().is_served);
 }
 
-/// Volumes outlive the object that asked for them.
+/// Volumes outlive their custom resource.
 #[test]
-fn a_backup_is_restored_over_nothing() {
+fn restore_never_overwrites_data() {
     let mut world = new();
     world.keys = 1;
     for _ in 0..100 {
@@ -172,16 +175,16 @@ fn a_backup_is_restored_over_nothing() {
     }
     assert_eq!(restores(&world), 0);
     let (holds, message) = condition(&mut world, "Restored");
-    assert!(!holds && message.starts_with("there are data"), "{message}");
+    assert!(!holds && message.contains("already contain data"), "{message}");
     world.backup.as_mut().unwrap().version = None;
     world.settle();
     assert!(world.backup.as_ref().unwrap().is_served);
 }
 
-/// A cluster of an earlier version of the operator is there, and serves.
+/// A cluster created by an earlier operator version is already running.
 #[test]
-fn a_cluster_that_has_begun_without_a_backup_gets_none() {
-    let mut world = World::whole(CLUSTER);
+fn existing_cluster_is_not_restored() {
+    let mut world = World::healthy(CLUSTER);
     world.backup = Some(Backup { version: Some(1), is_there: true, ..Backup::default() });
     world.settle();
     assert_eq!(restores(&world), 0);

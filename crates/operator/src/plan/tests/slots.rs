@@ -1,12 +1,12 @@
-//! The part of the world that is a cluster of Redis: what its nodes know, and what becomes of their slots.
+//! The Redis Cluster part of the simulation: the nodes' views and their slots.
 
 use super::world::World;
-use crate::plan::{Order, View};
+use crate::plan::{ClusterOperation, View};
 use std::collections::{BTreeMap, BTreeSet};
 use wireclient::member::Member as Known;
 use wireclient::slots::{SLOTS, Slots};
 
-/// A node of a cluster of Redis.
+/// A Redis Cluster node.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
     pub slots: Slots,
@@ -15,7 +15,7 @@ pub struct Node {
 }
 
 impl World {
-    /// What all nodes of the cluster say of each.
+    /// Returns the entry that the cluster's nodes report for each node.
     pub(super) fn known(&self) -> BTreeMap<&String, Known> {
         let running: BTreeSet<&String> = self
             .pods
@@ -57,11 +57,11 @@ impl World {
             }
         }
         self.nodes.get_mut(from).unwrap().primary = Some(to.to_owned());
-        let heir = self.nodes.get_mut(to).unwrap();
-        (heir.slots, heir.primary) = (slots, None);
+        let failover_target = self.nodes.get_mut(to).unwrap();
+        (failover_target.slots, failover_target.primary) = (slots, None);
     }
 
-    /// Whether these pods serve all slots.
+    /// Returns whether these pods cover all slots.
     pub(super) fn is_served(&self, running: &[String]) -> bool {
         let nodes = running.iter().filter_map(|pod| self.nodes.get(self.disk(pod).id.as_ref()?));
         nodes.map(|node| node.slots.len()).sum::<usize>() == usize::from(SLOTS)
@@ -71,9 +71,9 @@ impl World {
         self.disk(pod).id.clone().unwrap()
     }
 
-    pub(super) fn obey(&mut self, order: &Order) {
+    pub(super) fn execute(&mut self, order: &ClusterOperation) {
         match order {
-            Order::Take { at, slots, .. } => {
+            ClusterOperation::AssignSlots { at, slots, .. } => {
                 let slots: Slots = slots.iter().flat_map(|(first, last)| *first..=*last).collect();
                 let id = self.id(at);
                 let knows = &self.nodes[&id].knows;
@@ -81,11 +81,11 @@ impl World {
                     self.nodes.iter().filter(|(other, _)| **other != id && knows.contains(*other));
                 let is_taken =
                     others.flat_map(|(_, node)| node.slots.iter()).any(|slot| slots.contains(slot));
-                assert!(!is_taken, "{at} takes slots of others");
+                assert!(!is_taken, "{at} was assigned slots that another node owns");
                 let own = &mut self.nodes.get_mut(&id).unwrap().slots;
                 slots.iter().for_each(|slot| own.insert(slot));
             }
-            Order::Meet { at, whom } => {
+            ClusterOperation::Meet { at, whom } => {
                 let mut all = self.nodes[&self.id(at)].knows.clone();
                 all.insert(self.id(at));
                 for pod in whom {
@@ -96,12 +96,12 @@ impl World {
                     self.nodes.get_mut(id).unwrap().knows.extend(all.clone());
                 }
             }
-            Order::Follow { at, primary } => {
+            ClusterOperation::Replicate { at, primary } => {
                 let id = self.id(at);
                 assert!(self.nodes[&id].slots.is_empty() && self.nodes[primary].primary.is_none());
                 self.nodes.get_mut(&id).unwrap().primary = Some(primary.clone());
             }
-            Order::Move { from, to, slots } => {
+            ClusterOperation::MigrateSlots { from, to, slots } => {
                 let id = self.id(from);
                 for slot in slots.iter().flat_map(|(first, last)| *first..=*last) {
                     if self.nodes[&id].slots.contains(slot) {
@@ -110,7 +110,7 @@ impl World {
                     }
                 }
             }
-            Order::Forget { at, id } => {
+            ClusterOperation::Forget { at, id } => {
                 assert!(!at.iter().any(|pod| self.id(pod) == *id), "{id} lives");
                 for pod in at {
                     let knowing = self.id(pod);
@@ -140,9 +140,9 @@ impl World {
             self.nodes.iter().filter(|(id, node)| !node.slots.is_empty() && !live.contains(*id));
         for primary in dead.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             let mut nodes = self.nodes.iter().filter(|(id, _)| live.contains(*id));
-            let heir = nodes.find(|(_, node)| node.primary.as_ref() == Some(&primary));
-            if let Some(heir) = heir.map(|(id, _)| id.clone()) {
-                self.promote(&primary, &heir);
+            let failover_target = nodes.find(|(_, node)| node.primary.as_ref() == Some(&primary));
+            if let Some(failover_target) = failover_target.map(|(id, _)| id.clone()) {
+                self.promote(&primary, &failover_target);
             }
         }
     }

@@ -1,5 +1,5 @@
-//! A cluster of Kubernetes in which everything takes a turn or two, and which fails the test when somebody does what must
-//! not be done.
+//! A simulated Kubernetes cluster in which every action takes one or two ticks. It fails the test if a step violates an
+//! invariant.
 
 use super::backups::Backup;
 use super::group;
@@ -7,22 +7,22 @@ use super::slots::Node;
 use crate::facts::{Report, Role};
 use crate::group::Shape;
 use crate::plan::{
-    Claim, Former, Memory, Patience, Pod, Seen, Stage, Step, Templates, Wanted, awaits_backup,
-    first_primary, next, stopped,
+    Claim, DesiredState, ObservedState, PlannerState, Pod, PreviousServers, Stage, Step, Templates,
+    Timeouts, awaits_backup, first_primary, next, stopped,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wireclient::member::Member as Known;
 
-/// Turns until a pod that was made serves, and until one that was told to end is gone.
+/// The number of ticks until a new pod is ready, and until a terminating pod is gone.
 const TURNS: u64 = 2;
 
-/// What is on a volume, or in a pod without one.
+/// The content of a volume, or of a pod without one.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// How many writes are on it.
+    /// The number of stored writes.
     pub writes: u64,
-    /// Who it is in a cluster of Redis.
+    /// The Redis Cluster node ID.
     pub id: Option<String>,
 }
 
@@ -35,7 +35,7 @@ pub struct Server {
     pub disk: String,
     turns: u64,
     ends: bool,
-    /// Its node is silent since then.
+    /// The tick since which the pod's node has been unresponsive.
     pub silent: Option<u64>,
     pub is_leaving_node: bool,
 }
@@ -52,19 +52,19 @@ pub struct World {
     pub has_claims: bool,
     pub fenced: BTreeSet<String>,
     pub promoted: Option<String>,
-    /// Those of the fenced whose servers stand still.
+    /// The fenced pods whose servers are stopped.
     stopped: BTreeSet<String>,
     pub pods: BTreeMap<String, Server>,
     pub claims: BTreeMap<String, Claim>,
     pub disks: BTreeMap<String, Disk>,
-    pub memory: Memory,
+    pub memory: PlannerState,
     pub primary: Option<String>,
     pub nodes: BTreeMap<String, Node>,
-    /// What another operator has left.
-    pub former: Option<Former>,
-    /// Of each node of a cluster.
+    /// The servers of a previous operator.
+    pub former: Option<PreviousServers>,
+    /// The number of keys on each cluster node.
     pub keys: u64,
-    /// The one that a new cluster begins with.
+    /// The backup that a new cluster starts from.
     pub backup: Option<Backup>,
     pub steps: Vec<Step>,
     pub turn: u64,
@@ -87,7 +87,7 @@ impl World {
             pods: BTreeMap::new(),
             claims: BTreeMap::new(),
             disks: BTreeMap::new(),
-            memory: Memory::default(),
+            memory: PlannerState::default(),
             primary: None,
             nodes: BTreeMap::new(),
             former: None,
@@ -99,14 +99,14 @@ impl World {
         }
     }
 
-    /// One that serves.
-    pub fn whole(shape: Shape) -> World {
+    /// Returns a simulation with a healthy group.
+    pub fn healthy(shape: Shape) -> World {
         let mut world = World::new(shape);
         world.settle();
         world
     }
 
-    pub fn wanted(&self) -> Wanted {
+    pub fn wanted(&self) -> DesiredState {
         let members = group(self.shape, self.has_claims).members();
         let templates = |version: &str| Templates {
             version: version.to_owned(),
@@ -120,7 +120,7 @@ impl World {
             Shape::Replicated { servers, .. } => (None, servers.saturating_sub(1)),
             Shape::Sharded { shards, replicas, .. } => (Some(shards), replicas),
         };
-        Wanted {
+        DesiredState {
             shards,
             replicas,
             follows: None,
@@ -138,7 +138,7 @@ impl World {
         !self.broken.contains(&pod.template.parse().unwrap())
     }
 
-    /// Whether it runs, whatever Kubernetes knows of it.
+    /// Returns whether the server is running, regardless of its status in Kubernetes.
     pub fn runs(&self, name: &str) -> bool {
         self.pods.get(name).is_some_and(|pod| {
             let is_stopped = self.stopped.contains(name);
@@ -160,14 +160,14 @@ impl World {
             || self.primary.is_some() && self.disk(name).writes == newest
     }
 
-    pub fn seen(&self) -> Seen {
+    pub fn seen(&self) -> ObservedState {
         let known = self.known();
         let pods = self
             .pods
             .iter()
             .map(|(name, pod)| (name.clone(), self.pod(name, pod, &known)))
             .collect();
-        Seen {
+        ObservedState {
             pods,
             claims: self.claims.clone(),
             memory: self.memory.clone(),
@@ -182,7 +182,7 @@ impl World {
     fn pod(&self, name: &str, pod: &Server, known: &BTreeMap<&String, Known>) -> Pod {
         let runs = self.runs(name);
         let stage = match pod.turns {
-            _ if pod.ends => Stage::Ending,
+            _ if pod.ends => Stage::Terminating,
             _ if !self.starts(pod) => Stage::Stuck("ImagePullBackOff".to_owned()),
             _ if runs => Stage::Ready,
             _ => Stage::Starting,
@@ -208,7 +208,7 @@ impl World {
             template: pod.template.clone(),
             settings: pod.settings.clone(),
             is_old: false,
-            lacks_primary_label: false,
+            is_missing_primary_label: false,
             is_witness: pod.is_witness,
             stage,
             since: Duration::from_secs(60 * pod.turns),
@@ -219,14 +219,14 @@ impl World {
         }
     }
 
-    /// Looks, plans, takes the step.
+    /// Observes the state, plans a step and executes it.
     pub fn act(&mut self) -> Step {
         let (wanted, seen) = (self.wanted(), self.seen());
         if let Some(first) = first_primary(&wanted, &seen).filter(|first| self.runs(first)) {
             let newest = self.disks.values().map(|disk| disk.writes).max();
             assert!(
                 self.primary.is_none() && newest == Some(self.disk(&first).writes),
-                "{first} begins anew"
+                "{first} must not become the initial primary"
             );
             self.disks.get_mut(&self.pods[&first].disk.clone()).unwrap().writes += 1;
             self.primary = Some(first);
@@ -240,35 +240,35 @@ impl World {
             self.pods.entry(name.clone()).and_modify(|pod| pod.turns = 0);
         }
         self.stopped = stopped;
-        let step = next(&wanted, &seen, &Patience::default());
+        let step = next(&wanted, &seen, &Timeouts::default());
         self.take(&step);
-        if !matches!(step, Step::Wait(_) | Step::Rest) {
+        if !matches!(step, Step::Wait(_) | Step::Idle) {
             self.steps.push(step.clone());
         }
         step
     }
 
-    /// Takes a step, which somebody may have taken before.
+    /// Executes a step, which may have been executed before.
     pub fn take(&mut self, step: &Step) {
         match step {
-            Step::Remember(memory) => self.memory = memory.clone(),
-            Step::MakeClaim(member) => {
+            Step::SaveState(memory) => self.memory = memory.clone(),
+            Step::CreateClaim(member) => {
                 let server = member.name.clone();
                 let claim = Claim { bytes: self.bytes, server, ..Claim::default() };
                 self.claims.entry(member.claim.clone().unwrap()).or_insert(claim);
             }
-            Step::GrowClaim { claim, bytes } => {
+            Step::ExpandClaim { claim, bytes } => {
                 assert!(self.claims[claim].bytes <= *bytes, "{claim} shrinks");
                 self.claims.get_mut(claim).unwrap().bytes = *bytes;
             }
-            Step::FreeClaim(claim) => self.claims.get_mut(claim).unwrap().is_tied = false,
-            Step::SpareClaims(set) => {
+            Step::DisownClaim(claim) => self.claims.get_mut(claim).unwrap().is_tied = false,
+            Step::RetainClaims(set) => {
                 self.former.as_mut().unwrap().takes_claims.retain(|known| known != set);
             }
             Step::MarkClaim { claim, turn } => {
                 self.claims.get_mut(claim).unwrap().turn = Some(*turn);
             }
-            Step::MakePod { member, is_former } => {
+            Step::CreatePod { member, is_former } => {
                 if self.pods.contains_key(&member.name) {
                     return;
                 }
@@ -297,23 +297,23 @@ impl World {
                 self.end(pod, uid);
             }
             Step::Remove { pod, uid, is_forced, .. } => {
-                assert!(self.is_stopped || !self.runs(pod), "{pod} serves, and is removed");
+                assert!(self.is_stopped || !self.runs(pod), "the ready pod {pod} was deleted");
                 if *is_forced {
                     let is_it =
                         self.pods.get(pod).is_some_and(|found| found.uid.to_string() == *uid);
-                    assert!(self.primary.as_ref() != Some(pod), "{pod} may still take writes");
+                    assert!(self.primary.as_ref() != Some(pod), "{pod} may still accept writes");
                     self.pods.retain(|name, _| name != pod || !is_it);
                 }
                 self.end(pod, uid);
             }
-            Step::HandOver { from, to, .. } => self.hand_over(from, to),
-            Step::Cluster(order) => self.obey(order),
+            Step::Switchover { from, to, .. } => self.switch_over(from, to),
+            Step::Cluster(order) => self.execute(order),
             Step::Restore => {
                 self.uids += 1;
                 self.backup.as_mut().unwrap().make(self.uids);
             }
-            Step::Answer(_) => self.promoted = None,
-            Step::Wait(_) | Step::Rest => {}
+            Step::ReportPromotion(_) => self.promoted = None,
+            Step::Wait(_) | Step::Idle => {}
         }
     }
 
@@ -333,7 +333,7 @@ impl World {
         let has_slots =
             self.disk(pod).id.as_ref().is_some_and(|id| !self.nodes[id].slots.is_empty());
         let leads = self.primary.as_deref() == Some(pod) || has_slots;
-        assert!(!leads || wanted.replicas == 0, "{pod} is evicted, and leads");
+        assert!(!leads || wanted.replicas == 0, "the primary {pod} was evicted");
     }
 
     fn end(&mut self, pod: &str, uid: &str) {
@@ -343,8 +343,8 @@ impl World {
         }
     }
 
-    pub fn hand_over(&mut self, from: &str, to: &str) {
-        assert!(self.runs(to) && self.is_in_sync(to), "{to} lacks data");
+    pub fn switch_over(&mut self, from: &str, to: &str) {
+        assert!(self.runs(to) && self.is_in_sync(to), "{to} is not in sync");
         if self.primary.as_deref() == Some(from) {
             self.primary = Some(to.to_owned());
         }
@@ -354,7 +354,7 @@ impl World {
         }
     }
 
-    /// Time goes by: pods start and end, replicas catch up, the dead are replaced by those who have everything.
+    /// Advances time: pods start and terminate, replicas catch up, and up-to-date replicas replace failed primaries.
     pub fn pass(&mut self) {
         self.turn += 1;
         self.pods.values_mut().for_each(|pod| pod.turns += 1);
@@ -366,8 +366,8 @@ impl World {
             Shape::Replicated { .. } => self.replicate(&running),
             Shape::Sharded { .. } => self.elect(&running),
         }
-        let is_whole = self.is_served(&running);
-        if self.backup.as_mut().is_some_and(|backup| backup.pass(is_whole)) {
+        let is_healthy = self.is_served(&running);
+        if self.backup.as_mut().is_some_and(|backup| backup.pass(is_healthy)) {
             self.keys = 10;
         }
     }
@@ -380,12 +380,13 @@ impl World {
             && (!self.is_stopped
                 || self.primary.as_ref().is_some_and(|name| !self.pods.contains_key(name)))
         {
-            let heir = servers().find(|name| self.disk(name).writes == newest && newest > 0);
-            let heir = heir.cloned();
-            if heir.is_some()
+            let failover_target =
+                servers().find(|name| self.disk(name).writes == newest && newest > 0);
+            let failover_target = failover_target.cloned();
+            if failover_target.is_some()
                 || self.primary.as_ref().is_some_and(|name| !self.pods.contains_key(name))
             {
-                self.primary = heir;
+                self.primary = failover_target;
             }
         }
         let Some(primary) = self.primary.clone().filter(|primary| running.contains(primary)) else {
@@ -398,20 +399,20 @@ impl World {
         }
     }
 
-    /// Goes on until nothing is left to be done.
+    /// Runs until the group reaches its desired state.
     pub fn settle(&mut self) {
         for _ in 0..3_000 {
-            if self.act() == Step::Rest {
+            if self.act() == Step::Idle {
                 return;
             }
             self.pass();
         }
         let next = self.act();
         let steps = self.steps.iter().rev().take(5).collect::<Vec<_>>();
-        panic!("it does not settle: {next:?}, behind {steps:#?}");
+        panic!("the group does not converge: {next:?}, after {steps:#?}");
     }
 
-    /// A pod dies, whose node is well.
+    /// Kills a pod whose node is healthy.
     pub fn kill(&mut self, pod: &str) {
         if let Some(pod) = self.pods.get_mut(pod) {
             (pod.ends, pod.turns) = (true, 0);

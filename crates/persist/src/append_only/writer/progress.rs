@@ -1,11 +1,11 @@
-//! How far the writer has come: what is made durable, and when; and who is told.
+//! Syncs the AOF according to `appendfsync`, and publishes the writer's progress.
 
 use super::{OVERDUE_AGE, SYNC_AGE, Writer};
-use crate::append_only::increment::Open;
+use crate::append_only::increment::OpenIncrement;
 use base::lock::MutexGuard;
 use base::{Millis, Offset};
 use conf::AppendFsync;
-use engine::append_only::Facts;
+use engine::append_only::AofStatus;
 use engine::barrier::Watermark;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -15,33 +15,33 @@ impl Writer {
     pub(super) fn sync_if_due(&mut self, now: Millis) {
         let policy = self.policy();
         let Some(open) = &self.open else { return };
-        let spares = self.spares_syncs();
+        let is_deferred = self.defers_syncs();
         let Some(since) = open.unsynced_since else { return };
         let due = match policy {
             AppendFsync::Always => true,
             AppendFsync::Everysec => now.since(since) >= SYNC_AGE,
             AppendFsync::No => false,
         };
-        if policy != AppendFsync::Everysec || spares {
+        if policy != AppendFsync::Everysec || is_deferred {
             self.publish_overdue(None);
         } else if open.is_listed() {
             self.publish_overdue(Some(since + OVERDUE_AGE));
         }
-        if !due || spares {
+        if !due || is_deferred {
             return;
         }
         if let Err(error) = self.sync() {
-            self.lose("it cannot be synced", Some(&error));
+            self.abandon("fsync failed", Some(&error));
         }
     }
 
-    /// Whether syncs are put off while the disk has a snapshot to take.
-    pub(super) fn spares_syncs(&self) -> bool {
+    /// Returns whether syncs are deferred because a snapshot is being written to disk.
+    pub(super) fn defers_syncs(&self) -> bool {
         self.node.settings.no_appendfsync_on_rewrite.get()
             && (self.rewrite.is_some() || self.node.saves.state().running.is_some())
     }
 
-    /// Makes what is in the file durable.
+    /// Makes the written data durable.
     pub(super) fn sync(&mut self) -> std::io::Result<()> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let began = base::clock::monotonic();
@@ -55,31 +55,31 @@ impl Writer {
         if base::clock::monotonic().since(began) > OVERDUE_AGE {
             self.node.append_only.facts().delayed_syncs += 1;
         }
-        if self.open.as_ref().is_some_and(Open::is_listed) {
+        if self.open.as_ref().is_some_and(OpenIncrement::is_listed) {
             self.publish_overdue(None);
         }
         self.publish();
         Ok(())
     }
 
-    /// Tells the barrier from when on replies wait for a sync.
+    /// Publishes to the reply barrier the time from which replies wait for a sync.
     pub(super) fn publish_overdue(&self, at: Option<Millis>) {
         if self.node.barrier.publish_overdue(at) {
             self.node.wake_loops();
         }
     }
 
-    /// Tells the barrier, and INFO, how far it has come.
+    /// Publishes the writer's progress to the reply barrier and INFO.
     pub(super) fn publish(&self) {
         self.publish_with(self.facts());
     }
 
-    /// As [`Writer::publish`], together with what has been changed in `facts`.
-    pub(super) fn publish_with(&self, mut facts: MutexGuard<'_, Facts>) {
+    /// Like [`Writer::publish`], but atomically with the caller's changes to `facts`.
+    pub(super) fn publish_with(&self, mut facts: MutexGuard<'_, AofStatus>) {
         let always = self.policy() == AppendFsync::Always;
         let open = self.open.as_ref();
         let listed = open.filter(|open| open.is_listed());
-        // With the facts locked: whoever replaces the history says so there behind that.
+        // Check with `facts` locked: a thread that replaces the history updates `facts` afterwards.
         let current = listed.filter(|open| open.reader.is_current());
         facts.is_listed = listed.is_some();
         facts.is_lost &= current.is_none();
@@ -91,17 +91,17 @@ impl Writer {
         let is_more = std::mem::replace(&mut facts.durable, durable) < durable;
         drop(facts);
         if let Some(durable) = durable.filter(|_| is_more) {
-            self.node.append_only.tell_durable(durable);
+            self.node.append_only.report_durable(durable);
             if self.node.replication.anyone_waits() {
                 self.node.wake_loops();
             }
         }
-        // Nobody knows when a disk that refuses will take more: reads do not wait for that.
+        // Write errors can last indefinitely, so reads do not wait during them.
         let orders_reads = always && !refuses && (is_lost || listed.is_some());
         if self.node.barrier.set_orders_reads(orders_reads) {
             self.node.wake_loops();
         }
-        // A file that was lost lets nothing more pass until it is there again.
+        // While the AOF is lost, the reply barrier does not advance.
         if is_lost {
             return;
         }
@@ -110,7 +110,7 @@ impl Writer {
             self.node.wake_loops();
         }
         if listed.is_some_and(|open| !open.reader.is_current()) {
-            // Its history was replaced just now: what was published is no place in the new one.
+            // The history was just replaced, so the published offset is not valid in the new one.
             self.node.barrier.publish(Watermark::Appended, Some(Offset(0)));
         }
     }

@@ -1,10 +1,10 @@
-//! How the writer takes part in a rewrite: it goes on in a new increment at the cut, and puts the new
-//! base in place once that is durable.
+//! The writer's part of a rewrite: it switches to a new incremental file at the snapshot point, and installs the new
+//! base file once that is durable.
 
 use super::{RESTART, Rewrite, Writer};
-use crate::append_only::increment::{Open, Start};
+use crate::append_only::increment::{IncrementStart, OpenIncrement};
 use crate::append_only::{rewrite, set_error};
-use crate::snapshot::Cut;
+use crate::snapshot::SnapshotPoint;
 use aof::{Appender, DirectoryError, Manifest};
 use base::Millis;
 use engine::services::Data;
@@ -13,9 +13,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Rewrites that may fail one after the other before the next is put off.
+/// The number of consecutive failed rewrites after which the next one is delayed.
 const FAILURES_MAX: u64 = 3;
-/// The longest that one is put off, in minutes.
+/// The maximum delay, in minutes.
 const RETRY_MINUTES_MAX: u64 = 60;
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
@@ -24,7 +24,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Direct
 }
 
 impl Writer {
-    /// Makes the file of the next increment; the manifest that names it is not written.
+    /// Creates the next incremental file. Returns it with a manifest that lists it but is not written yet.
     pub(super) fn next_increment(&self) -> Result<(Appender, Manifest), DirectoryError> {
         self.directory.make()?;
         let mut manifest = self.manifest.clone();
@@ -34,28 +34,28 @@ impl Writer {
         Ok((appender, manifest))
     }
 
-    /// Takes up the rewrite of `number`, which was begun at `cut`.
+    /// Starts rewrite `number` from the snapshot point `point`.
     pub(super) fn begin_rewrite(
         &mut self,
         number: u64,
-        cut: Cut,
+        point: SnapshotPoint,
         reader: Option<Reader>,
         is_snapshot: bool,
     ) {
         if !self.facts().is_rewrite(number) {
-            // Given up meanwhile; the order to close the file follows.
+            // The rewrite was aborted in the meantime, and a close request follows.
             self.last_rewrite = Err("the append-only file was turned off".to_owned());
-            return cut.discard(&self.node);
+            return point.discard(&self.node);
         }
         if self.rewrite.is_some() || self.open.as_ref().is_some_and(|open| !open.is_listed()) {
-            return self.refuse_rewrite(number, cut);
+            return self.refuse_rewrite(number, point);
         }
         self.last_number = number;
         let services = self.node.services();
         let held = match services.map_or(Ok(None), |services| services.hold(Data::AppendOnly)) {
             Ok(held) => held,
             Err(error) => {
-                cut.discard(&self.node);
+                point.discard(&self.node);
                 return self.rewrite_failed(&error);
             }
         };
@@ -63,8 +63,8 @@ impl Writer {
             _held: held,
             number,
             began: base::clock::monotonic(),
-            walk: Arc::clone(cut.walk()),
-            start: Start::at(&self.node, &cut),
+            walk: Arc::clone(point.walk()),
+            start: IncrementStart::at(&self.node, &point),
             is_snapshot,
             rolled: reader.is_none(),
             base: None,
@@ -73,58 +73,62 @@ impl Writer {
         if self.open.is_none()
             && let Some(reader) = reader
         {
-            self.handle.forget_roll();
+            self.handle.cancel_roll();
             match self.begin(reader, rewrite.start) {
                 Ok(()) => rewrite.rolled = true,
                 Err(error) => {
-                    cut.discard(&self.node);
+                    point.discard(&self.node);
                     return self.rewrite_failed(&error.to_string());
                 }
             }
         }
         tracing::info!("Background append only file rewriting started");
         self.rewrite = Some(rewrite);
-        rewrite::begin(&self.node, &self.handle, &self.directory, cut, number, is_snapshot);
+        rewrite::begin(&self.node, &self.handle, &self.directory, point, number, is_snapshot);
     }
 
-    /// Two rewrites at once would cut the log twice, and put an increment behind the base of the other.
-    /// [`crate::append_only`] begins none while one is under way; if it does all the same, the
-    /// second comes to nothing, and so does the first if its end of the increment has been forgotten.
-    fn refuse_rewrite(&mut self, number: u64, cut: Cut) {
-        tracing::error!("A rewrite of the append-only file was begun while one is under way");
-        cut.discard(&self.node);
-        self.handle.forget_roll();
+    /// Rejects a concurrent rewrite, which would split the log twice and pair an incremental file with the wrong base
+    /// file. [`crate::append_only`] never starts one. If it happens anyway, the second rewrite fails, and so does the
+    /// first if it has not switched files yet.
+    fn refuse_rewrite(&mut self, number: u64, point: SnapshotPoint) {
+        tracing::error!("Cannot start an AOF rewrite: another rewrite is in progress");
+        point.discard(&self.node);
+        self.handle.cancel_roll();
         let mut facts = self.facts();
         facts.end_rewrite(number);
         facts.last_rewrite_ok = false;
         drop(facts);
         if self.rewrite.as_ref().is_none_or(|rewrite| !rewrite.rolled) {
-            self.rewrite_failed("another was begun");
+            self.rewrite_failed("another rewrite was started");
         }
     }
 
-    /// A file that the manifest does not name until its base is there.
-    pub(super) fn begin(&mut self, reader: Reader, start: Start) -> Result<(), DirectoryError> {
+    /// Opens a temporary incremental file, which the manifest lists only once its base file exists.
+    pub(super) fn begin(
+        &mut self,
+        reader: Reader,
+        start: IncrementStart,
+    ) -> Result<(), DirectoryError> {
         self.manifest = self.directory.open()?.unwrap_or_default();
         self.directory.make()?;
         let path = self.directory.file(&format!("temp-{}.incr", self.directory.name()));
         let appender = Appender::create(self.directory.disk(), &path)
             .map_err(failed("Cannot create", &path))?;
-        self.open = Some(Open::new(appender, reader, start, Some(path)));
+        self.open = Some(OpenIncrement::new(appender, reader, start, Some(path)));
         Ok(())
     }
 
-    /// The rewrite's cut is reached: the log goes on in the next increment.
+    /// Switches to the next incremental file at the snapshot point of the rewrite.
     pub(super) fn roll(&mut self) {
         let Some(rewrite) = &mut self.rewrite else { return };
         rewrite.rolled = true;
-        self.handle.forget_roll();
+        self.handle.cancel_roll();
         let start = rewrite.start;
         if self.open.as_ref().is_none_or(|open| !open.is_listed()) {
-            return self.rewrite_failed("there is no increment behind which to go on");
+            return self.rewrite_failed("there is no incremental file to continue from");
         }
         if let Err(error) = self.sync() {
-            return self.lose("it cannot be synced", Some(&error));
+            return self.abandon("fsync failed", Some(&error));
         }
         let made = self.next_increment().and_then(|(appender, manifest)| {
             self.directory.write_manifest(&manifest)?;
@@ -134,29 +138,29 @@ impl Writer {
             Ok((appender, manifest)) => {
                 self.manifest = manifest;
                 if let Some(open) = &mut self.open {
-                    open.go_on_in(appender, start);
+                    open.switch_file(appender, start);
                 }
-                self.note_files();
+                self.update_inventory();
             }
             Err(error) => {
-                // The old increment goes on; the base that is being written has nothing behind it.
+                // The old incremental file continues, so the new base file would have no successor.
                 self.rewrite_failed(&error.to_string());
             }
         }
     }
 
-    /// Puts the new base in place once the log goes on behind it.
+    /// Installs the new base file once the log has switched to the next incremental file.
     pub(super) fn finish_rewrite(&mut self) {
         let Some(rewrite) = &self.rewrite else { return };
         let (Some(base), true) = (rewrite.base.clone(), rewrite.rolled) else { return };
         let rewrite_began = rewrite.began;
         if let Err(error) = self.sync() {
-            return self.lose("it cannot be synced", Some(&error));
+            return self.abandon("fsync failed", Some(&error));
         }
         if let Err(error) = self.install(&base) {
             return self.rewrite_failed(&error.to_string());
         }
-        self.note_files();
+        self.update_inventory();
         if self.retry_at.is_none() {
             set_error(&self.node, None);
         }
@@ -164,7 +168,7 @@ impl Writer {
         self.publish_overdue(None);
         let took = base::clock::monotonic().since(rewrite_began).0 / 1000;
         let size = self.size();
-        // Whoever sees its end sees what it has brought, and the other way round.
+        // Publish the end of the rewrite and its results atomically.
         let mut facts = self.facts();
         facts.end_rewrite(self.last_number);
         facts.last_rewrite_s = i64::try_from(took).unwrap_or(i64::MAX);
@@ -177,9 +181,8 @@ impl Writer {
         self.end_rewrite(Ok(()));
     }
 
-    /// Makes the file at `base` the base, and what is before it history. A file that begins gets its
-    /// increment only when a manifest names the base, so that an increment beside no manifest is never
-    /// what a crash has left.
+    /// Makes `base` the base file and turns the older files into history files. A new AOF gets its incremental file
+    /// only after a manifest lists the base file, so a crash never leaves an incremental file without a manifest.
     fn install(&mut self, base: &Path) -> Result<(), DirectoryError> {
         let is_snapshot = self.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_snapshot);
         if self.open.is_none() {
@@ -190,8 +193,8 @@ impl Writer {
         let path = self.directory.file(&name);
         self.directory.disk().rename(base, &path).map_err(failed("Cannot rename to", &path))?;
         let temporary = self.open.as_ref().and_then(|open| open.temporary.clone());
-        let goes_on = self.open.is_some() && temporary.is_none();
-        manifest.retire_increments(usize::from(goes_on));
+        let resumes = self.open.is_some() && temporary.is_none();
+        manifest.retire_increments(usize::from(resumes));
         self.directory.write_manifest(&manifest)?;
         self.manifest = manifest;
         if let Some(temporary) = temporary {
@@ -211,23 +214,23 @@ impl Writer {
         Ok(())
     }
 
-    /// The rewrite under way has ended, or is given up: whoever waits for it is told.
+    /// Ends or aborts the current rewrite, and sends the result to its waiters.
     pub(super) fn end_rewrite(&mut self, result: Result<(), &str>) {
         self.last_rewrite = result.map_err(str::to_owned);
         if result.is_err() {
-            // Before anybody may begin the next.
-            self.handle.forget_roll();
+            // Do this before the next rewrite can start.
+            self.handle.cancel_roll();
         }
         let Some(rewrite) = self.rewrite.take() else { return };
         if result.is_err() {
             rewrite.walk.abort();
             if let Some(base) = rewrite.base {
-                // It is of no use without what follows.
+                // The base file is useless without its incremental file.
                 let _ = self.directory.disk().remove(&base);
             }
         }
         for sender in rewrite.awaited_by {
-            // Whoever asked may have gone.
+            // The requester may have stopped waiting.
             let _ = sender.send(self.last_rewrite.clone());
         }
     }
@@ -243,7 +246,7 @@ impl Writer {
         let mut facts = self.facts();
         facts.last_rewrite_ok = false;
         facts.failures += 1;
-        // One that was begun meanwhile, and is on its way, begins the file anew as well.
+        // A rewrite that is already queued also recreates the AOF.
         if facts.end_rewrite(self.last_number) && begins {
             facts.is_open = false;
             if self.node.settings.appendonly.get() {

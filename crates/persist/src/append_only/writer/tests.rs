@@ -1,8 +1,8 @@
-//! The writer on a disk in memory, asked for what nobody should ask it for, and for very much.
+//! Tests the writer on an in-memory disk, with invalid requests and under heavy load.
 
 use super::*;
 use crate::append_only::{flush, stop};
-use crate::snapshot::Cut;
+use crate::snapshot::SnapshotPoint;
 use base::disk::Disk;
 use base::disk::memory::MemoryDisk;
 use base::random::Random;
@@ -23,7 +23,7 @@ fn node(disk: &MemoryDisk, is_on: bool) -> Arc<Node> {
     node
 }
 
-/// Puts a request of more than `bytes` bytes into the log.
+/// Appends a request of more than `bytes` bytes to the log.
 fn log(node: &Node, bytes: usize) {
     let mut batch = Batch::new();
     batch.begin();
@@ -33,24 +33,24 @@ fn log(node: &Node, bytes: usize) {
     node.log.wake_readers();
 }
 
-/// A writer without a thread, whose increment is open.
+/// Returns a writer with an open incremental file and no thread.
 fn open_writer(node: &Arc<Node>) -> Writer {
     let reader = node.log.pinned_reader(node.log.end()).expect("a reader");
     let sleeper = node.log.subscribe(Arc::new(|| {}));
     let mut writer = Writer::new(node, Arc::default(), sleeper);
     let (appender, manifest) = writer.next_increment().expect("an increment");
     writer.manifest = manifest;
-    writer.open = Some(Open::new(appender, reader, Start::default(), None));
+    writer.open = Some(OpenIncrement::new(appender, reader, IncrementStart::default(), None));
     writer
 }
 
 fn rewrite(node: &Node) {
-    let alone = node.keyspace.gate.exclusive();
+    let alone = node.keyspace.global_lock.exclusive();
     super::rewrite(node, &alone).expect("begun");
 }
 
 #[test]
-fn a_second_rewrite_of_a_file_that_begins_comes_to_nothing() {
+fn second_rewrite_of_a_starting_aof_fails() {
     let disk = MemoryDisk::default();
     let node = node(&disk, false);
     start(&node, None).expect("a start");
@@ -60,7 +60,7 @@ fn a_second_rewrite_of_a_file_that_begins_comes_to_nothing() {
     while !disk.is_held() {
         thread::yield_now();
     }
-    // As if nobody remembered it.
+    // Pretend that no rewrite is in progress.
     node.append_only.facts().rewrite_began = None;
     rewrite(&node);
     log(&node, 10);
@@ -74,7 +74,7 @@ fn a_second_rewrite_of_a_file_that_begins_comes_to_nothing() {
     flush(&node).expect("a flush");
     assert_eq!(node.append_only.facts().rewrites, 1, "the first went on");
     assert!(node.append_only.is_durable(node.log.end()));
-    // What is written is what a start would load.
+    // The writer appends to the file that a restart would load.
     let listed = directory(&node.settings, &node.disk).open().expect("sound").expect("a manifest");
     let names: Vec<&str> = listed.pieces().map(|piece| piece.name.as_str()).collect();
     assert_eq!(names, ["appendonly.aof.1.base.rdb", "appendonly.aof.1.incr.aof"]);
@@ -85,18 +85,18 @@ fn a_second_rewrite_of_a_file_that_begins_comes_to_nothing() {
 }
 
 #[test]
-fn who_is_told_of_a_begun_file_sees_the_end_of_its_rewrite() {
+fn end_of_the_rewrite_is_visible_when_a_new_aof_is_reported() {
     let disk = MemoryDisk::default();
     let node = node(&disk, false);
     start(&node, None).expect("a start");
     let (sender, receiver) = channel();
     let seen = Arc::downgrade(&node);
-    node.append_only.set_nudge(Box::new(move || {
+    node.append_only.set_waker(Box::new(move || {
         let told = seen.upgrade().map(|node| node.append_only.facts().is_rewriting());
         sender.send(told).expect("a receiver");
     }));
     log(&node, 10);
-    node.append_only.tell_when_durable(node.log.end());
+    node.append_only.wake_when_durable(node.log.end());
     node.settings.appendonly.set(true);
     rewrite(&node);
     assert_eq!(receiver.recv().expect("told"), Some(false));
@@ -104,24 +104,24 @@ fn who_is_told_of_a_begun_file_sees_the_end_of_its_rewrite() {
 }
 
 #[test]
-fn a_log_that_outruns_the_disk_does_not_keep_it_from_all_else() {
+fn fast_growing_log_does_not_starve_the_writer() {
     let disk = MemoryDisk::default();
     let node = node(&disk, true);
     let mut writer = open_writer(&node);
-    // A piece is a megabyte at most.
+    // A chunk is at most 1 MB.
     log(&node, PIECES_AT_ONCE << 21);
     let now = base::clock::monotonic();
-    assert!(writer.write(now), "it goes on later");
+    assert!(writer.write(now), "more data remains");
     writer.sync().expect("a sync in the middle of a batch");
     assert!(node.append_only.facts().written < node.log.end());
-    // All of it, once somebody waits for that.
+    // `write_all` writes the entire log.
     writer.write_all();
     assert_eq!(writer.open.as_ref().map(|open| open.written), Some(node.log.end()));
     assert!(!writer.write(now), "there is no more");
 }
 
 #[test]
-fn what_is_written_is_synced_although_the_disk_takes_no_more() {
+fn written_data_is_synced_when_the_disk_is_full() {
     let disk = MemoryDisk::default();
     let node = node(&disk, true);
     let mut writer = open_writer(&node);
@@ -135,7 +135,7 @@ fn what_is_written_is_synced_although_the_disk_takes_no_more() {
 }
 
 #[test]
-fn a_sync_that_is_put_off_keeps_the_writer_asleep() {
+fn deferred_sync_keeps_the_writer_asleep() {
     let disk = MemoryDisk::default();
     let node = node(&disk, true);
     node.settings.no_appendfsync_on_rewrite.set(true);
@@ -144,12 +144,12 @@ fn a_sync_that_is_put_off_keeps_the_writer_asleep() {
     let now = base::clock::monotonic();
     assert!(!writer.write(now));
     assert_eq!(writer.wakes_at(now), Some(now + SYNC_AGE));
-    let alone = node.keyspace.gate.exclusive();
-    let cut = Cut::take(&node, &alone, rdb::Dialect::Redis).expect("a cut");
+    let alone = node.keyspace.global_lock.exclusive();
+    let point = SnapshotPoint::take(&node, &alone, rdb::Dialect::Redis).expect("a cut");
     drop(alone);
-    node.saves.state().running = Some(Arc::clone(cut.walk()));
+    node.saves.state().running = Some(Arc::clone(point.walk()));
     let later = now + SYNC_AGE;
     writer.sync_if_due(later);
     assert_eq!(writer.wakes_at(later), Some(later + SLEEP));
-    cut.discard(&node);
+    point.discard(&node);
 }

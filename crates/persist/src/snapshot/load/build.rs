@@ -1,17 +1,16 @@
-//! Building entries out of a snapshot's records, on any number of threads.
+//! Builds keyspace entries from the records of a snapshot, on any number of threads.
 //!
-//! The thread that reads cuts the snapshot into batches of keys ([`rdb::Piece`]) and hands them to the
-//! workers' queues; when all of those are full it builds a batch itself, so that whoever is idle works.
-//! A builder collects what it has made by shard, and puts it in when there are enough for a lock and
-//! for their buckets to be fetched together.
+//! The reader thread splits the snapshot into batches of keys ([`rdb::Piece`]) and queues them for the workers. When
+//! all queues are full, it builds a batch itself. A builder groups its entries by shard, and inserts them once there
+//! are enough to amortize the lock and prefetch their buckets together.
 //!
-//! Invariants: the result does not depend on who built what; of several faults the one that comes first
-//! in the snapshot is told, which is the one that a single thread would have met.
+//! Invariants: the result does not depend on which thread built which batch; if there are several errors, the earliest
+//! in the snapshot is reported, as with a single thread.
 
 use super::LoadOptions;
 use base::lock::{Mutex, Rank};
-use engine::image::{self, BadValue, Built};
-use engine::keys::Place;
+use engine::image::{self, BadValue, LoadedEntry};
+use engine::keys::KeyLocation;
 use keyspace::{Entry, SHARD_COUNT, Shard};
 use rdb::{Item, LoadError, LoadedKey, MemberExpiry, RawKeys};
 use std::collections::BTreeSet;
@@ -19,52 +18,52 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder as Threads, Scope, ScopedJoinHandle};
-use structures::Fetched;
+use structures::PrefetchStage;
 
-/// Batches that may wait for one worker.
+/// The maximum number of batches queued for one worker.
 const QUEUE_LEN: usize = 4;
 
-/// Entries of one shard that a builder collects before it puts them in.
+/// The number of entries per shard that a builder collects before it inserts them.
 const GATHERED_MAX: usize = 32;
 
-/// Odd values that are named in the log, each with a line of its own.
-const ODD_NAMED_MAX: usize = 100;
+/// The maximum number of corrupt values that are logged individually.
+const LOGGED_VALUES_MAX: usize = 100;
 
-/// Modules that a warning names.
+/// The maximum number of modules listed in a warning.
 const MODULES_NAMED_MAX: usize = 8;
 
-/// Keys of one database, as they are in the snapshot.
+/// The raw records of keys in one database.
 pub(super) struct Batch {
     pub(super) db: u32,
     pub(super) keys: RawKeys,
-    /// Reading failed within: that the keys end early is not their fault.
+    /// Whether reading failed within this batch, so that its truncation is not a separate error.
     pub(super) is_cut_off: bool,
 }
 
-/// What was made of the keys.
+/// Load statistics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     pub(super) keys: u64,
     pub(super) expired: u64,
-    /// Those among the keys that had expired and were kept.
+    /// The number of expired keys that were loaded anyway. They are included in `keys`.
     pub(super) kept: u64,
     pub(super) empty: u64,
-    /// Keys whose values made no sense.
+    /// The number of keys dropped because their values were corrupt.
     pub(super) lost: u64,
-    /// Keys whose values contradicted themselves and are there all the same.
-    pub(super) mended: u64,
-    pub(super) passed_over: PassedOver,
+    /// The number of keys whose values were inconsistent and were repaired.
+    pub(super) repaired: u64,
+    pub(super) skipped: SkippedModules,
 }
 
-/// Values and data of modules that are not there.
+/// Module values and data that were skipped.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PassedOver {
+pub(super) struct SkippedModules {
     pub(super) keys: u64,
-    /// The names of some of the modules' types.
+    /// The names of some of the module types.
     pub(super) modules: BTreeSet<String>,
 }
 
-impl PassedOver {
+impl SkippedModules {
     pub(super) fn note(&mut self, module: String, is_key: bool) {
         self.keys += u64::from(is_key);
         if self.modules.len() < MODULES_NAMED_MAX {
@@ -72,7 +71,7 @@ impl PassedOver {
         }
     }
 
-    fn add(&mut self, other: PassedOver) {
+    fn add(&mut self, other: SkippedModules) {
         self.keys += other.keys;
         for module in other.modules {
             self.note(module, false);
@@ -87,64 +86,64 @@ impl Counts {
         self.kept += other.kept;
         self.empty += other.empty;
         self.lost += other.lost;
-        self.mended += other.mended;
-        self.passed_over.add(other.passed_over);
+        self.repaired += other.repaired;
+        self.skipped.add(other.skipped);
     }
 }
 
-/// What all builders share.
-pub(super) struct Site<'o> {
+/// The state shared by all builders.
+pub(super) struct LoadContext<'o> {
     shards: Vec<Mutex<Shard>>,
     options: LoadOptions<'o>,
-    /// The fault that comes first, and its offset.
+    /// The earliest error and its offset.
     fault: Mutex<Option<(u64, LoadError)>>,
-    has_fault: AtomicBool,
-    /// Odd values that were named in the log.
+    has_error: AtomicBool,
+    /// The number of corrupt values found, used to limit logging.
     named: AtomicUsize,
 }
 
-impl<'o> Site<'o> {
-    pub(super) fn new(options: LoadOptions<'o>) -> Site<'o> {
+impl<'o> LoadContext<'o> {
+    pub(super) fn new(options: LoadOptions<'o>) -> LoadContext<'o> {
         let shard = || {
             let mut shard = Shard::default();
-            if options.knows_slots {
-                shard.know_slots();
+            if options.indexes_slots {
+                shard.enable_slot_index();
             }
             Mutex::new(Rank::Shard, shard)
         };
-        Site {
+        LoadContext {
             shards: (0..SHARD_COUNT).map(|_| shard()).collect(),
             options,
             fault: Mutex::new(Rank::Leaf, None),
-            has_fault: AtomicBool::new(false),
+            has_error: AtomicBool::new(false),
             named: AtomicUsize::new(0),
         }
     }
 
-    /// Whether one more odd value is to be named in the log.
-    fn names_another(&self) -> bool {
-        self.named.fetch_add(1, Ordering::Relaxed) < ODD_NAMED_MAX
+    /// Returns whether another corrupt value may be logged.
+    fn may_log_another(&self) -> bool {
+        self.named.fetch_add(1, Ordering::Relaxed) < LOGGED_VALUES_MAX
     }
 
     pub(super) fn options(&self) -> LoadOptions<'o> {
         self.options
     }
 
-    /// Whether something was found wrong, so that reading on is in vain.
-    pub(super) fn has_fault(&self) -> bool {
-        self.has_fault.load(Ordering::Acquire)
+    /// Returns whether an error has occurred, so that reading can stop.
+    pub(super) fn has_error(&self) -> bool {
+        self.has_error.load(Ordering::Acquire)
     }
 
-    /// Notes what is wrong at `offset`.
-    pub(super) fn blame(&self, offset: u64, error: LoadError) {
+    /// Records an error at `offset`, unless an earlier one is already recorded.
+    pub(super) fn record_error(&self, offset: u64, error: LoadError) {
         let mut fault = self.fault.lock();
         if fault.as_ref().is_none_or(|(first, _)| offset < *first) {
             *fault = Some((offset, error));
         }
-        self.has_fault.store(true, Ordering::Release);
+        self.has_error.store(true, Ordering::Release);
     }
 
-    /// The shards, or what is wrong.
+    /// Returns the shards, or the earliest error.
     pub(super) fn finish(self) -> Result<Vec<Shard>, LoadError> {
         match self.fault.into_inner() {
             Some((_, error)) => Err(error),
@@ -153,36 +152,36 @@ impl<'o> Site<'o> {
     }
 }
 
-/// An entry that is not in its shard yet.
-struct Made {
+/// An entry that has not been inserted into its shard yet.
+struct PendingEntry {
     hash: u64,
     offset: u64,
     entry: Entry,
 }
 
-/// One thread's part.
+/// The per-thread state of a load.
 pub(super) struct Builder<'a> {
-    site: &'a Site<'a>,
+    context: &'a LoadContext<'a>,
     db: u32,
-    gathered: Vec<Vec<Made>>,
+    gathered: Vec<Vec<PendingEntry>>,
     counts: Counts,
-    /// The key that was made last, while what is said behind it can follow.
+    /// The most recently built key, to which following auxiliary fields may refer.
     key: Option<Vec<u8>>,
-    /// What is said of its members.
+    /// The parser of the member expiry fields for that key.
     expiry: MemberExpiry,
 }
 
 impl<'a> Builder<'a> {
-    pub(super) fn new(site: &'a Site<'a>) -> Builder<'a> {
+    pub(super) fn new(context: &'a LoadContext<'a>) -> Builder<'a> {
         let gathered = (0..SHARD_COUNT).map(|_| Vec::new()).collect();
         let (counts, expiry) = (Counts::default(), MemberExpiry::default());
-        Builder { site, db: 0, gathered, counts, key: None, expiry }
+        Builder { context, db: 0, gathered, counts, key: None, expiry }
     }
 
-    /// Builds the keys of `batch`, up to the first fault.
+    /// Builds the keys of `batch`, up to the first error.
     pub(super) fn build(&mut self, batch: Batch) {
         self.build_all(batch);
-        // Whatever comes next is said of another key.
+        // Later auxiliary fields refer to a different key.
         self.key = None;
     }
 
@@ -194,37 +193,37 @@ impl<'a> Builder<'a> {
                 Ok(Some(Item::Key(key))) => self.add(batch.db, key, loader.offset()),
                 Ok(Some(Item::Aux { key, value })) => self.note(&key, value),
                 Ok(Some(Item::ModuleSkipped { module, .. })) => {
-                    self.counts.passed_over.note(module, true);
+                    self.counts.skipped.note(module, true);
                 }
                 Ok(Some(_)) => {}
                 Err(LoadError::UnexpectedEnd { .. }) if batch.is_cut_off => return,
                 Err(error) => {
-                    self.site.blame(loader.offset(), error);
+                    self.context.record_error(loader.offset(), error);
                     return;
                 }
             }
         }
     }
 
-    /// Makes an entry of a key that ends at `offset`. A value that makes no sense costs its key alone.
+    /// Builds the entry for a key whose record ends at `offset`. A corrupt value drops only its own key.
     pub(super) fn add(&mut self, db: u32, loaded: LoadedKey, offset: u64) {
         (self.key, self.expiry) = (None, MemberExpiry::default());
         let LoadedKey { key, value, attributes } = loaded;
         let at = attributes.expire_at;
         let has_expired =
-            at.zip(self.site.options.expired_before).is_some_and(|(at, now)| at <= now);
-        if has_expired && !self.site.options.keeps_expired {
+            at.zip(self.context.options.expired_before).is_some_and(|(at, now)| at <= now);
+        if has_expired && !self.context.options.keeps_expired {
             self.counts.expired += 1;
             return;
         }
-        let name = image::logged_key(&key, self.site.options.hides_keys);
-        let entry = match image::entry(&key, value, at, &self.site.options.limits) {
-            Ok(Built { entry, mended: None }) => entry,
-            Ok(Built { entry, mended: Some(mended) }) => {
-                self.counts.mended += 1;
-                if self.site.names_another() {
+        let name = image::logged_key(&key, self.context.options.hides_keys);
+        let entry = match image::entry(&key, value, at, &self.context.options.limits) {
+            Ok(LoadedEntry { entry, repaired: None }) => entry,
+            Ok(LoadedEntry { entry, repaired: Some(repaired) }) => {
+                self.counts.repaired += 1;
+                if self.context.may_log_another() {
                     tracing::warn!(
-                        "The key \"{name}\" of database {db} was loaded in spite of {mended}"
+                        "Loaded key \"{name}\" in database {db} after repairing it: {repaired}"
                     );
                 }
                 entry
@@ -236,23 +235,23 @@ impl<'a> Builder<'a> {
             }
             Err(error) => {
                 self.counts.lost += 1;
-                if self.site.names_another() {
-                    tracing::warn!("The key \"{name}\" of database {db} is lost: {error}");
+                if self.context.may_log_another() {
+                    tracing::warn!("Dropped corrupt key \"{name}\" in database {db}: {error}");
                 }
                 return;
             }
         };
         self.counts.kept += u64::from(has_expired);
-        let clock = self.site.options.clock;
+        let clock = self.context.options.clock;
         entry.set_access(clock.restored(&attributes).unwrap_or_else(|| clock.fresh()));
         if db != self.db {
             self.put_all();
             self.db = db;
         }
-        let place = Place::of(&key);
+        let place = KeyLocation::of(&key);
         let shard = usize::from(place.shard());
         if let Some(gathered) = self.gathered.get_mut(shard) {
-            gathered.push(Made { hash: place.hash, offset, entry });
+            gathered.push(PendingEntry { hash: place.hash, offset, entry });
             if gathered.len() >= GATHERED_MAX {
                 self.put(shard);
             }
@@ -260,14 +259,14 @@ impl<'a> Builder<'a> {
         self.key = Some(key);
     }
 
-    /// Takes note of a field behind a key: which of its members expires, and when.
+    /// Handles an auxiliary field after a key, which may set the expiry of one of its members.
     pub(super) fn note(&mut self, name: &[u8], value: Vec<u8>) {
         let Some((member, at)) = self.expiry.take(name, value) else { return };
         let Some(key) = self.key.take() else { return };
-        let place = Place::of(&key);
+        let place = KeyLocation::of(&key);
         let index = usize::from(place.shard());
         self.put(index);
-        if let Some(shard) = self.site.shards.get(index) {
+        if let Some(shard) = self.context.shards.get(index) {
             let mut shard = shard.lock();
             if let Some(change) = shard.change(self.db, place.hash, &key) {
                 image::expire_member(change, &member, at);
@@ -276,7 +275,7 @@ impl<'a> Builder<'a> {
         self.key = Some(key);
     }
 
-    /// Puts in what is left, and gives what was made.
+    /// Inserts the remaining entries and returns the statistics.
     pub(super) fn finish(mut self) -> Counts {
         self.put_all();
         self.counts
@@ -287,22 +286,25 @@ impl<'a> Builder<'a> {
     }
 
     fn put(&mut self, shard: usize) {
-        let (Some(made), Some(shard)) = (self.gathered.get_mut(shard), self.site.shards.get(shard))
+        let (Some(pending), Some(shard)) =
+            (self.gathered.get_mut(shard), self.context.shards.get(shard))
         else {
             return;
         };
-        if made.is_empty() {
+        if pending.is_empty() {
             return;
         }
         let mut shard = shard.lock();
-        let bucket = |made: &Made| shard.next_lines(self.db, made.hash, Fetched::Nothing);
-        made.iter().filter_map(bucket).for_each(|(lines, _)| lines.prefetch());
-        for Made { hash, offset, entry } in made.drain(..) {
+        let bucket = |pending: &PendingEntry| {
+            shard.next_lines(self.db, pending.hash, PrefetchStage::Nothing)
+        };
+        pending.iter().filter_map(bucket).for_each(|(lines, _)| lines.prefetch());
+        for PendingEntry { hash, offset, entry } in pending.drain(..) {
             self.counts.keys += 1;
             if let Some(old) = shard.insert(self.db, hash, entry) {
-                let name = image::logged_key(old.key(), self.site.options.hides_keys);
-                let error = format!("the key {:?} is there twice", name.to_string());
-                self.site.blame(offset, invalid(offset, error));
+                let name = image::logged_key(old.key(), self.context.options.hides_keys);
+                let error = format!("duplicate key {:?}", name.to_string());
+                self.context.record_error(offset, invalid(offset, error));
             }
         }
     }
@@ -312,33 +314,33 @@ fn invalid(offset: u64, error: impl Into<Box<dyn std::error::Error + Send + Sync
     LoadError::Io { offset, source: io::Error::new(io::ErrorKind::InvalidData, error) }
 }
 
-/// The reading thread's builder, and the workers.
-pub(super) struct Crew<'scope, 'site> {
+/// The reader thread's own builder, and the worker threads.
+pub(super) struct WorkerPool<'scope, 'site> {
     own: Builder<'site>,
     workers: Vec<(SyncSender<Batch>, ScopedJoinHandle<'scope, Counts>)>,
     next: usize,
 }
 
-impl<'scope, 'site: 'scope> Crew<'scope, 'site> {
-    /// Starts `workers` threads, or as many as can be had.
+impl<'scope, 'site: 'scope> WorkerPool<'scope, 'site> {
+    /// Starts `workers` threads, or as many as the system allows.
     pub(super) fn start(
         scope: &'scope Scope<'scope, '_>,
-        site: &'site Site<'site>,
+        context: &'site LoadContext<'site>,
         workers: usize,
-    ) -> Crew<'scope, 'site> {
+    ) -> WorkerPool<'scope, 'site> {
         let start = |_| {
             let (sender, batches) = sync_channel(QUEUE_LEN);
-            let work = move || work(site, &batches);
+            let work = move || work(context, &batches);
             let thread = Threads::new().name("load".into()).spawn_scoped(scope, work);
             thread.ok().map(|thread| (sender, thread))
         };
         let workers = (0..workers).map_while(start).collect();
-        Crew { own: Builder::new(site), workers, next: 0 }
+        WorkerPool { own: Builder::new(context), workers, next: 0 }
     }
 }
 
-impl Crew<'_, '_> {
-    /// Has `batch` built by whoever has time.
+impl WorkerPool<'_, '_> {
+    /// Queues `batch` for a worker, or builds it on this thread if all queues are full.
     pub(super) fn build(&mut self, mut batch: Batch) {
         self.own.key = None;
         for _ in 0..self.workers.len() {
@@ -352,25 +354,25 @@ impl Crew<'_, '_> {
         self.own.build(batch);
     }
 
-    /// Notes data of a module, the value of a key or not.
-    pub(super) fn pass_over(&mut self, module: String, is_key: bool) {
-        self.own.counts.passed_over.note(module, is_key);
+    /// Records skipped module data. `is_key` is set if it was the value of a key.
+    pub(super) fn skip_module(&mut self, module: String, is_key: bool) {
+        self.own.counts.skipped.note(module, is_key);
     }
 
-    /// Takes note of a field; it may be said of the key that was added just before.
+    /// Handles an auxiliary field, which may refer to the key that was just added.
     pub(super) fn note(&mut self, name: &[u8], value: Vec<u8>) {
         self.own.note(name, value);
     }
 
-    /// Makes an entry of one key.
+    /// Builds the entry for one key.
     pub(super) fn add(&mut self, db: u32, key: LoadedKey, offset: u64) {
         self.own.add(db, key, offset);
     }
 
-    /// Waits until all is built.
+    /// Waits until all batches are built.
     ///
     /// # Panics
-    /// If a worker did.
+    /// Panics if a worker panicked.
     pub(super) fn finish(self) -> Counts {
         let mut all = self.own.finish();
         for (sender, thread) in self.workers {
@@ -384,8 +386,8 @@ impl Crew<'_, '_> {
     }
 }
 
-fn work(site: &Site<'_>, batches: &Receiver<Batch>) -> Counts {
-    let mut builder = Builder::new(site);
+fn work(context: &LoadContext<'_>, batches: &Receiver<Batch>) -> Counts {
+    let mut builder = Builder::new(context);
     for batch in batches {
         builder.build(batch);
     }

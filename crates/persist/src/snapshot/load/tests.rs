@@ -1,4 +1,4 @@
-//! Loads on several threads: the same data, and the same faults, as on one.
+//! Checks that a multithreaded load produces the same data and errors as a single-threaded load.
 
 use super::*;
 use base::Millis;
@@ -10,13 +10,13 @@ use structures::KeyHash;
 use structures::listpack::{self, ListpackBuf};
 use values::digest::ValueDigest;
 
-const ALONE: Division = Division { workers: 0, batch_bytes: 600 };
+const SINGLE_THREAD: Parallelism = Parallelism { workers: 0, batch_bytes: 600 };
 
 fn options() -> LoadOptions<'static> {
     LoadOptions { expired_before: Some(Millis(1000)), checksum: false, ..LoadOptions::default() }
 }
 
-/// Strings, hashes, and sets in both forms in three databases; every seventh key has expired.
+/// Builds a snapshot of strings, hashes, and sets in both encodings, in three databases. Some keys have expired.
 fn sample(keys: u64) -> Vec<u8> {
     let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
     let mut encoder = Encoder::new(true);
@@ -44,11 +44,11 @@ fn sample(keys: u64) -> Vec<u8> {
     writer.finish().unwrap()
 }
 
-fn read(bytes: &[u8], division: Division) -> Result<Dataset, LoadError> {
-    read_divided(Loader::new(bytes), options(), division, &mut |_| {}).map(|(set, ..)| set)
+fn read(bytes: &[u8], parallelism: Parallelism) -> Result<Dataset, LoadError> {
+    read_parallel(Loader::new(bytes), options(), parallelism, &mut |_| {}).map(|(set, ..)| set)
 }
 
-/// Every key with its database, expiry and the digest of its value.
+/// Returns every key with its database, expiry and value digest.
 fn content(set: &Dataset) -> BTreeMap<(u32, Vec<u8>), (Option<Millis>, String)> {
     let mut content = BTreeMap::new();
     for (place, shard) in (0..).zip(&set.shards) {
@@ -68,13 +68,13 @@ fn content(set: &Dataset) -> BTreeMap<(u32, Vec<u8>), (Option<Millis>, String)> 
 #[test]
 fn more_threads_load_the_same() {
     let bytes = sample(400);
-    let alone = read(&bytes, ALONE).unwrap();
-    // Every fourteenth key has expired, beginning with the first.
-    assert_eq!((alone.keys, alone.expired, alone.databases), (3 * 371, 3 * 29, 8));
-    let expected = content(&alone);
+    let single = read(&bytes, SINGLE_THREAD).unwrap();
+    // Every 14th key has expired, starting with the first.
+    assert_eq!((single.keys, single.expired, single.databases), (3 * 371, 3 * 29, 8));
+    let expected = content(&single);
     assert_eq!(expected.len(), 3 * 371);
     for (workers, batch_bytes) in [(1, 600), (3, 600), (3, 1), (2, 1 << 20)] {
-        let set = read(&bytes, Division { workers, batch_bytes }).unwrap();
+        let set = read(&bytes, Parallelism { workers, batch_bytes }).unwrap();
         assert_eq!((set.keys, set.expired, set.databases), (3 * 371, 3 * 29, 8));
         assert!(content(&set) == expected, "{workers} workers, {batch_bytes} bytes");
     }
@@ -91,21 +91,25 @@ fn more_threads_find_the_same_fault() {
             let at = usize::try_from(random.below(bytes.len() as u64)).unwrap();
             bytes[at] ^= 1 << random.below(8);
         }
-        let alone = read(&bytes, ALONE).map(|set| set.keys).map_err(|error| error.to_string());
-        let crowd = read(&bytes, Division { workers: 3, batch_bytes: 300 });
-        let crowd = crowd.map(|set| set.keys).map_err(|error| error.to_string());
-        // Of a key that is there twice it is chance which is the second.
-        if [&alone, &crowd].iter().any(|end| matches!(end, Err(text) if text.contains("twice"))) {
+        let single =
+            read(&bytes, SINGLE_THREAD).map(|set| set.keys).map_err(|error| error.to_string());
+        let parallel = read(&bytes, Parallelism { workers: 3, batch_bytes: 300 });
+        let parallel = parallel.map(|set| set.keys).map_err(|error| error.to_string());
+        // For a duplicate key, thread timing determines which copy is reported.
+        if [&single, &parallel]
+            .iter()
+            .any(|end| matches!(end, Err(text) if text.contains("duplicate key")))
+        {
             continue;
         }
-        assert_eq!(crowd, alone);
-        faults += u32::from(alone.is_err());
+        assert_eq!(parallel, single);
+        faults += u32::from(single.is_err());
     }
     assert!(faults > 50, "{faults} faults");
 }
 
 #[test]
-fn a_key_that_is_there_twice_is_refused() {
+fn duplicate_key_is_rejected() {
     let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
     for db in [0, 1, 0] {
         writer.select(db, 1, 0).unwrap();
@@ -113,8 +117,8 @@ fn a_key_that_is_there_twice_is_refused() {
     }
     let bytes = writer.finish().unwrap();
     for workers in [0, 2] {
-        let error = read(&bytes, Division { workers, batch_bytes: 1 }).unwrap_err().to_string();
-        assert!(error.contains("the key \"k\" is there twice"), "{error}");
+        let error = read(&bytes, Parallelism { workers, batch_bytes: 1 }).unwrap_err().to_string();
+        assert!(error.contains("duplicate key \"k\""), "{error}");
     }
 }
 
@@ -126,24 +130,24 @@ fn a_load_waits_for_each_key() {
     settings.key_load_delay.set(500);
     let delayed = LoadOptions { delay: Some(&settings.key_load_delay), ..options() };
     for workers in [0, 3] {
-        let division = Division { workers, ..ALONE };
+        let parallelism = Parallelism { workers, ..SINGLE_THREAD };
         let began = base::clock::monotonic();
-        let loaded = read_divided(Loader::new(&bytes[..]), delayed, division, &mut |_| {});
-        // Three databases; what has expired counts too. The clock has milliseconds.
+        let loaded = read_parallel(Loader::new(&bytes[..]), delayed, parallelism, &mut |_| {});
+        // There are three databases, and expired keys count too. The clock has millisecond resolution.
         let waited_ms = base::clock::monotonic().since(began).0;
         assert!(waited_ms >= 3 * KEYS * 500 / 1000 - 1, "{workers}: {waited_ms}");
-        assert_eq!(content(&loaded.unwrap().0), content(&read(&bytes, ALONE).unwrap()));
+        assert_eq!(content(&loaded.unwrap().0), content(&read(&bytes, SINGLE_THREAD).unwrap()));
     }
-    // It would take days.
+    // Without cancellation, this load would take days.
     settings.key_load_delay.set(i64::from(i32::MAX));
     let given_up = AtomicBool::new(true);
     let options = LoadOptions { given_up: Some(&given_up), ..delayed };
-    read_divided(Loader::new(&bytes[..]), options, ALONE, &mut |_| {}).unwrap();
+    read_parallel(Loader::new(&bytes[..]), options, SINGLE_THREAD, &mut |_| {}).unwrap();
 }
 
-/// A hash pack that is none, a set with a member twice, an empty list, and a stream that says to be longer.
+/// Covers an invalid hash listpack, a set with a duplicate member, an empty list, and a stream with a wrong length.
 #[test]
-fn an_odd_value_costs_no_other() {
+fn corrupt_value_does_not_affect_other_keys() {
     let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
     writer.select(0, 5, 0).unwrap();
     writer.string(b"first", StringRef::Bytes(b"here"), &Attributes::default()).unwrap();
@@ -156,8 +160,8 @@ fn an_odd_value_costs_no_other() {
     }
     writer.string(b"last", StringRef::Bytes(b"here"), &Attributes::default()).unwrap();
     let bytes = writer.finish().unwrap();
-    for division in [ALONE, Division { workers: 2, batch_bytes: 1 }] {
-        let set = read(&bytes, division).unwrap();
+    for parallelism in [SINGLE_THREAD, Parallelism { workers: 2, batch_bytes: 1 }] {
+        let set = read(&bytes, parallelism).unwrap();
         assert_eq!((set.keys, set.empty, set.lost), (4, 1, 1));
         let keys: Vec<_> = content(&set).into_keys().map(|(_, key)| key).collect();
         assert_eq!(keys, [&b"first"[..], b"last", b"s", b"set"]);
@@ -165,11 +169,11 @@ fn an_odd_value_costs_no_other() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_whole() {
+fn corrupt_snapshot_is_rejected_entirely() {
     let sound = sample(60);
     let read = |bytes: &[u8]| {
         let options = LoadOptions { checksum: true, ..options() };
-        read_divided(Loader::new(bytes), options, ALONE, &mut |_| {}).map(|(set, ..)| set)
+        read_parallel(Loader::new(bytes), options, SINGLE_THREAD, &mut |_| {}).map(|(set, ..)| set)
     };
     read(&sound).unwrap();
     for at in (9..sound.len()).step_by(7) {

@@ -1,36 +1,36 @@
-//! Spools on a disk in memory, one that works and one that fails.
+//! Tests spools on working and failing in-memory disks.
 
 use super::*;
 use base::disk::memory::{Fault, MemoryDisk};
 use std::path::PathBuf;
 
-const LIMITS: Limits = Limits { spill_bytes: 4 * PIECE_BYTES, most_bytes: 8 * PIECE_BYTES };
+const LIMITS: Limits = Limits { spill_bytes: 4 * PIECE_BYTES, max_bytes: 8 * PIECE_BYTES };
 
 fn spool() -> Spool {
     Spool::new(LIMITS, Arc::default())
 }
 
-fn is_crowded(spool: &Spool) -> bool {
-    spool.queues.are_crowded()
+fn is_throttling(spool: &Spool) -> bool {
+    spool.queues.are_full()
 }
 
-/// Piece number `number` of a database: whole, and unlike the others.
+/// Appends a full chunk to database `db`, filled with the byte `number`.
 fn fill(spool: &Spool, db: u32, number: u8) {
     spool.append(db, |out| out.bytes.resize(out.bytes.len() + PIECE_BYTES, number));
 }
 
-/// What is in `pieces`, sorted.
-fn summary(pieces: &[Piece]) -> Vec<(u32, u8, usize)> {
-    let row = |piece: &Piece| (piece.db, piece.draft.bytes[0], piece.draft.len());
+/// Returns a sorted summary of `pieces`.
+fn summary(pieces: &[Chunk]) -> Vec<(u32, u8, usize)> {
+    let row = |piece: &Chunk| (piece.db, piece.draft.bytes[0], piece.draft.len());
     let mut rows: Vec<_> = pieces.iter().map(row).collect();
     rows.sort_unstable();
     rows
 }
 
-fn take_all(spool: &Spool) -> io::Result<Vec<Piece>> {
+fn take_all(spool: &Spool) -> io::Result<Vec<Chunk>> {
     let mut pieces = Vec::new();
     spool.take_rest(|piece| {
-        pieces.push(Piece {
+        pieces.push(Chunk {
             db: piece.db,
             draft: Draft::of_parts(piece.draft.bytes.clone(), Vec::new()),
         });
@@ -39,7 +39,7 @@ fn take_all(spool: &Spool) -> io::Result<Vec<Piece>> {
     Ok(pieces)
 }
 
-/// Runs the spiller until `enough`, or until it ends by itself.
+/// Runs the spill thread until `enough` returns true or the thread exits.
 fn spill_until(spool: &Spool, disk: &MemoryDisk, enough: impl Fn() -> bool) {
     thread::scope(|scope| {
         let closing = spool.closing();
@@ -52,7 +52,7 @@ fn spill_until(spool: &Spool, disk: &MemoryDisk, enough: impl Fn() -> bool) {
 }
 
 #[test]
-fn pieces_are_of_one_database_and_whole() {
+fn each_chunk_contains_one_database() {
     let spool = spool();
     spool.append(0, |out| out.bytes.extend_from_slice(b"a"));
     spool.append(1, |out| out.bytes.extend_from_slice(b"b"));
@@ -70,14 +70,14 @@ fn pieces_are_of_one_database_and_whole() {
 }
 
 #[test]
-fn a_surplus_goes_to_the_file_and_comes_back() {
+fn excess_chunks_are_spilled_and_read_back() {
     let (spool, disk) = (spool(), MemoryDisk::default());
     for number in 0..20 {
         fill(&spool, u32::from(number % 2), number);
     }
-    assert!(is_crowded(&spool));
+    assert!(is_throttling(&spool));
     spill_until(&spool, &disk, || spool.memory_bytes() <= LIMITS.spill_bytes);
-    assert_eq!((is_crowded(&spool), spool.memory_bytes()), (false, LIMITS.spill_bytes));
+    assert_eq!((is_throttling(&spool), spool.memory_bytes()), (false, LIMITS.spill_bytes));
     let expected = (0..20).map(|number| (u32::from(number % 2), number, PIECE_BYTES));
     let mut expected: Vec<_> = expected.collect();
     expected.sort_unstable();
@@ -86,22 +86,22 @@ fn a_surplus_goes_to_the_file_and_comes_back() {
 }
 
 #[test]
-fn a_crowd_goes_with_what_made_it() {
-    let queues = Arc::new(WalkQueues::default());
+fn dropping_the_spool_releases_backpressure() {
+    let queues = Arc::new(SnapshotQueues::default());
     let spool = Spool::new(LIMITS, Arc::clone(&queues));
     (0..9).for_each(|number| fill(&spool, 0, number));
     spool.hold(77);
-    assert_eq!((queues.are_crowded(), queues.bytes()), (true, 9 * PIECE_BYTES + 77));
+    assert_eq!((queues.are_full(), queues.bytes()), (true, 9 * PIECE_BYTES + 77));
     spool.take();
-    assert_eq!((queues.are_crowded(), queues.bytes()), (false, 77));
+    assert_eq!((queues.are_full(), queues.bytes()), (false, 77));
     (0..9).for_each(|number| fill(&spool, 0, number));
     drop(spool);
-    assert_eq!((queues.are_crowded(), queues.bytes()), (false, 0));
+    assert_eq!((queues.are_full(), queues.bytes()), (false, 0));
 }
 
-/// At whichever call the disk fails: nothing is lost below the limit, and beyond it all is given up.
+/// For any failing disk call, nothing is lost below the limit, and everything is discarded above it.
 #[test]
-fn whatever_call_fails_nothing_is_lost_in_silence() {
+fn no_disk_failure_loses_records_silently() {
     for call in 1.. {
         let (spool, disk) = (spool(), MemoryDisk::default());
         disk.set_fault(Some(Fault::From(call, io::ErrorKind::StorageFull)));
@@ -115,29 +115,29 @@ fn whatever_call_fails_nothing_is_lost_in_silence() {
             assert!(call > 3, "the file was never written");
             return;
         }
-        assert!(!spool.is_over());
-        assert!(!is_crowded(&spool));
+        assert!(!spool.has_overflowed());
+        assert!(!is_throttling(&spool));
         assert_eq!(summary(&take_all(&spool).unwrap()), expected);
         (0..9).for_each(|number| fill(&spool, 0, number));
-        assert!(spool.is_over());
-        assert_eq!((is_crowded(&spool), spool.memory_bytes()), (false, 0));
+        assert!(spool.has_overflowed());
+        assert_eq!((is_throttling(&spool), spool.memory_bytes()), (false, 0));
     }
 }
 
-/// Writers do not wait for a file that never comes.
+/// Writers do not wait for a spill file that has failed.
 #[test]
-fn a_crowd_goes_with_the_file() {
+fn spill_failure_releases_backpressure() {
     for call in 1.. {
         let (spool, disk) = (spool(), MemoryDisk::default());
         disk.set_fault(Some(Fault::From(call, io::ErrorKind::StorageFull)));
         (0..9).for_each(|number| fill(&spool, 0, number));
-        assert!(is_crowded(&spool));
+        assert!(is_throttling(&spool));
         spill_until(&spool, &disk, || spool.memory_bytes() <= LIMITS.spill_bytes);
-        assert!(!is_crowded(&spool), "the disk failed at call {call}");
+        assert!(!is_throttling(&spool), "the disk failed at call {call}");
         let has_failed = spool.state.lock().has_failed;
         disk.set_fault(None);
         let left = take_all(&spool).unwrap().len();
-        assert_eq!(left, if spool.is_over() { 0 } else { 9 });
+        assert_eq!(left, if spool.has_overflowed() { 0 } else { 9 });
         if !has_failed {
             assert!(call > 3, "the file was never written");
             return;
@@ -146,8 +146,8 @@ fn a_crowd_goes_with_the_file() {
 }
 
 #[test]
-fn without_a_file_a_crowd_is_given_up() {
-    for (held, is_over) in [(2, true), (1, false)] {
+fn records_over_the_limit_are_discarded_without_a_spill_file() {
+    for (held, has_overflowed) in [(2, true), (1, false)] {
         let spool = spool();
         (0..9).for_each(|number| fill(&spool, 0, number));
         spool.hold(held * PIECE_BYTES);
@@ -155,9 +155,9 @@ fn without_a_file_a_crowd_is_given_up() {
             let piece = spool.state.lock().full.pop().unwrap();
             spool.forget(&mut spool.state.lock(), piece.draft.len());
         }
-        assert!(is_crowded(&spool));
-        spool.do_without_file();
-        assert_eq!((is_crowded(&spool), spool.is_over()), (false, is_over));
+        assert!(is_throttling(&spool));
+        spool.disable_spilling();
+        assert_eq!((is_throttling(&spool), spool.has_overflowed()), (false, has_overflowed));
     }
 }
 
@@ -170,19 +170,19 @@ fn a_piece_that_cannot_be_read_back_is_an_error() {
     assert_eq!(take_all(&spool).unwrap_err().kind(), io::ErrorKind::TimedOut);
 }
 
-/// A disk whose scratch files take nothing until they are told how it ends.
+/// A disk whose temporary files block writes until the test sets their outcome.
 #[derive(Debug, Default)]
-struct Stalls {
-    is_asked: AtomicBool,
+struct StallControl {
+    is_writing: AtomicBool,
     end: OnceLock<bool>,
 }
 
 #[derive(Debug)]
-struct Stalled(Arc<Stalls>, io::Cursor<Vec<u8>>);
+struct StalledFile(Arc<StallControl>, io::Cursor<Vec<u8>>);
 
-impl io::Write for Stalled {
+impl io::Write for StalledFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.is_asked.store(true, Ordering::Release);
+        self.0.is_writing.store(true, Ordering::Release);
         match self.0.end.wait() {
             true => self.1.write(bytes),
             false => Err(io::ErrorKind::StorageFull.into()),
@@ -194,28 +194,29 @@ impl io::Write for Stalled {
     }
 }
 
-impl io::Read for Stalled {
+impl io::Read for StalledFile {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.1.read(out)
     }
 }
 
-impl io::Seek for Stalled {
+impl io::Seek for StalledFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.1.seek(to)
     }
 }
 
 #[test]
-fn a_piece_on_its_way_to_the_file_is_waited_for() {
+fn waits_for_a_chunk_that_is_being_spilled() {
     for arrives in [true, false] {
-        let (spool, stalls) = (spool(), Arc::new(Stalls::default()));
-        *spool.file.lock() = Some(Box::new(Stalled(Arc::clone(&stalls), io::Cursor::default())));
+        let (spool, stalls) = (spool(), Arc::new(StallControl::default()));
+        *spool.file.lock() =
+            Some(Box::new(StalledFile(Arc::clone(&stalls), io::Cursor::default())));
         (0..6).for_each(|number| fill(&spool, 0, number));
         let pieces = thread::scope(|scope| {
             let _closing = spool.closing();
             scope.spawn(|| spool.spill(&MemoryDisk::default(), &PathBuf::from("/data")));
-            while !stalls.is_asked.load(Ordering::Acquire) {
+            while !stalls.is_writing.load(Ordering::Acquire) {
                 thread::yield_now();
             }
             let takes = scope.spawn(|| take_all(&spool));

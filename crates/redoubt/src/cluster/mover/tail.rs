@@ -1,4 +1,4 @@
-//! What is written while slots are copied: the log from then on, command by command.
+//! Reads the commands that are appended to the replication log while slots are copied.
 
 use base::Offset;
 use engine::args::Request;
@@ -6,7 +6,7 @@ use oplog::{Log, Reader};
 use resp::request::{Arguments, Limits, Parser, Progress};
 use std::sync::Arc;
 
-/// Bytes that are read at once.
+/// Maximum bytes per read.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 const LIMITS: Limits = Limits { authenticated: true, bulk_bytes_max: usize::MAX };
@@ -15,39 +15,39 @@ pub(super) struct Tail {
     reader: Reader,
     parser: Parser,
     arguments: Arguments,
-    /// What was read and is no whole command yet, from `at` on.
+    /// Bytes from offset `at` that do not form a complete command yet.
     input: Vec<u8>,
     at: Offset,
-    /// The database in which the log stands there.
+    /// The selected database at offset `at`.
     db: u32,
 }
 
 impl Tail {
-    /// The log from its present end on.
+    /// Starts reading at the current end of the log.
     pub(super) fn new(log: &Arc<Log>) -> Tail {
         let reader = loop {
-            // Somebody may have written since: then those bytes are not held.
+            // Retry if another thread has appended in the meantime and those bytes were not retained.
             if let Ok(reader) = log.reader(log.end()) {
                 break reader;
             }
         };
-        // What comes before that was written before anything was copied.
+        // Commands before this SELECT were written before any key was copied.
         log.force_select();
         let (at, arguments) = (reader.position(), Arguments::new());
         Tail { reader, parser: Parser::new(), arguments, input: Vec::new(), at, db: 0 }
     }
 
-    /// Up to where commands were read.
+    /// Returns the offset up to which commands have been read.
     pub(super) fn position(&self) -> Offset {
         self.at
     }
 
-    /// The bytes that were not.
+    /// Returns the number of bytes not yet processed.
     pub(super) fn lag(&self) -> u64 {
         self.reader.lag() + self.input.len() as u64
     }
 
-    /// Reads some commands, with the place where each begins and its database. Gives the bytes that were read.
+    /// Reads commands, and calls `each` with the offset and database of each one. Returns the number of bytes read.
     pub(super) fn read(
         &mut self,
         mut each: impl FnMut(Offset, u32, Request<'_>) -> Result<(), String>,
@@ -64,7 +64,9 @@ impl Tail {
                     let request = Request::new(bytes, ranges);
                     if request.word(0).eq_ignore_ascii_case(b"select") {
                         let db = std::str::from_utf8(request.word(1)).ok();
-                        self.db = db.and_then(|db| db.parse().ok()).ok_or("an odd SELECT")?;
+                        self.db = db
+                            .and_then(|db| db.parse().ok())
+                            .ok_or("invalid SELECT in the replication log")?;
                     } else {
                         each(self.at, self.db, request)?;
                     }

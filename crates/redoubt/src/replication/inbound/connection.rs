@@ -11,22 +11,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use transport::{Link, Read, Socket};
 
-/// Bytes that may wait for the primary to take them: a few commands of the handshake, or ACKs.
+/// Maximum unsent bytes. A replica sends only handshake commands and ACKs.
 const OUT_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes read from the primary at once.
+/// Maximum bytes per read from the primary.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// What came of serving a connection whose socket was ready.
-pub(super) struct Served {
-    /// It has just been made.
+/// The result of handling a readiness event.
+pub(super) struct EventResult {
+    /// The connection has just been established.
     pub(super) connected: bool,
-    /// What it has brought.
+    /// The received bytes.
     pub(super) bytes: Option<Vec<u8>>,
 }
 
-/// A connection to the primary, perhaps still being made. It stands among the node's clients until it
-/// is taken out there.
+/// A connection to the primary, which may still be connecting. It stays in the node's client list until the caller
+/// removes it.
 pub(super) struct Connection {
     link: Link,
     connected: bool,
@@ -34,11 +34,11 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Begins to connect, at the attempt `attempt` since the last success.
+    /// Starts connecting. `attempt` is the number of attempts since the last success.
     pub(super) fn open(node: &Node, to: &HostPort, attempt: usize) -> io::Result<Connection> {
         let HostPort { host, port } = to;
         let mut addresses: Vec<SocketAddr> = (host.as_str(), *port).to_socket_addrs()?.collect();
-        // One that does not answer must not hide the others.
+        // Rotate the addresses, so that an unresponsive one does not prevent trying the others.
         let first = attempt.checked_rem(addresses.len()).unwrap_or(0);
         addresses.rotate_left(first);
         let source = node.settings.bind_source_addr.string();
@@ -73,23 +73,23 @@ impl Connection {
         Watch { fd: self.link.socket().as_fd(), read: read && self.connected, write }
     }
 
-    /// Adds to what is sent, and sends what the socket takes.
+    /// Queues `bytes`, and writes as much as the socket accepts.
     pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.link.unsent() + bytes.len() > OUT_BYTES_MAX {
-            return Err(io::Error::other("the primary does not read"));
+            return Err(io::Error::other("the primary is not reading from the connection"));
         }
         self.link.output().extend_from_slice(bytes);
         if self.connected { self.flush() } else { Ok(()) }
     }
 
-    /// Does what the socket is ready for.
-    pub(super) fn serve(&mut self, ready: Ready) -> io::Result<Served> {
+    /// Handles a readiness event.
+    pub(super) fn serve(&mut self, ready: Ready) -> io::Result<EventResult> {
         let connected = ready.writable && self.write()?;
         let bytes = if ready.readable { self.read()? } else { None };
-        Ok(Served { connected, bytes })
+        Ok(EventResult { connected, bytes })
     }
 
-    /// The socket has room. True if that means that the connection has just been made.
+    /// Handles a writable socket. Returns whether the connection has just been established.
     fn write(&mut self) -> io::Result<bool> {
         if !self.connected {
             self.link.socket().connected()?;
@@ -106,7 +106,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads what there is, about [`READ_BYTES_MAX`] at most; `None` if there is nothing now.
+    /// Reads up to about [`READ_BYTES_MAX`] bytes. Returns `None` if no data is available.
     fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = Vec::new();
         match self.link.read(&mut bytes, READ_BYTES_MAX)? {

@@ -1,9 +1,8 @@
-//! Loading a primary's snapshot aside, on a thread of its own.
+//! Loads a primary's snapshot into a staging data set, on a dedicated thread.
 //!
-//! Whatever `repl-diskless-load` says, the snapshot is read straight from the link into a data set that
-//! is not served yet, and takes the place of the old one only when it is whole: what stock calls
-//! `swapdb`, the one of its ways that never leaves a replica with neither the old nor the new data. No
-//! file is written. The price is memory for both data sets for as long as the load takes.
+//! Regardless of `repl-diskless-load`, the snapshot is read directly from the link, and replaces the old data set only
+//! when it is complete. This is the `swapdb` mode of Redis, the only one that never leaves a replica with neither the
+//! old nor the new data. No file is written. The cost is memory for both data sets during the load.
 
 use super::Message;
 use crate::replication::Shared;
@@ -14,10 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// Bytes that may wait for the loader; beyond, the socket is not read.
+/// Maximum bytes queued for the loader. Above this, the socket is not read.
 const PIPE_BYTES_MAX: usize = 4 << 20;
 
-/// A load under way. Dropping it gives the load up.
+/// A load in progress. Dropping it aborts the load.
 pub(super) struct Load {
     pub(super) number: u64,
     pieces: Option<Sender<Vec<u8>>>,
@@ -26,7 +25,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Starts the loader; `None` if no thread is to be had.
+    /// Starts the loader. Returns `None` if the thread cannot be started.
     pub(super) fn start(shared: &Arc<Shared>, number: u64) -> Option<Load> {
         let (pieces, receiver) = channel();
         let waiting_bytes = Arc::new(AtomicUsize::new(0));
@@ -42,21 +41,23 @@ impl Load {
         let spawned = thread::Builder::new()
             .name("repl-loader".into())
             .spawn(move || load(pipe, number))
-            .inspect_err(|error| tracing::error!("cannot start the loader: {error}"));
+            .inspect_err(|error| {
+                tracing::error!("Cannot start the snapshot loader thread: {error}");
+            });
         spawned.ok()?;
         Some(Load { number, pieces: Some(pieces), waiting_bytes, given_up })
     }
 
-    /// Gives the loader the next bytes.
+    /// Passes the next bytes to the loader.
     pub(super) fn push(&self, bytes: Vec<u8>) {
         self.waiting_bytes.fetch_add(bytes.len(), Ordering::AcqRel);
         if let Some(pieces) = &self.pieces {
-            // A loader that is gone has said why.
+            // A loader that has exited has already reported the cause.
             let _ = pieces.send(bytes);
         }
     }
 
-    /// The snapshot has ended.
+    /// Signals the end of the snapshot.
     pub(super) fn end(&mut self) {
         self.pieces = None;
     }
@@ -65,7 +66,7 @@ impl Load {
         self.pieces.is_none()
     }
 
-    /// Whether more bytes should be read from the primary.
+    /// Returns whether more bytes should be read from the primary.
     pub(super) fn has_room(&self) -> bool {
         self.waiting_bytes.load(Ordering::Acquire) < PIPE_BYTES_MAX
     }
@@ -77,7 +78,7 @@ impl Drop for Load {
     }
 }
 
-/// The loader's end.
+/// The loader's end of the channel.
 struct Pipe {
     shared: Arc<Shared>,
     pieces: Receiver<Vec<u8>>,
@@ -91,7 +92,7 @@ impl Read for Pipe {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.at == self.piece.len() {
             if self.given_up.load(Ordering::Acquire) {
-                return Err(io::Error::other("the load was given up"));
+                return Err(io::Error::other("the load was aborted"));
             }
             let Ok(piece) = self.pieces.recv() else { return Ok(0) };
             let before = self.waiting_bytes.fetch_sub(piece.len(), Ordering::AcqRel);
@@ -112,7 +113,7 @@ impl Read for Pipe {
 
 fn load(pipe: Pipe, number: u64) {
     let shared = Arc::clone(&pipe.shared);
-    // Only the primary says when a key ends.
+    // Only the primary expires keys.
     let given_up = Arc::clone(&pipe.given_up);
     let options = LoadOptions { given_up: Some(&given_up), ..LoadOptions::of(&shared.node, None) };
     let loaded = read_dataset(pipe, options, |_| {});
@@ -123,7 +124,7 @@ fn load(pipe: Pipe, number: u64) {
             dataset.lost
         )),
         Ok((dataset, mut rest, _)) => {
-            // The link ends the snapshot; what the loader does not want is read all the same.
+            // The link determines where the snapshot ends, so read any bytes that the loader left.
             let drained = io::copy(&mut rest, &mut io::sink());
             drained.map(|_| Box::new(dataset)).map_err(|error| error.to_string())
         }

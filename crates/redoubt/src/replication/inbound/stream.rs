@@ -1,42 +1,42 @@
-//! The primary's stream: bytes in, commands applied, the same bytes in the log.
+//! Applies the primary's replication stream, and appends the same bytes to the local log.
 
 use base::Millis;
 use engine::Session;
 use engine::args::Request;
 use engine::client::ClientInfo;
-use engine::pipeline::{Applied, Stop, Window, Worker};
+use engine::pipeline::{ApplyResult, RequestBatch, Stop, Worker};
 use psync::Replica;
 use resp::request::{Arguments, Limits, Parser};
 use std::sync::Arc;
 
-/// Bytes of a command or transaction that is not complete yet; a longer one ends the link.
+/// Maximum size of an incomplete command or transaction, in bytes. A larger one closes the link.
 const INPUT_BYTES_MAX: usize = 2 << 30;
-/// An input buffer that grew beyond this is given back.
-const INPUT_BYTES_KEPT: usize = 1 << 20;
+/// An input buffer that has grown beyond this size is freed.
+const INPUT_BYTES_RETAINED: usize = 1 << 20;
 
 const LIMITS: Limits = Limits { authenticated: true, bulk_bytes_max: usize::MAX };
 
-/// What became of bytes.
-pub(super) enum Fed {
-    /// They were applied, as far as they are whole commands.
-    Applied,
-    /// This node does not follow that primary any more.
+/// The result of feeding bytes to the stream.
+pub(super) enum FeedResult {
+    /// All complete commands were applied.
+    ApplyResult,
+    /// This node no longer replicates from that primary.
     Overtaken,
-    /// They cannot be applied.
+    /// The bytes cannot be applied.
     Failed(String),
 }
 
-/// The stream of one connection; between connections there is no session.
+/// The stream of one connection. There is no session between connections.
 pub(super) struct Stream<'n> {
     worker: Worker<'n>,
     session: Option<Session>,
     parser: Parser,
     arguments: Arguments,
-    /// Bytes that the log lacks: a transaction that is not complete, then up to one command.
+    /// Bytes that are not in the log yet: an incomplete transaction, followed by at most one command.
     input: Vec<u8>,
-    /// Where in `input` the next command begins.
+    /// The index in `input` at which the next command starts.
     at: usize,
-    window: Window,
+    window: RequestBatch,
 }
 
 impl<'n> Stream<'n> {
@@ -48,11 +48,11 @@ impl<'n> Stream<'n> {
             arguments: Arguments::new(),
             input: Vec::new(),
             at: 0,
-            window: Window::default(),
+            window: RequestBatch::default(),
         }
     }
 
-    /// A connection begins. A partial resync goes on in the database in which the last one stood.
+    /// Starts a connection. A partial resync continues in the database that the last connection had selected.
     pub(super) fn begin(&mut self, info: &Arc<ClientInfo>) {
         self.end();
         let mut session = Session::new(Arc::clone(info));
@@ -60,7 +60,7 @@ impl<'n> Stream<'n> {
         self.session = Some(session);
     }
 
-    /// The connection ends: what is not applied is dropped.
+    /// Ends the connection, and discards unapplied input.
     pub(super) fn end(&mut self) {
         self.session = None;
         self.parser.reset();
@@ -68,23 +68,23 @@ impl<'n> Stream<'n> {
         self.at = 0;
     }
 
-    /// A full sync was loaded: the stream stands in this database.
-    pub(super) fn go_on_in(&mut self, db: u32) {
+    /// Selects the stream's database after a full sync.
+    pub(super) fn select_database(&mut self, db: u32) {
         if let Some(session) = &mut self.session {
             session.db = db;
         }
     }
 
-    /// Applies what is whole of the bytes so far.
+    /// Appends `bytes` to the input, and applies all complete commands.
     pub(super) fn feed(
         &mut self,
         now: Millis,
         bytes: &[u8],
         machine: &mut Replica,
         current: &dyn Fn() -> bool,
-    ) -> Fed {
+    ) -> FeedResult {
         if self.session.is_none() {
-            return Fed::Overtaken;
+            return FeedResult::Overtaken;
         }
         self.input.extend_from_slice(bytes);
         let node = self.worker.node();
@@ -104,39 +104,41 @@ impl<'n> Stream<'n> {
             }
             match stop {
                 Stop::Full => {}
-                Stop::Incomplete => break Fed::Applied,
-                Stop::Unreadable(error) => break Fed::Failed(error),
+                Stop::Incomplete => break FeedResult::ApplyResult,
+                Stop::Unreadable(error) => break FeedResult::Failed(error),
             }
         };
         self.input.drain(..done);
         self.at -= done;
-        if self.input.is_empty() && self.input.capacity() > INPUT_BYTES_KEPT {
+        if self.input.is_empty() && self.input.capacity() > INPUT_BYTES_RETAINED {
             self.input = Vec::new();
         }
-        if matches!(result, Fed::Applied) {
+        if matches!(result, FeedResult::ApplyResult) {
             machine.applied(node.log.end());
             if self.input.len() > INPUT_BYTES_MAX {
-                return Fed::Failed("a command or transaction exceeds all bounds".to_owned());
+                return FeedResult::Failed(
+                    "a command or transaction exceeds the maximum size".to_owned(),
+                );
             }
         }
         result
     }
 
-    /// Applies the window. `done` is the end of what the log has.
+    /// Applies the request batch. `done` is the end of the input that is already in the log.
     fn run_window(
         &mut self,
         now: Millis,
         done: &mut usize,
         machine: &mut Replica,
         current: &dyn Fn() -> bool,
-    ) -> Result<(), Fed> {
-        let Some(session) = &mut self.session else { return Err(Fed::Overtaken) };
+    ) -> Result<(), FeedResult> {
+        let Some(session) = &mut self.session else { return Err(FeedResult::Overtaken) };
         if self.window.pending.is_empty() {
             if self.at > *done && session.queue.is_none() {
                 if !current() {
-                    return Err(Fed::Overtaken);
+                    return Err(FeedResult::Overtaken);
                 }
-                // Empty lines, behind which nothing comes yet.
+                // Empty lines that no command follows yet.
                 self.worker
                     .node()
                     .log
@@ -157,10 +159,10 @@ impl<'n> Stream<'n> {
             let raw = self.input.get(*done..pending.end).unwrap_or_default();
             let prepared = &pending.prepared;
             match self.worker.apply_prepared(session, prepared, request, raw, current) {
-                Applied::Done => *done = pending.end,
-                Applied::Queued => {}
-                Applied::Overtaken => result = Err(Fed::Overtaken),
-                Applied::Failed(error) => result = Err(Fed::Failed(error)),
+                ApplyResult::Done => *done = pending.end,
+                ApplyResult::Queued => {}
+                ApplyResult::Overtaken => result = Err(FeedResult::Overtaken),
+                ApplyResult::Failed(error) => result = Err(FeedResult::Failed(error)),
             }
             if result.is_err() {
                 break;

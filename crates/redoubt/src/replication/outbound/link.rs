@@ -1,6 +1,6 @@
-//! One replica's connection.
+//! The connection to one replica.
 
-use super::fan::Target;
+use super::fanout::Target;
 use super::pace::Pace;
 use super::source::Source;
 use crate::replication::disk_backlog::DiskBacklog;
@@ -15,18 +15,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use transport::{Link, Read, Socket};
 
-/// Bytes taken from the log at once.
+/// Maximum bytes per read from the log.
 const FILL_BYTES: usize = 256 << 10;
-/// The log is read again when less than this is left to be sent.
+/// The log is read again when fewer than this many bytes remain unsent.
 const LOW_BYTES: usize = 64 << 10;
-/// A replica that lacks more of the log does not keep up, and no reply waits for it.
+/// A replica with more lag than this is not keeping up, and replies do not wait for it.
 const KEEPS_UP_BYTES: u64 = 1 << 20;
-/// Bytes read from a replica at once.
+/// Maximum bytes per read from a replica.
 const READ_BYTES: usize = 16 << 10;
-/// Bytes of a request that is not complete; replicas send short ones.
+/// Maximum size of an incomplete request, in bytes. Replicas send only short requests.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// A replica.
+/// A connected replica.
 pub(super) struct ReplicaLink {
     pub(super) info: Arc<ClientInfo>,
     pub(super) ip: String,
@@ -36,19 +36,19 @@ pub(super) struct ReplicaLink {
     parser: Parser,
     arguments: Arguments,
     input: Vec<u8>,
-    /// The cursor at the cut of its snapshot.
+    /// The cursor at the replica's snapshot point.
     pub(super) held: Option<Source>,
-    /// The cursor of its stream.
+    /// The cursor of the replica's stream.
     pub(super) stream: Option<Source>,
-    /// A snapshot is being sent by another thread, which alone writes to the socket.
-    pub(super) lent: Option<Arc<Target>>,
+    /// Set while another thread sends a snapshot. Only that thread writes to the socket.
+    pub(super) snapshot_target: Option<Arc<Target>>,
     progress: u64,
-    /// It is closed once its output is sent.
+    /// The connection is closed once its output has been sent.
     pub(super) closing: bool,
     soft_since: Option<Millis>,
-    /// Whether it goes on reading the stream.
+    /// Tracks whether the replica is still reading the stream.
     pub(super) pace: Pace,
-    /// The replicas thread is told when the socket has room.
+    /// The replicas thread is polling the socket for writability.
     is_watched: bool,
 }
 
@@ -73,7 +73,7 @@ impl ReplicaLink {
             input: unread,
             held: None,
             stream: None,
-            lent: None,
+            snapshot_target: None,
             progress: 0,
             closing: false,
             soft_since: None,
@@ -82,44 +82,44 @@ impl ReplicaLink {
         }
     }
 
-    /// Adds to what is sent.
+    /// Appends `bytes` to the output buffer.
     pub(super) fn queue(&mut self, bytes: &[u8]) {
         self.link.output().extend_from_slice(bytes);
     }
 
-    /// Bytes that were taken from the log, or made here, and not sent yet.
+    /// Returns the number of unsent bytes in the output buffer.
     pub(super) fn unsent(&self) -> usize {
         self.link.unsent()
     }
 
-    /// The memory of its output buffer, in bytes: what that takes now, or is about to.
+    /// Returns the current or imminent memory usage of the output buffer, in bytes.
     pub(super) fn output_buffer_bytes(&self) -> usize {
         let least = if self.stream.is_some() { FILL_BYTES + LOW_BYTES } else { 0 };
         self.link.output_memory().max(least)
     }
 
-    /// Gives the socket to the thread that sends the snapshot, behind what is to be sent before it.
+    /// Shares the socket with the thread that sends the snapshot, and passes it the output that must be sent first.
     pub(super) fn lend(&mut self) -> Arc<Target> {
         let before = std::mem::take(self.link.output());
         let target = Arc::new(Target::new(self.info.id, Arc::clone(self.link.socket()), before));
         self.progress = 0;
-        self.lent = Some(Arc::clone(&target));
+        self.snapshot_target = Some(Arc::clone(&target));
         target
     }
 
-    /// Whether the snapshot has come further since this was last asked, or stands still for another reason than this
+    /// Returns whether the snapshot has advanced since the last call, or is stalled for a reason other than this
     /// replica.
     pub(super) fn has_progressed(&mut self) -> bool {
-        let Some(target) = &self.lent else { return false };
+        let Some(target) = &self.snapshot_target else { return false };
         let sent = target.sent();
         let further = sent != self.progress;
         self.progress = sent;
         further || !target.is_behind()
     }
 
-    /// Takes from the log what there is room for.
+    /// Refills the output buffer from the log.
     pub(super) fn fill(&mut self) -> Result<(), ReadError> {
-        if self.lent.is_some() || self.closing || self.unsent() >= LOW_BYTES {
+        if self.snapshot_target.is_some() || self.closing || self.unsent() >= LOW_BYTES {
             return Ok(());
         }
         let Some(stream) = &mut self.stream else { return Ok(()) };
@@ -128,9 +128,9 @@ impl ReplicaLink {
         stream.read(FILL_BYTES, out).map(drop)
     }
 
-    /// Sends what the socket takes; gives the number of bytes.
+    /// Writes as much as the socket accepts. Returns the number of bytes written.
     pub(super) fn write(&mut self) -> io::Result<u64> {
-        if self.lent.is_some() {
+        if self.snapshot_target.is_some() {
             return Ok(0);
         }
         let count = self.link.flush()? as u64;
@@ -138,43 +138,43 @@ impl ReplicaLink {
         Ok(count)
     }
 
-    /// Bytes of its stream that it has not been sent.
-    pub(super) fn owed_bytes(&self) -> u64 {
+    /// Returns the number of stream bytes not yet sent to the replica.
+    pub(super) fn pending_tls_bytes(&self) -> u64 {
         self.stream.as_ref().map_or(0, Source::lag) + self.unsent() as u64
     }
 
-    /// Bytes that the log keeps for this replica, and those to be sent.
+    /// Returns the number of bytes retained for this replica in the log and in the output buffer.
     pub(super) fn behind(&self) -> u64 {
         self.source().map_or(0, Source::held_bytes) + self.unsent() as u64
     }
 
-    /// Where its stream goes on, or will begin.
+    /// Returns the cursor at which the stream continues or will start.
     fn source(&self) -> Option<&Source> {
         self.stream.as_ref().or(self.held.as_ref())
     }
 
-    /// The next offset that it is to be sent.
+    /// Returns the next offset to send.
     pub(super) fn position(&self) -> Option<Offset> {
         self.source().map(Source::position)
     }
 
-    /// Whether what it lacks is left to the backlog on disk.
+    /// Returns whether the replica is served from the disk backlog.
     pub(super) fn is_on_disk(&self) -> bool {
         matches!(self.source(), Some(Source::Disk { .. }))
     }
 
-    /// Leaves what it lacks to the backlog on disk. False if that does not hold it.
+    /// Switches the replica to the disk backlog. Returns false if that does not contain its offset.
     pub(super) fn leave_memory(&mut self, log: &Arc<Log>, disk: &Arc<DiskBacklog>) -> bool {
         let source = self.stream.as_mut().or(self.held.as_mut());
         source.is_some_and(|source| source.leave_memory(log, disk))
     }
 
-    /// Whether the backlog on disk has given up what it lacks.
+    /// Returns whether the disk backlog has discarded data that the replica needs.
     pub(super) fn is_lost(&self) -> bool {
         self.source().is_some_and(Source::is_lost)
     }
 
-    /// Whether memory holds more for it than it may.
+    /// Returns whether the memory retained for the replica exceeds its output limits.
     pub(super) fn exceeds(&mut self, now: Millis, hard: u64, limits: &ClassLimit) -> bool {
         let behind = self.behind();
         self.info
@@ -191,39 +191,42 @@ impl ReplicaLink {
         now.since(since).0 > limits.soft_seconds * 1000
     }
 
-    /// Up to where the kernel has been handed the log, if the replica is promotable and keeps up: it takes what it is
-    /// sent, and little is left to be sent.
+    /// Returns the offset up to which the log has been written to the socket, if the replica is promotable and is
+    /// keeping up: its output buffer is empty and its lag is small.
     pub(super) fn handed(&self) -> Option<Offset> {
         let stream = self.stream.as_ref().filter(|_| self.is_promotable && self.wants_log())?;
         (stream.lag() <= KEEPS_UP_BYTES).then(|| stream.position())
     }
 
-    /// Whether it waits for the log to move.
+    /// Returns whether the replica is waiting for new log data.
     pub(super) fn wants_log(&self) -> bool {
-        self.stream.is_some() && self.lent.is_none() && !self.closing && self.unsent() == 0
+        self.stream.is_some()
+            && self.snapshot_target.is_none()
+            && !self.closing
+            && self.unsent() == 0
     }
 
-    /// Whether it has room for more of what was in the log at `seen`.
-    pub(super) fn lacks(&self, seen: Offset) -> bool {
+    /// Returns whether the replica is ready for more data and has not reached offset `seen`.
+    pub(super) fn is_ready_for(&self, seen: Offset) -> bool {
         self.wants_log() && self.stream.as_ref().is_some_and(|stream| stream.position() < seen)
     }
 
-    fn awaits_room(&self) -> bool {
-        self.lent.is_none() && self.unsent() > 0
+    fn awaits_writable(&self) -> bool {
+        self.snapshot_target.is_none() && self.unsent() > 0
     }
 
-    /// Whether the replicas thread must look after its socket, and does not.
+    /// Returns whether the replicas thread must start polling the socket for writability.
     pub(super) fn needs_watch(&self) -> bool {
-        self.awaits_room() && !self.is_watched
+        self.awaits_writable() && !self.is_watched
     }
 
-    /// Its socket, and whether room in it is waited for; until this is asked again it counts as watched.
+    /// Returns the socket and whether to poll it for writability. It counts as polled until the next call.
     pub(super) fn watch(&mut self) -> (Arc<Socket>, bool) {
-        self.is_watched = self.awaits_room();
+        self.is_watched = self.awaits_writable();
         (Arc::clone(self.link.socket()), self.is_watched)
     }
 
-    /// Reads what there is and hands the requests in it to `take`.
+    /// Reads the available input, and passes each complete request to `take`.
     pub(super) fn read(&mut self, now: Millis, mut take: impl FnMut(&[&[u8]])) -> io::Result<()> {
         match self.link.read(&mut self.input, READ_BYTES)? {
             Read::Some(count) => {
@@ -248,15 +251,15 @@ impl ReplicaLink {
         }
         self.input.drain(..at);
         if self.input.len() > INPUT_BYTES_MAX {
-            return Err(io::Error::other("a replica's request exceeds all bounds"));
+            return Err(io::Error::other("a replica's request exceeds the maximum size"));
         }
         Ok(())
     }
 
-    /// Ends the connection, for the thread too that it may be lent to.
+    /// Shuts the connection down for the snapshot thread, if that is using it.
     pub(super) fn end(&self) {
-        if let Some(target) = &self.lent {
-            target.give_up();
+        if let Some(target) = &self.snapshot_target {
+            target.abort();
             self.link.socket().end();
         }
     }

@@ -1,11 +1,11 @@
-//! The connections of all replicas, and handing the log to them.
+//! The connections of all replicas, and sending the log to them.
 //!
-//! Whoever has written hands it over at once, before it answers: with little to be sent, that costs a
-//! loop less than waking the replicas thread and being woken by it (docs/design.md). What is more, or what
-//! a socket does not take, is left to that thread, as is everything while somebody else is at it.
+//! An event loop sends its writes itself before it replies. For small amounts, this is cheaper than waking the replicas
+//! thread and being woken by it (docs/design.md). The replicas thread handles larger amounts, data that a socket does
+//! not accept, and all data while another thread is sending.
 //!
-//! Invariant: what was taken from the log is sent only after it was seen, behind the taking, that the
-//! history is still the one the replicas were told.
+//! Invariant: data read from the log is sent only after checking, after the read, that the replication history is still
+//! the one announced to the replicas.
 
 use super::link::ReplicaLink;
 use crate::replication::disk_backlog::DiskBacklog;
@@ -22,48 +22,52 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
-/// The most of the log that a loop hands over itself: one send of some microseconds for each replica.
+/// Maximum bytes that an event loop sends itself: one send of a few microseconds per replica.
 const AT_ONCE_BYTES: u64 = 16 << 10;
 
-/// What the replicas thread shares with those who hand the log over.
+/// State shared by the replicas thread and the other threads that send the log.
 pub(in crate::replication) struct Replicas {
     links: Mutex<Links>,
-    /// There are links.
+    /// At least one replica is connected.
     any: AtomicBool,
-    /// The log's end when it was last handed over; written with the links locked.
+    /// The end of the log at the last send. Written while the links are locked.
     seen: AtomicU64,
-    /// The replicas thread has been asked to hand the log over, and has not begun.
-    asked: AtomicBool,
+    /// The replicas thread has been requested to send the log, and has not started yet.
+    is_send_requested: AtomicBool,
 }
 
-/// The connections.
+/// The replica connections.
 pub(super) struct Links {
-    /// By client id.
+    /// The connections by client ID.
     pub(super) by_client: BTreeMap<u64, ReplicaLink>,
-    /// The history the replicas were told; the machine's, once it has told them.
-    pub(super) told: History,
+    /// The replication history announced to the replicas. It follows that of the state machine once the replicas are
+    /// notified.
+    pub(super) announced: History,
     disk: Arc<DiskBacklog>,
 }
 
-/// What came of moving the log to the sockets.
-pub(super) enum Pumped {
-    /// The replicas must be told of another history first; nothing was sent.
+/// The result of writing the log to the sockets.
+pub(super) enum SendResult {
+    /// The replicas must first be notified of a new replication history; nothing was sent.
     HistoryChanged,
-    /// What the sockets take was sent. Links that are over, and whether for falling too far behind.
+    /// The sockets were written to. Lists the links to close, and whether each fell too far behind.
     Sent(Vec<(u64, bool)>),
 }
 
 impl Replicas {
-    pub(in crate::replication) fn new(told: History, disk: Arc<DiskBacklog>) -> Replicas {
+    pub(in crate::replication) fn new(announced: History, disk: Arc<DiskBacklog>) -> Replicas {
         Replicas {
-            links: Mutex::new(Rank::Replicas, Links { by_client: BTreeMap::new(), told, disk }),
+            links: Mutex::new(
+                Rank::Replicas,
+                Links { by_client: BTreeMap::new(), announced, disk },
+            ),
             any: AtomicBool::new(false),
             seen: AtomicU64::new(0),
-            asked: AtomicBool::new(false),
+            is_send_requested: AtomicBool::new(false),
         }
     }
 
-    /// The connections.
+    /// Locks the connections.
     pub(super) fn links(&self) -> MutexGuard<'_, Links> {
         self.links.lock()
     }
@@ -72,12 +76,12 @@ impl Replicas {
     pub(super) fn insert(&self, client: u64, link: ReplicaLink) {
         self.links().by_client.insert(client, link);
         self.any.store(true, Ordering::Relaxed);
-        // Whoever has not seen that has written before, and who reads the log from here on sees it:
-        // they fence between writing and looking.
+        // A writer that does not see this store has already appended, so later readers of the log see its data. Writers
+        // have a fence between appending and checking.
         fence(Ordering::SeqCst);
     }
 
-    /// Takes a connection out. No reply waits for it any more.
+    /// Removes a connection. Replies no longer wait for it.
     pub(super) fn remove(&self, client: u64, node: &Node) -> Option<ReplicaLink> {
         let mut links = self.links();
         let link = links.by_client.remove(&client);
@@ -94,36 +98,36 @@ impl Replicas {
         links.publish(node, &[]);
     }
 
-    /// Whether the replicas thread was asked since this was last called.
-    pub(super) fn take_asked(&self) -> bool {
-        self.asked.swap(false, Ordering::AcqRel)
+    /// Returns whether the replicas thread has been requested to send since the last call.
+    pub(super) fn take_send_request(&self) -> bool {
+        self.is_send_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// Moves the log to the sockets.
-    pub(super) fn pump(&self, links: &mut Links, node: &Node, now: Millis) -> Pumped {
+    /// Writes the log to the sockets.
+    pub(super) fn pump(&self, links: &mut Links, node: &Node, now: Millis) -> SendResult {
         self.seen.store(node.log.end().0, Ordering::Relaxed);
         let mut ended = links.fill(node);
-        // What was read may belong to a history that the replicas have not been told of.
-        if node.replication.state().history != links.told {
-            return Pumped::HistoryChanged;
+        // The data just read may belong to a history that has not been announced to the replicas.
+        if node.replication.state().history != links.announced {
+            return SendResult::HistoryChanged;
         }
         let limits = limits(node);
         links.spill(node, now, limits);
         links.send(node, now, limits, &mut ended);
         links.publish(node, &ended);
-        Pumped::Sent(ended)
+        SendResult::Sent(ended)
     }
 
-    /// Whether a link has room for more of what was in the log when it was last handed over.
+    /// Returns whether any link is ready for more of the data that was in the log at the last send.
     pub(super) fn is_behind(&self, links: &Links) -> bool {
         let seen = Offset(self.seen.load(Ordering::Relaxed));
-        links.by_client.values().any(|link| link.lacks(seen))
+        links.by_client.values().any(|link| link.is_ready_for(seen))
     }
 }
 
 impl Shared {
-    /// Hands what was written to the replicas, or sees to it that the replicas thread does. Called with a
-    /// fence behind the writing. A few loads without a replica, or if nothing was written.
+    /// Sends new writes to the replicas, or wakes the replicas thread to do so. The caller must issue a fence after
+    /// appending. Costs a few atomic loads if there are no replicas or no new writes.
     pub(in crate::replication) fn hand_over(&self) {
         let (node, replicas) = (&*self.node, &self.replicas);
         let any = replicas.any.load(Ordering::Relaxed);
@@ -131,23 +135,24 @@ impl Shared {
             return;
         }
         if let Some(mut links) = replicas.links.try_lock()
-            && links.by_client.values().all(|link| link.owed_bytes() <= AT_ONCE_BYTES)
-            && let Pumped::Sent(ended) = replicas.pump(&mut links, node, base::clock::monotonic())
+            && links.by_client.values().all(|link| link.pending_tls_bytes() <= AT_ONCE_BYTES)
+            && let SendResult::Sent(ended) =
+                replicas.pump(&mut links, node, base::clock::monotonic())
             && ended.is_empty()
             && !links.by_client.values().any(ReplicaLink::needs_watch)
         {
             return;
         }
-        if !replicas.asked.swap(true, Ordering::AcqRel) {
+        if !replicas.is_send_requested.swap(true, Ordering::AcqRel) {
             self.outbound.wake.wake();
         }
     }
 }
 
 impl Links {
-    /// Takes from the log what there is room for; gives the links that cannot go on.
+    /// Refills the output buffers from the log. Returns the links that cannot continue.
     fn fill(&mut self, node: &Node) -> Vec<(u64, bool)> {
-        // Before they grow, or a key might be evicted for them.
+        // Account for the buffers before they grow, so that they do not cause evictions.
         let buffers = self.by_client.values().map(ReplicaLink::output_buffer_bytes).sum();
         node.replication.set_output_buffer_bytes(buffers);
         let failed = |(&client, link): (&u64, &mut ReplicaLink)| {
@@ -157,26 +162,27 @@ impl Links {
         self.by_client.iter_mut().filter_map(failed).collect()
     }
 
-    /// Has the disk hold the stream of those who lack much, unless writes wait for them.
+    /// Spills the stream of lagging replicas to disk, unless writes are throttled for them.
     fn spill(&mut self, node: &Node, now: Millis, (hard, limits): (u64, ClassLimit)) {
         let begins_at = spill::begins_at(spill_bytes(node), hard, &limits).unwrap_or(u64::MAX);
         let throttles = node.settings.repl_throttle_writes.get();
-        let lacks_much =
-            |link: &mut ReplicaLink| link.behind() > begins_at && !(throttles && link.goes_on(now));
+        let is_far_behind = |link: &mut ReplicaLink| {
+            link.behind() > begins_at && !(throttles && link.is_progressing(now))
+        };
         let is_needed =
-            self.by_client.values_mut().any(|link| link.is_on_disk() || lacks_much(link));
+            self.by_client.values_mut().any(|link| link.is_on_disk() || is_far_behind(link));
         if !is_needed {
             return self.disk.keep_from(None);
         }
         self.disk.keep_from(self.by_client.values().filter_map(ReplicaLink::position).min());
         for link in self.by_client.values_mut() {
-            if lacks_much(link) && self.disk.has_room() {
+            if is_far_behind(link) && self.disk.has_room() {
                 link.leave_memory(&node.log, &self.disk);
             }
         }
     }
 
-    /// Sends what the sockets take; adds the links that are over to `ended`.
+    /// Writes as much as the sockets accept, and adds the links to close to `ended`.
     fn send(
         &mut self,
         node: &Node,
@@ -192,9 +198,9 @@ impl Links {
                 continue;
             };
             sent_bytes += sent;
-            let is_waited_for = throttles && link.goes_on(now);
+            let is_waited_for = throttles && link.is_progressing(now);
             let takes_too_much = link.exceeds(now, hard, &limits) && !is_waited_for;
-            if link.closing && link.lent.is_none() && link.unsent() == 0 {
+            if link.closing && link.snapshot_target.is_none() && link.unsent() == 0 {
                 ended.push((client, false));
             } else if link.is_lost() || takes_too_much && !link.leave_memory(&node.log, &self.disk)
             {
@@ -204,7 +210,7 @@ impl Links {
         node.stats.repl_bytes_out.fetch_add(sent_bytes, Ordering::Relaxed);
     }
 
-    /// Tells the barrier how far the log has been handed to those who keep up and are not over.
+    /// Publishes to the reply barrier the highest offset sent to a replica that is keeping up and is not in `ended`.
     fn publish(&self, node: &Node, ended: &[(u64, bool)]) {
         let lives = |client: &u64| !ended.iter().any(|(ended, _)| ended == client);
         let living = self.by_client.iter().filter(|(client, _)| lives(client));
@@ -214,14 +220,14 @@ impl Links {
         }
     }
 
-    /// Whether a snapshot is on its way.
-    pub(super) fn any_lent(&self) -> bool {
-        self.by_client.values().any(|link| link.lent.is_some())
+    /// Returns whether a snapshot is being sent.
+    pub(super) fn is_sending_snapshot(&self) -> bool {
+        self.by_client.values().any(|link| link.snapshot_target.is_some())
     }
 
-    /// Whether a replica lacks bytes that are in the log.
+    /// Returns whether any replica has not been sent all of the log.
     pub(super) fn owe(&self) -> bool {
-        self.by_client.values().any(|link| link.owed_bytes() > 0)
+        self.by_client.values().any(|link| link.pending_tls_bytes() > 0)
     }
 }
 

@@ -1,21 +1,21 @@
-//! How fast replicas take the stream, and whether writes wait for one.
+//! Tracks the replicas' read progress, and whether writes are throttled.
 
 use base::{Millis, Offset};
 
-/// A replica that has taken nothing for so long is not waited for.
+/// Writes do not wait for a replica that has read nothing for this long.
 const STALL_MAX: Millis = Millis(1000);
 
-/// How often the log tells that writes wait.
-pub(super) const TOLD_PERIOD: Millis = Millis(60_000);
+/// Minimum interval between log lines about throttling.
+pub(super) const LOG_INTERVAL: Millis = Millis(60_000);
 
-/// Whether writes wait, and when that was last told.
+/// Whether writes are throttled, and when that was last logged.
 #[derive(Default)]
 pub(super) struct Throttle {
     pub(super) holds: bool,
-    pub(super) told: Option<Millis>,
+    pub(super) logged_at: Option<Millis>,
 }
 
-/// How far a replica has taken the stream, and when.
+/// A replica's stream offset, and when it last advanced.
 #[derive(Default)]
 pub(super) struct Pace {
     at: Offset,
@@ -23,8 +23,8 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Whether a replica that has come to `at` still goes on.
-    pub(super) fn goes_on(&mut self, now: Millis, at: Offset) -> bool {
+    /// Returns whether a replica that has reached `at` is still making progress.
+    pub(super) fn is_progressing(&mut self, now: Millis, at: Offset) -> bool {
         if at != self.at {
             *self = Pace { at, since: now };
         }
@@ -37,16 +37,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_nothing_for_a_second_is_not_waited_for() {
+    fn a_replica_stalled_for_a_second_is_not_waited_for() {
         let mut pace = Pace::default();
-        for (now, at, goes_on) in [
+        for (now, at, is_progressing) in [
             (5000, 10, true),
             (5999, 10, true),
             (6000, 10, false),
             (9000, 11, true),
             (10_000, 11, false),
         ] {
-            assert_eq!(pace.goes_on(Millis(now), Offset(at)), goes_on, "{now}");
+            assert_eq!(pace.is_progressing(Millis(now), Offset(at)), is_progressing, "{now}");
         }
     }
 }

@@ -1,32 +1,32 @@
-//! What is said over the connections of replicas, and of those who want to be one.
+//! Handles requests from replicas, and from connections in the replication handshake.
 
 use super::Outbound;
-use super::heir::asks_to_take_over;
 use super::link::ReplicaLink;
-use crate::replication::sums;
+use super::takeover::is_takeover_request;
+use crate::replication::checksums;
 use base::Millis;
 use engine::Node;
 use engine::args::OwnedRequest;
-use engine::session::ReplicaFacts;
+use engine::session::ReplicaHandshake;
 use psync::Window;
-use psync::primary::{PsyncAnswer, ReplconfAnswer, ReplicaId};
+use psync::primary::{PsyncOutcome, ReplconfReply, ReplicaId};
 use std::io;
 use transport::Socket;
 
-/// The command that these words are, as statistics name it.
-fn name_of(node: &Node, words: &[&[u8]]) -> String {
-    let request = OwnedRequest::from_words(words.iter().copied());
+/// Returns the name of the command in `arguments`, as used in statistics.
+fn name_of(node: &Node, arguments: &[&[u8]]) -> String {
+    let request = OwnedRequest::from_words(arguments.iter().copied());
     let known = node.table.resolve(request.request()).map(|command| command.full_name.clone());
     known.unwrap_or_else(|| "unknown".to_owned())
 }
 
 impl Outbound<'_> {
-    /// Takes a connection that asks to be a replica.
+    /// Takes over a connection that has requested replication.
     pub(super) fn adopt(
         &mut self,
         now: Millis,
         client: u64,
-        facts: &ReplicaFacts,
+        facts: &ReplicaHandshake,
         socket: Socket,
         unread: Vec<u8>,
         refused: Option<&str>,
@@ -36,47 +36,47 @@ impl Outbound<'_> {
         let (id, end, ip) = (ReplicaId(client), self.node.log.end(), link.ip.clone());
         self.shared.replicas.insert(client, link);
         for (option, value) in &facts.options {
-            // An option that was refused was so when it came.
+            // An invalid option was already rejected when it was received.
             let _ = self.machine.handle_replconf(now, id, &ip, &[option, value], end);
         }
         if let Some(text) = refused {
             return self.refuse(now, id, text);
         }
-        let mut words = &facts.request[..];
-        if asks_to_take_over(words) {
-            words = &words[..3];
+        let mut arguments = &facts.request[..];
+        if is_takeover_request(arguments) {
+            arguments = &arguments[..3];
         }
-        self.ask(now, id, &ip, words);
+        self.handle_request(now, id, &ip, arguments);
     }
 
-    /// Reads from a replica, or from one that has yet to say how it wants the stream.
+    /// Reads from a replica, or from a connection that has not completed PSYNC or SYNC yet.
     pub(super) fn read(&mut self, now: Millis, client: u64) {
         let mut links = self.links();
         let Some(link) = links.by_client.get_mut(&client) else { return };
         let (machine, node, end) = (&mut self.machine, self.node, self.node.log.end());
         let id = ReplicaId(client);
-        let (ip, mut asked, mut odd) = (link.ip.clone(), Vec::new(), None);
-        let result = link.read(now, |words| {
+        let (ip, mut requests, mut unexpected) = (link.ip.clone(), Vec::new(), None);
+        let result = link.read(now, |arguments| {
             if !machine.is_replica(id) {
-                asked.push(words.iter().map(|word| word.to_vec()).collect::<Vec<_>>());
-            } else if let Some((name, words)) = words.split_first()
+                requests.push(arguments.iter().map(|word| word.to_vec()).collect::<Vec<_>>());
+            } else if let Some((name, arguments)) = arguments.split_first()
                 && name.eq_ignore_ascii_case(b"replconf")
             {
-                // A replica that follows the stream is told nothing but the stream.
-                let _ = machine.handle_replconf(now, id, &ip, words, end);
-            } else if !words.is_empty() {
-                odd.get_or_insert_with(|| name_of(node, words));
+                // A streaming replica receives no replies, only the stream.
+                let _ = machine.handle_replconf(now, id, &ip, arguments, end);
+            } else if !arguments.is_empty() {
+                unexpected.get_or_insert_with(|| name_of(node, arguments));
             }
         });
         let address = link.info.address.clone();
         drop(links);
         self.changed = true;
-        for words in asked {
-            self.ask(now, id, &ip, &words);
+        for arguments in requests {
+            self.handle_request(now, id, &ip, &arguments);
         }
-        let result = match odd {
+        let result = match unexpected {
             Some(name) => {
-                // Its answer would stand in the middle of the stream.
+                // A reply would corrupt the replication stream.
                 tracing::warn!(
                     "Replica generated a reply to command '{name}', disconnecting it: id={client} addr={address}"
                 );
@@ -85,39 +85,41 @@ impl Outbound<'_> {
             None => result,
         };
         if let Err(error) = result {
-            tracing::debug!("A replica's connection has ended: {error}");
+            tracing::debug!("Connection to replica {address} closed: {error}");
             self.machine.handle_closed(now, id);
             self.close(client);
         }
     }
 
-    /// Answers a request of a connection that is no replica yet.
-    fn ask(&mut self, now: Millis, id: ReplicaId, ip: &str, request: &[Vec<u8>]) {
-        let words: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
-        let Some((name, words)) = words.split_first() else { return };
+    /// Handles a request from a connection that is not a replica yet.
+    fn handle_request(&mut self, now: Millis, id: ReplicaId, ip: &str, request: &[Vec<u8>]) {
+        let arguments: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
+        let Some((name, arguments)) = arguments.split_first() else { return };
         let end = self.node.log.end();
         let answer = match name.to_ascii_lowercase().as_slice() {
             b"psync" => {
-                if sums::differ(&self.node.log, self.machine.sums_of(id)) {
+                if checksums::differ(&self.node.log, self.machine.checksums_of(id)) {
                     self.machine.note_divergence(id);
                 }
                 let window = self.window();
-                self.machine.handle_psync(now, id, ip, words, window)
+                self.machine.handle_psync(now, id, ip, arguments, window)
             }
             b"sync" => self.machine.handle_sync(now, id, ip),
-            b"replconf" => match self.machine.handle_replconf(now, id, ip, words, end) {
-                ReplconfAnswer::Status(text) => return self.answer(id, '+', &text),
-                ReplconfAnswer::Error(text) => return self.answer(id, '-', &text),
-                ReplconfAnswer::Nothing | ReplconfAnswer::GetAck => return,
+            b"replconf" => match self.machine.handle_replconf(now, id, ip, arguments, end) {
+                ReplconfReply::Status(text) => return self.answer(id, '+', &text),
+                ReplconfReply::Error(text) => return self.answer(id, '-', &text),
+                ReplconfReply::Nothing | ReplconfReply::GetAck => return,
             },
-            _ => PsyncAnswer::Error("ERR only PSYNC, SYNC and REPLCONF are served here".to_owned()),
+            _ => {
+                PsyncOutcome::Error("ERR only PSYNC, SYNC and REPLCONF are served here".to_owned())
+            }
         };
-        if let PsyncAnswer::Error(text) = answer {
+        if let PsyncOutcome::Error(text) = answer {
             self.refuse(now, id, &text);
         }
     }
 
-    /// What is held of the stream, in memory and on disk.
+    /// Returns the range of the stream that is retained in memory and on disk.
     fn window(&self) -> Option<Window> {
         let held = self.node.log.backlog()?;
         let on_disk = self.shared.disk_backlog.first().unwrap_or(held.first);
@@ -130,7 +132,7 @@ impl Outbound<'_> {
         }
     }
 
-    /// Says why, and closes the connection.
+    /// Sends an error and closes the connection.
     fn refuse(&mut self, now: Millis, id: ReplicaId, text: &str) {
         self.machine.handle_closed(now, id);
         self.answer(id, '-', text);

@@ -1,4 +1,4 @@
-//! Where the stream of a replica is read from: the log, or the files of what is older.
+//! The source of a replica's stream: the replication log, or the disk backlog for older data.
 
 use crate::replication::disk_backlog::DiskBacklog;
 use base::Offset;
@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 /// A cursor in the stream.
 pub(super) enum Source {
-    /// In the log.
+    /// Reads from the log.
     Log(Reader),
-    /// In the files, as long as the log does not hold what comes next.
+    /// Reads from the disk backlog until the log contains the next offset.
     Disk {
         log: Arc<Log>,
         disk: Arc<DiskBacklog>,
-        /// The log's history that is read.
+        /// The generation of the log that is being read.
         generation: u64,
         at: Offset,
     },
@@ -26,7 +26,7 @@ impl From<Reader> for Source {
 }
 
 impl Source {
-    /// A cursor at `from`, if the stream is held from there on.
+    /// Returns a cursor at `from`, if the stream is retained from that offset.
     pub(super) fn open(log: &Arc<Log>, disk: &Arc<DiskBacklog>, from: Offset) -> Option<Source> {
         let generation = log.generation();
         if let Ok(reader) = log.reader(from) {
@@ -45,7 +45,8 @@ impl Source {
         disk.reaches_back_to(at).then_some(Source::Disk { log, disk: files, generation, at })
     }
 
-    /// Goes on in the files, so that the log need hold nothing for it. False if they lack what comes next.
+    /// Switches to the disk backlog, so that the log retains nothing for this cursor. Returns false if the disk backlog
+    /// does not contain the next offset.
     pub(super) fn leave_memory(&mut self, log: &Arc<Log>, disk: &Arc<DiskBacklog>) -> bool {
         let generation = log.generation();
         let on_disk = match self {
@@ -57,12 +58,12 @@ impl Source {
         on_disk.map(|on_disk| *self = on_disk).is_some()
     }
 
-    /// Whether it stands in files that have gone.
+    /// Returns whether the cursor points into a deleted file.
     pub(super) fn is_lost(&self) -> bool {
         matches!(self, Source::Disk { disk, at, .. } if !disk.reaches_back_to(*at))
     }
 
-    /// Appends at most `max` bytes to `out` and moves on.
+    /// Appends at most `max` bytes to `out`, and advances the cursor.
     pub(super) fn read(&mut self, max: usize, out: &mut Vec<u8>) -> Result<usize, ReadError> {
         if let Source::Disk { log, disk, generation, at } = self {
             let reader = log.reader(*at);
@@ -89,7 +90,7 @@ impl Source {
         }
     }
 
-    /// The bytes between the position and the log's end.
+    /// Returns the number of bytes between the cursor and the end of the log.
     pub(super) fn lag(&self) -> u64 {
         match self {
             Source::Log(reader) => reader.lag(),
@@ -97,7 +98,7 @@ impl Source {
         }
     }
 
-    /// The bytes that the log has to hold for this replica.
+    /// Returns the number of bytes that the log must retain for this replica.
     pub(super) fn held_bytes(&self) -> u64 {
         match self {
             Source::Log(reader) => reader.lag(),

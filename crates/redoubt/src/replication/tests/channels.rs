@@ -1,4 +1,4 @@
-//! Full syncs over two connections, and orders that are meant.
+//! Tests of dual-channel full syncs, and of explicit REPLICAOF commands.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn two_channels() -> Settings {
     settings
 }
 
-/// Begins a full sync that lasts until `rdb-key-save-delay` is set back.
+/// Starts a full sync that lasts until `rdb-key-save-delay` is reset.
 fn copy_slowly(primary: &Server, replica: &Server) {
     let mut client = primary.client();
     for number in 0..1000 {
@@ -29,13 +29,15 @@ fn a_snapshot_comes_over_its_own_connection_while_writes_go_on() {
         }
         until("the links are up", || replicas.iter().chain([&single]).all(Server::is_linked));
         let end = primary.node.log.end() + 100_000;
-        until("the stream goes on", || replicas.iter().all(|replica| replica.node.log.end() > end));
+        until("the stream advances", || {
+            replicas.iter().all(|replica| replica.node.log.end() > end)
+        });
     });
     for replica in replicas.iter().chain([&single]) {
         check_equal(&primary, replica);
     }
     let (full, partial, _) = primary.syncs();
-    assert_eq!((full, partial), (3, 2), "the stream is asked for from where the snapshot ends");
+    assert_eq!((full, partial), (3, 2), "the stream is requested from the snapshot's offset");
     until("the second connections are closed", || {
         let state = primary.node.replication.state();
         state.replicas.len() == 3 && state.awaited_replicas == 0
@@ -61,9 +63,9 @@ fn the_stream_waits_at_the_replica_and_not_at_the_primary() {
 }
 
 #[test]
-fn a_replica_keeps_as_much_of_the_stream_as_it_is_told_and_the_primary_the_rest() {
+fn a_replica_buffers_up_to_its_limit_and_the_primary_buffers_the_rest() {
     const MB: usize = 1 << 20;
-    // Its own limit, its limit of a replica's output, and what comes of the two.
+    // The replica's buffer limit, its replica output limit, and the resulting limit.
     for (own, output, room) in [(0, MB, MB), (4 << 20, MB, 4 * MB), (1 << 20, 0, MB)] {
         let with = two_channels();
         with.replica_full_sync_buffer_limit.set(own);
@@ -73,12 +75,12 @@ fn a_replica_keeps_as_much_of_the_stream_as_it_is_told_and_the_primary_the_rest(
         copy_slowly(&primary, &replica);
         let peak = || replica.node.replication.state().link.kept_bytes.1;
         let write = format!("SET big {}", "v".repeat(10_000));
-        until("the replica's room is used, and the rest waits at the primary", || {
+        until("the replica's buffer is full, and the rest waits at the primary", || {
             primary.client().run(&write);
             peak() >= room && primary.node.log.memory() > 16 << 20
         });
-        // The read that fills it is kept whole.
-        assert!(peak() < room + MB, "{} bytes are kept, with room for {room}", peak());
+        // The read that fills the buffer is stored completely.
+        assert!(peak() < room + MB, "{} bytes are buffered, with a limit of {room}", peak());
         primary.node.settings.rdb_key_save_delay.set(0);
         check_equal(&primary, &replica);
         assert_eq!(primary.syncs().0, 1);
@@ -86,30 +88,30 @@ fn a_replica_keeps_as_much_of_the_stream_as_it_is_told_and_the_primary_the_rest(
 }
 
 #[test]
-fn a_replica_that_catches_up_takes_the_stream_faster_than_it_applies_it() {
+fn a_replica_that_catches_up_reads_faster_than_it_applies() {
     let with = two_channels();
     with.replica_full_sync_buffer_limit.set(1 << 20);
     let (primary, replica) = (Server::start(two_channels()), Server::start(with));
     copy_slowly(&primary, &replica);
     let peak = || replica.node.replication.state().link.kept_bytes.1;
-    // What takes long to apply comes first, and much behind it that has to wait at the primary.
-    until("the replica's room is used", || {
+    // Slow commands come first, followed by a large amount of data that stays buffered on the primary.
+    until("the replica's buffer is full", || {
         let mut client = primary.client();
         (0..100).for_each(|_| drop(client.run("INCR n")));
         peak() >= 1 << 20
     });
     let write = format!("SET big {}", "v".repeat(1 << 20));
     (0..48).for_each(|_| primary.client().check(&write, "+OK\r\n"));
-    // Nobody tells the link, which reads its settings when the snapshot is loaded.
+    // The link is not notified; it reloads its settings when the snapshot has been loaded.
     replica.node.settings.replica_full_sync_buffer_limit.set(1 << 30);
     primary.node.settings.rdb_key_save_delay.set(0);
     check_equal(&primary, &replica);
-    // With one read for each piece that is applied it would be 5 MB.
-    assert!(peak() > 10 << 20, "{} bytes were kept at most", peak());
+    // With one read per applied chunk, the peak would be 5 MB.
+    assert!(peak() > 10 << 20, "at most {} bytes were buffered", peak());
 }
 
 #[test]
-fn a_promoted_replica_obeys_who_sends_it_back() {
+fn a_promoted_replica_obeys_an_explicit_demotion() {
     for by_sentinel in [false, true] {
         let (primary, replica) = (Server::start(settings()), Server::start(settings()));
         replica.follow(Some(primary.port));
@@ -124,9 +126,9 @@ fn a_promoted_replica_obeys_who_sends_it_back() {
         client.check(&format!("REPLICAOF 127.0.0.1 {}", primary.port), "+OK\r\n");
         let refused = || {
             let fault = replica.node.replication.state().link.fault.clone();
-            fault.is_some_and(|fault| fault.contains("Refused to replace our data of epoch"))
+            fault.is_some_and(|fault| fault.contains("from a primary with an older epoch"))
         };
         until("it has decided", || replica.is_linked() || refused());
-        assert_eq!(replica.is_linked(), !by_sentinel, "a sentinel may have slept");
+        assert_eq!(replica.is_linked(), !by_sentinel, "a sentinel may have been paused");
     }
 }

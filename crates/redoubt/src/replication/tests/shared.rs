@@ -1,16 +1,16 @@
-//! One snapshot for several replicas.
+//! Tests of one snapshot shared by several replicas.
 
 use super::*;
 
 #[test]
-fn who_does_not_take_the_snapshot_costs_the_others_no_sync() {
+fn a_stalled_replica_does_not_fail_the_sync_of_others() {
     let with = settings();
     with.rdbcompression.set(false);
     with.repl_diskless_sync_delay.set(60);
     with.repl_diskless_sync_max_replicas.set(2);
     with.repl_timeout.set(2);
     let (primary, replica) = (Server::start(with), Server::start(settings()));
-    // More than the buffers of two sockets hold.
+    // More than the buffers of two sockets can hold.
     let value = "x".repeat(1 << 20);
     for number in 0..32 {
         primary.client().check(&format!("SET big{number} {value}"), "+OK\r\n");

@@ -1,10 +1,10 @@
-//! Replicas that lack much, of a primary whose settings say nothing of a disk.
+//! Tests of lagging replicas whose primary has the default disk settings.
 
 use super::*;
 use base::disk::memory::{Fault, MemoryDisk};
 
 const MB: u64 = 1 << 20;
-/// The hard output limit: low, for the sake of short tests, but above what may be lacked in memory alone.
+/// The hard output limit. It is low to keep the tests short, but above the threshold for spilling.
 const LIMIT_MB: u64 = 80;
 
 fn primary_on(disk: &MemoryDisk, has_two_channels: bool) -> Server {
@@ -16,7 +16,7 @@ fn primary_on(disk: &MemoryDisk, has_two_channels: bool) -> Server {
 }
 
 impl Server {
-    /// A replica with little room, whose snapshot takes until `rdb-key-save-delay` is taken back.
+    /// Returns a replica with a small buffer, whose snapshot lasts until `rdb-key-save-delay` is reset.
     fn with_slow_copy(&self) -> Server {
         let with = settings();
         with.dual_channel_replication_enabled.set(true);
@@ -25,7 +25,7 @@ impl Server {
         self.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
         self.node.settings.rdb_key_save_delay.set(100_000_000);
         replica.follow(Some(self.port));
-        until("the full sync has begun", || self.node.keyspace.walks() == 1);
+        until("the full sync has begun", || self.node.keyspace.scans() == 1);
         replica
     }
 
@@ -38,7 +38,7 @@ impl Server {
         }
     }
 
-    /// Writes so much, and no faster than the disk takes it. A replica must have taken next to nothing.
+    /// Writes `count` MB, no faster than the disk accepts them. The replica must have read almost nothing.
     fn spill_megabytes(&self, count: u64) {
         self.write_megabytes(LIMIT_MB - 1);
         for _ in (LIMIT_MB - 1..count).step_by(20) {
@@ -68,12 +68,12 @@ fn a_replica_joins_in_one_pass_and_the_disk_is_used_no_longer_than_that() {
         under_load(&primary, 23, || until("the link is up", || replica.is_linked()));
         check_equal(&primary, &replica);
         assert_eq!((primary.syncs().0, primary.dropped()), (1, 0), "{has_two_channels}");
-        until("the files are given up", || primary.on_disk() == 0);
+        until("the files are deleted", || primary.on_disk() == 0);
     }
 }
 
 #[test]
-fn a_limit_that_is_raised_costs_no_replica_its_files() {
+fn raising_the_limit_preserves_the_spill_files() {
     for limit in ["0", "16gb"] {
         let primary = primary_on(&MemoryDisk::default(), false);
         let replica = primary.with_slow_copy();
@@ -93,7 +93,7 @@ fn a_limit_that_is_raised_costs_no_replica_its_files() {
 }
 
 #[test]
-fn a_replica_that_lacks_little_leaves_the_disk_alone() {
+fn a_small_lag_does_not_use_the_disk() {
     let disk = MemoryDisk::default();
     let primary = primary_on(&disk, false);
     let replica = primary.with_slow_copy();
@@ -104,7 +104,7 @@ fn a_replica_that_lacks_little_leaves_the_disk_alone() {
 }
 
 #[test]
-fn without_room_on_disk_a_replica_has_all_of_its_limit_and_no_more() {
+fn without_disk_space_the_output_limit_applies_exactly() {
     for (fault, size) in [(Some(Fault::Full), 1 << 30), (None, 0), (None, 100 << 20)] {
         let disk = MemoryDisk::default();
         disk.set_fault(fault);
@@ -112,7 +112,7 @@ fn without_room_on_disk_a_replica_has_all_of_its_limit_and_no_more() {
         primary.node.settings.repl_spill_size.set(size);
         let _replica = primary.with_slow_copy();
         primary.write_megabytes(LIMIT_MB - 1);
-        until("the disk was asked", || size == 0 || disk.calls() > 0);
+        until("the disk was accessed", || size == 0 || disk.calls() > 0);
         assert_eq!((primary.dropped(), primary.on_disk()), (0, 0), "{fault:?} {size}");
         primary.write_megabytes(2);
         until("the replica is dropped", || primary.dropped() == 1);
@@ -133,29 +133,29 @@ fn a_replica_is_dropped_when_the_files_are_full_or_the_disk_is() {
         disk.set_fault(is_disk_full.then_some(Fault::Full));
         primary.write_megabytes(if is_disk_full { 1 } else { 20 });
         until("the replica is dropped", || primary.dropped() == 1);
-        until("the files are given up", || primary.on_disk() == 0);
+        until("the files are deleted", || primary.on_disk() == 0);
         primary.node.settings.rdb_key_save_delay.set(0);
         check_equal(&primary, &replica);
     }
 }
 
 #[test]
-fn a_replica_that_lacks_more_than_its_limit_goes_on_but_does_not_count_as_good() {
+fn a_replica_beyond_its_limit_continues_but_does_not_count_as_good() {
     let primary = primary_on(&MemoryDisk::default(), false);
     let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     primary.client().check("SET k v", "+OK\r\n");
     check_equal(&primary, &replica);
-    let standstill = replica.node.keyspace.gate.exclusive();
+    let standstill = replica.node.keyspace.global_lock.exclusive();
     primary.spill_megabytes(2 * LIMIT_MB);
-    // Its last acknowledgement stays recent enough.
+    // The replica's last acknowledgement stays recent enough.
     primary.node.settings.min_replicas_max_lag.set(3600);
     primary.node.settings.min_replicas_to_write.set(1);
     primary.node.refresh();
     until("writes are refused", || primary.client().run("SET k v").starts_with("-NOREPLICAS"));
     drop(standstill);
-    until("writes are taken", || primary.client().run("SET k w") == "+OK\r\n");
+    until("writes are accepted", || primary.client().run("SET k w") == "+OK\r\n");
     check_equal(&primary, &replica);
     assert_eq!((primary.syncs(), primary.dropped()), ((1, 0, 0), 0));
 }

@@ -1,23 +1,23 @@
-//! The stream: replicas that hold another one under the same name, lack much of it, or get much at once.
+//! Tests of the stream: replicas that have diverged under the same replication ID, lag far behind, or receive bursts.
 
 use super::*;
 
-/// What a replica hears that says this of its stream, and asks to continue at the end of the primary's.
+/// Returns the reply to a replica that sends this checksum and requests to resume at the end of the primary's stream.
 fn answer(primary: &Server, sum: &str) -> String {
     let (end, id) = (primary.node.log.end(), "b".repeat(40));
     let replid = primary.node.replication.state().history.replid;
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
-    let said = format!(
+    let request = format!(
         "REPLCONF redoubt-node-id {id} redoubt-stream-sum {sum}\r\nREPLCONF capa eof capa psync2\r\n"
     );
-    socket.write_all(format!("{said}PSYNC {replid} {}\r\n", end + 1).as_bytes()).unwrap();
+    socket.write_all(format!("{request}PSYNC {replid} {}\r\n", end + 1).as_bytes()).unwrap();
     let mut lines = BufReader::new(socket).lines().map(Result::unwrap);
     assert!(lines.next().unwrap().starts_with("+OK redoubt-group-id"));
     assert_eq!(lines.next().unwrap(), "+OK");
     lines.find(|line| !line.is_empty()).unwrap()
 }
 
-/// A primary and its replica, which have so much of a stream that there are sums of it.
+/// Returns a primary and a replica whose stream is long enough to have checksums.
 fn with_a_long_stream() -> (Server, Server) {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
@@ -32,30 +32,30 @@ fn with_a_long_stream() -> (Server, Server) {
 }
 
 #[test]
-fn another_stream_under_the_same_name_is_an_alarm_and_a_full_sync() {
+fn a_diverged_stream_is_reported_and_forces_a_full_sync() {
     let (primary, _replica) = with_a_long_stream();
     let (from, to) = (primary.node.log.summed_from(), primary.node.log.end());
     let sum = primary.node.log.sum(from, to).unwrap();
     let diverged = || primary.node.stats.sync_diverged.load(Ordering::Relaxed);
-    let told = |sum: u64| format!("{from}-{to}-{sum:016x}");
-    assert!(answer(&primary, &told(sum)).starts_with("+CONTINUE"));
-    // Of a part that the primary does not know, and none at all.
+    let claimed = |sum: u64| format!("{from}-{to}-{sum:016x}");
+    assert!(answer(&primary, &claimed(sum)).starts_with("+CONTINUE"));
+    // A checksum of a range that the primary does not have, and an invalid checksum.
     assert!(answer(&primary, "0-99999999999-0000000000000000").starts_with("+CONTINUE"));
     assert!(answer(&primary, "nonsense").starts_with("+CONTINUE"));
     assert_eq!(diverged(), 0);
-    assert!(answer(&primary, &told(sum ^ 1)).starts_with("+FULLRESYNC"));
+    assert!(answer(&primary, &claimed(sum ^ 1)).starts_with("+FULLRESYNC"));
     until("it is counted", || diverged() == 1);
 }
 
 #[test]
-fn a_replica_proves_what_it_holds() {
+fn a_replica_sends_checksums_of_its_stream() {
     let (primary, replica) = with_a_long_stream();
-    // Another stream of the same length, as after a fault that nobody has noticed.
+    // A different stream of the same length, as after an undetected fault.
     let end = replica.node.log.end();
-    let alone = replica.node.keyspace.gate.exclusive();
+    let exclusive = replica.node.keyspace.global_lock.exclusive();
     replica.node.log.reset(Offset(0));
     replica.node.log.append_raw(&vec![b'\n'; usize::try_from(end.0).unwrap()]);
-    drop(alone);
+    drop(exclusive);
     let link = replica.handle.get().unwrap().shared.link_client.load(Ordering::Acquire);
     replica.handle.get().unwrap().kill_link(link);
     until("a full sync", || primary.syncs().0 == 2 && replica.is_linked());
@@ -74,7 +74,7 @@ fn the_stream_is_canonical_however_a_request_came() {
         "*3\r?$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n",
         "*3\r\n$3\r\nSET\r\n$1\r?k\r\n$1\r\nv\r\n",
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv??",
-        // Empty requests around it are not its own.
+        // The surrounding empty requests are not part of the command.
         "\r\n*0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n\r\n",
     ];
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
@@ -96,7 +96,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
     with.repl_throttle_writes.set(true);
     let primary = Server::start(with);
     let mut slow = raw_replica(&primary);
-    // The snapshot, up to its mark, and the word that it was loaded.
+    // Read the snapshot up to its EOF marker, and acknowledge it.
     let mut line = Vec::new();
     while !line.starts_with(b"$EOF:") {
         line.clear();
@@ -120,7 +120,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
                 client.run(&format!("SET k {value}"));
             }
         });
-        // Three times the limit, at its own pace. It may end before, which is told below.
+        // Read three times the limit, slowly. An early disconnection is detected below.
         let mut piece = vec![0; 100_000];
         for _ in 0..1000 {
             if slow.read_exact(&mut piece).is_err() {
@@ -129,7 +129,7 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
             thread::yield_now();
         }
         stop.store(true, Ordering::Release);
-        // Whoever waits for it goes on when it has gone.
+        // Throttled writers resume when the replica disconnects.
         drop(slow);
     });
     let dropped = &primary.node.stats.output_buffer_limit_disconnections;
@@ -155,20 +155,20 @@ fn a_replica_that_was_away_for_long_continues_from_the_disk() {
     }
     until("the rest is on disk", is_on_disk);
     let window = primary.node.log.backlog().unwrap();
-    assert!(window.first > Offset(8_000_000), "memory has forgotten where the replica left");
+    assert!(window.first > Offset(8_000_000), "the replica's offset is no longer in memory");
     under_load(&primary, 21, || {
         replica.follow(Some(primary.port));
         until("the link is up", || replica.is_linked());
     });
     check_equal(&primary, &replica);
     assert_eq!(primary.syncs(), (1, 1, 0), "no second full sync");
-    // Without the files it is as ever.
+    // Without the files, the default behavior applies.
     primary.node.settings.repl_backlog_disk_size.set(0);
-    until("the files are given up", || on_disk() == 0);
+    until("the files are deleted", || on_disk() == 0);
 }
 
-/// A primary with a backlog on disk, and a replica whose snapshot takes until
-/// `rdb-key-save-delay` is taken back. Both may keep 4 MB of the stream for it.
+/// Returns a primary with a disk backlog, and a replica whose snapshot lasts until `rdb-key-save-delay` is reset. Each
+/// can buffer 4 MB of the stream for the replica.
 fn in_a_long_full_sync(has_two_channels: bool) -> (Server, Server) {
     let [primary, replica] = [1 << 30, 0].map(|disk_bytes| {
         let with = settings();
@@ -181,11 +181,11 @@ fn in_a_long_full_sync(has_two_channels: bool) -> (Server, Server) {
     primary.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
     primary.node.settings.rdb_key_save_delay.set(100_000_000);
     replica.follow(Some(primary.port));
-    until("the full sync has begun", || primary.node.keyspace.walks() == 1);
+    until("the full sync has begun", || primary.node.keyspace.scans() == 1);
     (primary, replica)
 }
 
-/// Writes a megabyte, and waits until the backlog on disk has moved.
+/// Writes 1 MB, and waits until the disk backlog has grown.
 fn write_to_the_disk(primary: &Server, number: usize) {
     let on_disk = || primary.node.replication.disk_backlog_bytes();
     let before = on_disk();
@@ -194,7 +194,7 @@ fn write_to_the_disk(primary: &Server, number: usize) {
 }
 
 #[test]
-fn what_is_written_during_a_long_full_sync_waits_on_disk() {
+fn writes_during_a_long_full_sync_are_buffered_on_disk() {
     for has_two_channels in [false, true] {
         let (primary, replica) = in_a_long_full_sync(has_two_channels);
         (0..60).for_each(|number| write_to_the_disk(&primary, number));
@@ -209,7 +209,7 @@ fn what_is_written_during_a_long_full_sync_waits_on_disk() {
 }
 
 #[test]
-fn a_full_sync_is_given_up_as_soon_as_the_disk_has_lost_its_stream() {
+fn a_full_sync_is_aborted_as_soon_as_the_disk_has_lost_its_stream() {
     for has_two_channels in [false, true] {
         let (primary, replica) = in_a_long_full_sync(has_two_channels);
         (0..60).for_each(|number| write_to_the_disk(&primary, number));
@@ -228,13 +228,13 @@ fn a_replica_counts_each_command_of_a_burst() {
     let (primary, replica) = (Server::start(settings()), Server::start(settings()));
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
-    // They gather in the socket meanwhile.
-    let alone = replica.node.keyspace.gate.exclusive();
+    // The commands accumulate in the socket in the meantime.
+    let exclusive = replica.node.keyspace.global_lock.exclusive();
     let mut client = primary.client();
     for number in 0..1000 {
         client.run(if number % 100 < 93 { "SET k v" } else { "INCR n" });
     }
-    drop(alone);
+    drop(exclusive);
     until("all are counted", || {
         let stats = replica.client().run("INFO commandstats");
         stats.contains("cmdstat_set:calls=930,") && stats.contains("cmdstat_incr:calls=70,")

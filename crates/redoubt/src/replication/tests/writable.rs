@@ -1,9 +1,9 @@
-//! Replicas that clients write to (`replica-read-only no`).
+//! Tests of writable replicas (`replica-read-only no`).
 
 use super::*;
 
 #[test]
-fn keys_that_the_primary_does_not_know_expire_all_the_same() {
+fn keys_written_on_a_replica_expire() {
     let with = settings();
     with.replica_read_only.set(false);
     let (primary, replica) = (Server::start(settings()), Server::start(with));
@@ -14,6 +14,6 @@ fn keys_that_the_primary_does_not_know_expire_all_the_same() {
     client.check("SET later v", "+OK\r\n");
     client.check("SET stays v", "+OK\r\n");
     client.check("PEXPIRE later 50", ":1\r\n");
-    until("they are taken out", || replica.dump().len() == 1);
+    until("the keys have expired", || replica.dump().len() == 1);
     client.check("GET stays", "$1\r\nv\r\n");
 }

@@ -1,4 +1,4 @@
-//! The clients: accepting them, cutting requests, answering, closing.
+//! Client handling: accepting connections, parsing requests, replying and disconnecting.
 
 use super::{Driver, Token, flush};
 use crate::logging;
@@ -7,7 +7,7 @@ use crate::sentinel::client::{
     Client, OUTPUT_BYTES_MAX, QUERY_BYTES_MAX, Session, UNAUTHENTICATED_BYTES_MAX,
 };
 use crate::sentinel::connection::Connection;
-use crate::sentinel::facts::{Origin, collect};
+use crate::sentinel::facts::{ProcessInfo, collect};
 use crate::sentinel::session::{Target, Verdict, run, under_usual_name, unknown};
 use ::sentinel::ClientId;
 use base::clock;
@@ -17,10 +17,10 @@ use rustix::event::epoll;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use transport::tls::GREETING_MS_MAX;
+use transport::tls::HANDSHAKE_TIMEOUT_MS;
 use transport::{Read, Socket};
 
-/// Connections accepted per turn.
+/// Maximum connections accepted per iteration.
 const ACCEPTS_MAX: usize = 64;
 
 const DENIED: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is \
@@ -37,26 +37,26 @@ impl Driver {
             let is_encrypted = listener.is_encrypted();
             let socket = if is_encrypted { self.options.tls.accept(socket) } else { Ok(socket) };
             self.stats.connections += 1;
-            if let Err(error) = socket.and_then(|socket| self.welcome(socket, path)) {
-                tracing::debug!("A client could not be accepted: {error}");
+            if let Err(error) = socket.and_then(|socket| self.register_client(socket, path)) {
+                tracing::debug!("Failed to accept a Sentinel client: {error}");
             }
         }
     }
 
-    /// Takes a client on that has come over TCP, or through the unix socket at `path`.
-    fn welcome(&mut self, socket: Socket, path: Option<String>) -> io::Result<()> {
+    /// Registers a client that connected over TCP, or through the Unix socket at `path`.
+    fn register_client(&mut self, socket: Socket, path: Option<String>) -> io::Result<()> {
         socket.set_keepalive(self.options.keepalive_s);
         let is_unix = path.is_some();
-        let (address, local, stranger) = if let Some(path) = path {
+        let (address, local, rejected_peer) = if let Some(path) = path {
             (format!("{path}:0"), format!("{path}:0"), None)
         } else {
             let (peer, own) = (socket.peer()?, socket.local()?);
-            let stranger = Some(peer).filter(|peer| self.options.refuses(peer.ip()));
-            (peer.to_string(), own.to_string(), stranger)
+            let rejected_peer = Some(peer).filter(|peer| self.options.refuses(peer.ip()));
+            (peer.to_string(), own.to_string(), rejected_peer)
         };
         let mut connection = Connection::new(socket);
-        let refusal = if let Some(stranger) = stranger {
-            self.tell_of_refusal(stranger);
+        let refusal = if let Some(rejected_peer) = rejected_peer {
+            self.log_refusal(rejected_peer);
             Some(DENIED)
         } else if self.clients.len() >= self.clients_max() {
             Some(&b"-ERR max number of clients reached\r\n"[..])
@@ -98,14 +98,14 @@ impl Driver {
         Ok(())
     }
 
-    /// The clients that may be here now: each link of the sentinel keeps a descriptor.
+    /// Returns the current client limit, after reserving a descriptor for each of the sentinel's links.
     fn clients_max(&self) -> usize {
-        let left = self.options.descriptors.saturating_sub(self.machine.links_wanted());
+        let left = self.options.descriptors.saturating_sub(self.machine.links_needed());
         self.options.clients_max.min(left)
     }
 
-    /// Closes clients that have been idle for `timeout`, and the most idle ones where the sentinel has
-    /// come to need their descriptors for its links.
+    /// Disconnects clients that have been idle for `timeout`. Also disconnects the longest-idle clients if the sentinel
+    /// needs their descriptors for its links.
     pub(super) fn close_idle_clients(&mut self) {
         let now = clock::monotonic().0;
         let timeout = self.options.timeout_s.saturating_mul(1_000);
@@ -115,11 +115,11 @@ impl Driver {
             };
             self.clients.retain(|_, client| !is_idle(&client.session));
         }
-        let is_greeted_in_vain = |client: &Client| {
-            client.connection.link.socket().is_greeting()
-                && now.saturating_sub(client.session.created_ms) > GREETING_MS_MAX
+        let has_handshake_timed_out = |client: &Client| {
+            client.connection.link.socket().is_handshaking()
+                && now.saturating_sub(client.session.created_ms) > HANDSHAKE_TIMEOUT_MS
         };
-        self.clients.retain(|_, client| !is_greeted_in_vain(client));
+        self.clients.retain(|_, client| !has_handshake_timed_out(client));
         let surplus = self.clients.len().saturating_sub(self.clients_max());
         if surplus > 0 {
             let mut idle: Vec<(u64, ClientId)> =
@@ -132,13 +132,13 @@ impl Driver {
         }
     }
 
-    /// Says once that clients are turned away: other sentinels among them cannot say so themselves.
-    fn tell_of_refusal(&mut self, address: SocketAddr) {
-        if !std::mem::replace(&mut self.told_of_refusal, true) {
+    /// Logs the first rejection by protected mode. Other sentinels that are rejected cannot report it themselves.
+    fn log_refusal(&mut self, address: SocketAddr) {
+        if !std::mem::replace(&mut self.has_logged_refusal, true) {
             tracing::warn!(
-                "The sentinel refuses {address}: protected mode lets nobody in from elsewhere \
-                 without a password. Other sentinels that are refused cannot vote with this one: set \
-                 a password, or 'protected-mode no'. Further refusals are not logged."
+                "Sentinel rejected {address}: protected mode accepts only loopback connections \
+                 while no password is set. Rejected sentinels cannot vote with this one: set \
+                 a password, or 'protected-mode no'. Further rejections are not logged."
             );
         }
     }
@@ -147,10 +147,10 @@ impl Driver {
         let readable = epoll::EventFlags::IN | epoll::EventFlags::HUP | epoll::EventFlags::ERR;
         if flags.intersects(readable) {
             let Some(client) = self.clients.get_mut(&id) else { return };
-            let was_greeting = client.connection.link.socket().is_greeting();
+            let was_in_handshake = client.connection.link.socket().is_handshaking();
             let arrived = client.connection.read().unwrap_or(Read::End);
             let socket = client.connection.link.socket();
-            if was_greeting && !socket.is_greeting() {
+            if was_in_handshake && !socket.is_handshaking() {
                 let read = || socket.peer_certificate();
                 let names = names_in_certificate(self.options.users_by, read);
                 self.accounts.recognise(&mut client.session, &names);
@@ -168,7 +168,7 @@ impl Driver {
         self.flush_client(id);
     }
 
-    /// Runs the next whole command of a client. False if there is none.
+    /// Runs the client's next complete command. Returns false if there is none.
     pub(super) fn next_command(&mut self, id: ClientId) -> bool {
         let Some(client) = self.clients.get_mut(&id) else { return false };
         if client.session.closing {
@@ -231,7 +231,7 @@ impl Driver {
         match verdict {
             Verdict::Done => {}
             Verdict::Machine => {
-                let origin = Origin {
+                let origin = ProcessInfo {
                     run_id: self.machine.my_id(),
                     port: self.addresses().first().map_or(0, SocketAddr::port),
                     config_file: self.state.path(),
@@ -242,7 +242,7 @@ impl Driver {
                 let is_info = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"));
                 let facts = is_info.then(|| collect(&origin, &self.stats, self.clients.values()));
                 let facts = facts.unwrap_or_default();
-                self.machine.know_log_level(logging::level());
+                self.machine.set_log_level(logging::level());
                 self.machine.handle_command(clock::monotonic(), id, args, &facts);
                 logging::set_level(self.machine.settings().log_level);
                 self.perform();
@@ -256,7 +256,7 @@ impl Driver {
             Verdict::List => self.list_clients(id),
             Verdict::Kill(target) => self.kill(id, &target),
             Verdict::Users => {
-                // The caller gets its answer first.
+                // The caller receives its reply before it is disconnected.
                 client.session.closing |= !self.accounts.keeps(&client.session);
                 self.clients
                     .retain(|&other, client| other == id || self.accounts.keeps(&client.session));

@@ -1,7 +1,7 @@
-//! The connections to instances: opening them without waiting, sending, reading replies.
+//! The links to instances: non-blocking connects, sending commands and reading replies.
 
 use super::{Driver, Link, Token, flush};
-use crate::resolver::Answer;
+use crate::resolver::Resolution;
 use crate::sentinel::connection::Connection;
 use crate::sentinel::encode;
 use ::sentinel::LinkId;
@@ -12,11 +12,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use transport::{Read, Socket};
 
-/// How long a connection to an instance may take to be established.
+/// The timeout for connecting to an instance.
 pub(super) const CONNECT_TIMEOUT_MS: u64 = 1_500;
-/// The longest reply of an instance, in bytes; longer ones close the link.
+/// Maximum size of an instance's reply, in bytes. A larger reply closes the link.
 pub(super) const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Bytes that may wait for an instance to read them.
+/// Maximum unsent bytes on a link.
 pub(super) const LINK_OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
 impl Driver {
@@ -28,9 +28,9 @@ impl Driver {
         }
     }
 
-    /// A name was looked up, perhaps to connect to it.
-    pub(super) fn resolved(&mut self, answer: Answer<(LinkId, u16)>) {
-        let Answer { host, number, waiting } = answer;
+    /// Handles a completed lookup, and connects the link that is waiting for it, if any.
+    pub(super) fn resolved(&mut self, answer: Resolution<(LinkId, u16)>) {
+        let Resolution { host, number, waiting } = answer;
         self.machine.handle_resolved(clock::monotonic(), &host, number);
         match (waiting, number) {
             (Some((link, port)), Some(number)) => {
@@ -41,12 +41,12 @@ impl Driver {
         }
     }
 
-    /// Begins to connect; `name` is what the address was looked up for.
+    /// Starts connecting. `name` is the host name that resolved to `address`.
     fn connect_to(&mut self, link: LinkId, address: SocketAddr, name: Option<String>) {
         let sources = &self.options.sources;
-        let told_of_source = &mut self.told_of_source;
+        let has_logged_source_error = &mut self.has_logged_source_error;
         let begun = Socket::begin(address, sources, |error| {
-            if !std::mem::replace(told_of_source, true) {
+            if !std::mem::replace(has_logged_source_error, true) {
                 let reason = base::reason(&error);
                 tracing::warn!("Connecting without bind-source-addr: {reason}");
             }
@@ -96,10 +96,10 @@ impl Driver {
         }
     }
 
-    /// Drops a link without telling the machine, which asked for it.
+    /// Closes a link at the state machine's request, without notifying it.
     pub(super) fn forget_link(&mut self, link: LinkId) {
         if let Some(mut state) = self.links.remove(&link) {
-            // What was sent before, an order to follow another primary perhaps, should still arrive.
+            // Flush first, because the output may contain a command such as REPLICAOF.
             let _ = state.connection.link.flush();
         }
     }
@@ -109,7 +109,7 @@ impl Driver {
         self.machine.handle_closed(clock::monotonic(), link);
     }
 
-    /// As [`Driver::link_failed`], for one that could not be opened.
+    /// Like [`Driver::link_failed`], for a link that could not be opened.
     fn link_not_opened(&mut self, link: LinkId, error: &io::Error) {
         if error.kind() != io::ErrorKind::ConnectionRefused {
             return self.link_failed(link);
@@ -147,7 +147,7 @@ impl Driver {
         self.flush_link(link);
     }
 
-    /// Finishes connecting. False if the link is not, or no longer, open.
+    /// Finishes connecting. Returns false if the link is not open yet, or has been closed.
     pub(super) fn establish(&mut self, link: LinkId, flags: epoll::EventFlags) -> bool {
         let Some(state) = self.links.get_mut(&link) else { return false };
         if state.deadline.is_none() {
@@ -191,7 +191,9 @@ impl Driver {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    tracing::warn!("An instance broke the protocol: {error}");
+                    tracing::warn!(
+                        "Closing a Sentinel link after a protocol error from the instance: {error}"
+                    );
                     failed = true;
                     break;
                 }

@@ -1,13 +1,13 @@
-//! CLIENT: what a client says of itself, and who else is there.
+//! The CLIENT command of a sentinel.
 
 use super::{Request, Target, Verdict, printable};
 use resp::Writer;
 
-/// What is answered.
+/// The supported subcommands.
 pub(crate) const SUBCOMMANDS: [&str; 9] =
     ["getname", "id", "info", "kill", "list", "no-evict", "no-touch", "setinfo", "setname"];
 
-/// The longest name, in bytes, that a client may give itself.
+/// Maximum length of a client name, in bytes.
 const NAME_BYTES_MAX: usize = 1_024;
 pub(super) const NAME_TEXT: &str =
     "ERR Client names cannot contain spaces, newlines or special characters.";

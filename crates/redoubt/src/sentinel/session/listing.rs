@@ -1,4 +1,4 @@
-//! COMMAND: which commands are served.
+//! COMMAND: lists the supported commands.
 
 use super::client::SUBCOMMANDS;
 use super::{COMMANDS, Command, Request, Verdict, find, printable};
@@ -43,7 +43,7 @@ pub(super) fn command(request: &mut Request<'_>) -> Verdict {
     Verdict::Done
 }
 
-/// What is served, subcommands included.
+/// Returns the supported commands and subcommands.
 fn full_names() -> Vec<(String, CommandSpec)> {
     let is_served = |name: &str| {
         name.strip_prefix("client|").is_none_or(|subcommand| SUBCOMMANDS.contains(&subcommand))
@@ -53,7 +53,7 @@ fn full_names() -> Vec<(String, CommandSpec)> {
     all
 }
 
-/// Those of these names, or all commands.
+/// Writes the documentation of the named commands, or of all commands.
 fn docs(out: &mut Writer<'_>, names: &[Vec<u8>]) {
     let is_wanted = |name: &str| {
         let is_named = |given: &Vec<u8>| given.eq_ignore_ascii_case(name.as_bytes());

@@ -1,10 +1,10 @@
-//! SUBSCRIBE, PSUBSCRIBE and their opposites.
+//! SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE.
 
 use super::{Request, Verdict};
 use crate::sentinel::client::{SUBSCRIPTIONS_MAX, Session, UNAUTHENTICATED_BYTES_MAX};
 use std::collections::BTreeSet;
 
-/// What a client is subscribed to: channels, or patterns.
+/// Selects the channel or pattern subscriptions of a session.
 type Kind = fn(&mut Session) -> &mut BTreeSet<Vec<u8>>;
 
 const CHANNELS: Kind = |session| &mut session.channels;

@@ -1,4 +1,4 @@
-//! Conversations: what is said, what is answered, and what is left to the machine.
+//! Tests of requests, their replies, and which requests are passed to the state machine.
 
 use super::*;
 use crate::sentinel::users::UserConfig;
@@ -26,7 +26,7 @@ fn session() -> Session {
     }
 }
 
-fn say(session: &mut Session, line: &str, password: &str) -> (Verdict, String) {
+fn call(session: &mut Session, line: &str, password: &str) -> (Verdict, String) {
     let args: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
     let config = UserConfig { password: password.into(), ..UserConfig::default() };
     let mut out = Vec::new();
@@ -35,7 +35,7 @@ fn say(session: &mut Session, line: &str, password: &str) -> (Verdict, String) {
 }
 
 #[test]
-fn a_user_of_a_sentinel_can_do_what_its_line_says() {
+fn a_sentinel_user_has_the_configured_permissions() {
     let words =
         |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
     let line = "ops on >pw +ping +sentinel|masters +client|id +subscribe &+s*";
@@ -74,18 +74,18 @@ fn a_user_of_a_sentinel_can_do_what_its_line_says() {
     assert!(accounts.keeps(&session));
     let mut admin = super::tests::session();
     admin.user = b"admin".to_vec();
-    let mut say = |line| {
+    let mut call = |line| {
         let mut out = Vec::new();
         let verdict = run(&mut admin, &mut out, &words(line), &mut accounts);
         (verdict, String::from_utf8(out).unwrap())
     };
-    assert_eq!(say("ACL deluser ops"), (Verdict::Users, ":1\r\n".to_owned()));
-    assert_eq!(say("ACL users").1, "*2\r\n$5\r\nadmin\r\n$7\r\ndefault\r\n");
+    assert_eq!(call("ACL deluser ops"), (Verdict::Users, ":1\r\n".to_owned()));
+    assert_eq!(call("ACL users").1, "*2\r\n$5\r\nadmin\r\n$7\r\ndefault\r\n");
     assert!(!accounts.keeps(&session));
 }
 
 #[test]
-fn a_conversation() {
+fn requests_get_the_expected_replies() {
     let mut session = session();
     for (line, verdict, expected) in [
         ("PING", Verdict::Machine, ""),
@@ -137,13 +137,13 @@ fn a_conversation() {
         ("RESET", Verdict::Done, "+RESET\r\n"),
         ("QUIT", Verdict::Done, "+OK\r\n"),
     ] {
-        assert_eq!(say(&mut session, line, ""), (verdict, expected.to_owned()), "{line}");
+        assert_eq!(call(&mut session, line, ""), (verdict, expected.to_owned()), "{line}");
     }
     assert!(session.closing);
 }
 
 #[test]
-fn a_password_is_asked_for() {
+fn a_password_is_required() {
     let mut session = session();
     session.authenticated = false;
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
@@ -155,19 +155,19 @@ fn a_password_is_asked_for() {
         ("HELLO 3 AUTH default nope", wrong),
         ("AUTH default secret", "+OK\r\n"),
     ] {
-        assert_eq!(say(&mut session, line, "secret"), (Verdict::Done, expected.to_owned()));
+        assert_eq!(call(&mut session, line, "secret"), (Verdict::Done, expected.to_owned()));
     }
-    assert_eq!(say(&mut session, "PING", "secret").0, Verdict::Machine);
-    let (_, reply) = say(&mut session, "HELLO 3", "secret");
+    assert_eq!(call(&mut session, "PING", "secret").0, Verdict::Machine);
+    let (_, reply) = call(&mut session, "HELLO 3", "secret");
     assert!(reply.starts_with("%6\r\n$6\r\nserver\r\n"), "{reply}");
-    say(&mut session, "RESET", "secret");
+    call(&mut session, "RESET", "secret");
     assert!(!session.authenticated);
-    let without = say(&mut session, "AUTH x", "").1;
+    let without = call(&mut session, "AUTH x", "").1;
     assert!(without.starts_with("-ERR AUTH <password> called without any password"));
 }
 
 #[test]
-fn a_renamed_command_answers_to_its_new_name_alone() {
+fn a_renamed_command_is_available_only_under_its_new_name() {
     let pair = |old: &str, new: &str| (old.as_bytes().to_vec(), new.as_bytes().to_vec());
     let renamed = [pair("SHUTDOWN", ""), pair("sentinel", "Guard")];
     for (line, expected) in [
@@ -184,18 +184,18 @@ fn a_renamed_command_answers_to_its_new_name_alone() {
 }
 
 #[test]
-fn command_tells_what_is_served() {
+fn command_lists_the_supported_commands() {
     let mut session = session();
-    let (_, list) = say(&mut session, "COMMAND LIST", "");
+    let (_, list) = call(&mut session, "COMMAND LIST", "");
     for name in ["ping", "client|setinfo", "sentinel|masters"] {
         assert!(list.contains(&format!("\r\n{name}\r\n")), "{name}");
-        let (_, docs) = say(&mut session, &format!("COMMAND DOCS {name}"), "");
+        let (_, docs) = call(&mut session, &format!("COMMAND DOCS {name}"), "");
         assert!(docs.starts_with("*2\r\n") && docs.contains("summary"), "{docs}");
     }
     for name in ["save", "client|tracking"] {
         assert!(!list.contains(&format!("\r\n{name}\r\n")), "{name}");
     }
-    let (_, all) = say(&mut session, "COMMAND DOCS", "");
+    let (_, all) = call(&mut session, "COMMAND DOCS", "");
     assert!(all.starts_with(&format!("*{}\r\n", 2 * COMMANDS.len())));
 }
 

@@ -1,19 +1,19 @@
-//! Whether somebody has put the snapshot there to have it loaded, whatever the append-only file and other nodes hold.
+//! Detects a snapshot that a user has restored, which takes precedence over the append-only file and other nodes.
 //!
-//! That is so if three things hold:
+//! A snapshot counts as restored if three conditions hold:
 //!
-//! 1. The server has left another one, or none, beside this append-only file ([`known`]).
-//! 2. It came after the append-only file was last written, if that is on.
-//! 3. No other server has saved it there, such as stock.
+//! 1. The server recorded a different snapshot, or none, with this append-only file ([`inventory`]).
+//! 2. It arrived after the last write to the append-only file, if that is enabled.
+//! 3. It was not saved there by another server, such as Redis.
 //!
-//! In doubt the append-only file is loaded, as stock does: it has what the snapshot has, and more, unless it is
-//! the snapshot that was wanted.
+//! In case of doubt, the append-only file is loaded, as in Redis. Unless the snapshot was restored on purpose, the
+//! append-only file contains all of its data and more.
 
 use aof::Directory;
 use base::Millis;
 use base::disk::{Disk, SystemDisk};
 use conf::Settings;
-use persist::known::{self, Origin};
+use persist::inventory::{self, Origin};
 use rdb::{Dialect, Fields};
 use spec::REDIS_VERSION;
 use std::fs::{self, Metadata};
@@ -22,14 +22,14 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// When things happened to a file.
+/// The timestamps of a file.
 #[derive(Clone, Copy, Debug)]
 struct Times {
-    /// It was made, if the file system knows.
+    /// The creation time, if the file system records it.
     born: Option<Millis>,
-    /// Its bytes were written. A copy may have the time of the original.
+    /// The modification time. A copy may have the time of the original.
     written: Millis,
-    /// It was written, renamed, or given to somebody: never before it came there.
+    /// The time of the last write, rename or change of owner. It is never earlier than the file's arrival.
     changed: Millis,
 }
 
@@ -47,8 +47,9 @@ impl Times {
         }
     }
 
-    /// Whether a server may have saved a snapshot here that it began in the second `cut_s`: it makes the file then.
-    /// The server of this folder was gone at `noted`, and the append-only file was last written at `appended`.
+    /// Returns whether a server may have saved the snapshot in this directory, starting in the second `cut_s`, in which
+    /// it would have created the file. This directory's server had stopped at `noted`, and the append-only file was
+    /// last written at `appended`.
     fn are_of_save(self, cut_s: u64, noted: Millis, appended: Millis) -> bool {
         let is_begun_then = self.born.is_some_and(|born| {
             born > noted && (born.0 / 1000..=born.0 / 1000 + 1).contains(&cut_s)
@@ -57,11 +58,11 @@ impl Times {
     }
 }
 
-/// Whether the snapshot, which says `fields` of itself, was put there to be loaded, beside the append-only file
-/// in `directory`.
+/// Returns whether a user has restored the snapshot, given its metadata `fields` and the append-only file in
+/// `directory`.
 ///
 /// # Errors
-/// Those of reading what the file system says of them.
+/// Returns an error if the metadata of the files cannot be read.
 pub(super) fn is_restored(
     settings: &Settings,
     directory: &Directory,
@@ -70,31 +71,32 @@ pub(super) fn is_restored(
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let appended = if settings.appendonly.get() { directory.last_written()? } else { None };
     let appended = appended.unwrap_or_default();
-    let times = Times::of(&fs::metadata(known::snapshot(settings))?);
-    if times.changed <= appended || known::origin(settings, &disk)? != Origin::Foreign {
+    let times = Times::of(&fs::metadata(inventory::snapshot(settings))?);
+    if times.changed <= appended || inventory::origin(settings, &disk)? != Origin::External {
         return Ok(false);
     }
-    let noted = disk.look(&known::path(settings))?.written;
+    let noted = disk.metadata(&inventory::path(settings))?.written;
     let is_saved = |cut: Millis| times.are_of_save(cut.0 / 1000, noted, appended);
     Ok(!(is_of_another(fields) && fields.created.is_some_and(is_saved)))
 }
 
-/// Whether no server of this kind wrote the snapshot. The one whose version it tells clients has a newer format.
+/// Returns whether a server other than Redoubt wrote the snapshot. The Redis version that Redoubt reports to clients
+/// writes a newer format.
 fn is_of_another(fields: &Fields) -> bool {
     let is_our_format =
         [Dialect::Redis, Dialect::Valkey].map(Dialect::version).contains(&fields.format);
     !is_our_format || fields.redis_version.as_deref() != Some(REDIS_VERSION)
 }
 
-/// Whether this server has saved the snapshot after it last wrote the append-only file in `directory`.
+/// Returns whether this server saved the snapshot after it last wrote the append-only file in `directory`.
 ///
 /// # Errors
-/// As above.
+/// Returns an error if the metadata of the files cannot be read.
 pub(super) fn is_saved_since(settings: &Settings, directory: &Directory) -> io::Result<bool> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
-    let saved = disk.look(&known::snapshot(settings))?.written;
+    let saved = disk.metadata(&inventory::snapshot(settings))?.written;
     let is_later = directory.last_written()?.is_some_and(|appended| saved > appended);
-    Ok(is_later && known::origin(settings, &disk)? == Origin::Left)
+    Ok(is_later && inventory::origin(settings, &disk)? == Origin::Server)
 }
 
 #[cfg(test)]
@@ -102,12 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_tells_whether_it_is_of_another_server() {
+    fn a_snapshot_of_another_server_is_detected() {
         for (head, version, expected) in [
             ("REDIS0010", REDIS_VERSION, false),
             ("VALKEY080", REDIS_VERSION, false),
             ("REDIS0010", "7.0.15", true),
-            // The server whose version clients are told.
+            // The Redis version that Redoubt reports to clients.
             ("REDIS0012", REDIS_VERSION, true),
         ] {
             let len = u8::try_from(version.len()).unwrap();
@@ -118,9 +120,9 @@ mod tests {
     }
 
     #[test]
-    fn a_save_of_another_server_is_told_from_a_copy() {
-        // Of a cut in second 100, in milliseconds: born and written. The server ended at 50, and another has written
-        // the append-only file until 105.
+    fn a_save_of_another_server_is_distinguished_from_a_copy() {
+        // Creation and modification times in milliseconds, for a snapshot point in second 100. The server exited in
+        // second 50, and another server wrote the append-only file until second 105.
         for (what, born, written, expected) in [
             ("a save", 100_400, 109_000, true),
             ("one that began at the end of the second before", 99_990, 109_000, true),

@@ -1,50 +1,50 @@
-//! What is chosen to be loaded, for each state in which a folder can be.
+//! Tests of which file is loaded for each state of the data directory.
 
 use super::*;
 use base::Millis;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-/// What lies where the append-only file belongs.
+/// The state of the append-only directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Folder {
+enum AofState {
     Missing,
-    /// The folder is there, with nothing in it.
+    /// The directory exists and is empty.
     Empty,
-    Whole,
-    /// It was set aside: a start that loads a restored snapshot ended right behind that.
+    Complete,
+    /// The directory was renamed, and the server that was loading a restored snapshot exited immediately afterwards.
     SetAside,
-    /// The start went on and ended before the manifest was there.
+    /// The server continued, but exited before it wrote the manifest.
     Beginning,
 }
 
-/// Where the snapshot comes from.
+/// The origin of the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     Absent,
     /// The last save of this server.
     LastSave,
-    /// The same, copied away and back again.
+    /// The last save, copied elsewhere and back again.
     LastSaveAgain,
     /// An earlier save of this server, copied back.
     EarlierSave,
-    /// Another server's, put there.
+    /// A snapshot copied from another server.
     Foreign,
-    /// Another server's, put there before the append-only file was last written.
+    /// A snapshot copied from another server before the append-only file was last written.
     ForeignBefore,
 }
 
-/// What is to be loaded.
+/// The data that should be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
     Nothing,
     Snapshot,
-    /// The snapshot, and the append-only file is set aside.
+    /// The snapshot is loaded, and the append-only file is renamed.
     Restored,
     File,
 }
 
-/// A snapshot whose only key has this name, of a cut long ago.
+/// Returns an old snapshot whose only key is `key`.
 fn snapshot(key: &str) -> Vec<u8> {
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).unwrap();
     let info = rdb::Info {
@@ -61,7 +61,7 @@ fn snapshot(key: &str) -> Vec<u8> {
     writer.finish().unwrap()
 }
 
-/// Writes a file that seems to be written so many seconds from now.
+/// Writes a file whose modification time is `seconds` from now.
 fn put(path: &Path, bytes: &[u8], seconds: i64) {
     fs::write(path, bytes).unwrap();
     date(path, seconds);
@@ -81,22 +81,22 @@ fn settings(dir: &Path, appends: bool) -> Settings {
     settings
 }
 
-/// What a server leaves, and a snapshot of this origin.
-fn lay_out(dir: &Path, file: Folder, origin: Origin) {
-    let (dump, folder) = (dir.join("dump.rdb"), dir.join("appendonlydir"));
+/// Creates the files of a stopped server, and a snapshot with this origin.
+fn lay_out(dir: &Path, file: AofState, origin: Origin) {
+    let (dump, aof_directory) = (dir.join("dump.rdb"), dir.join("appendonlydir"));
     if origin != Origin::Absent {
         put(&dump, &snapshot("last"), -20);
     }
-    if file != Folder::Missing {
-        fs::create_dir(&folder).unwrap();
+    if file != AofState::Missing {
+        fs::create_dir(&aof_directory).unwrap();
     }
-    let increment = folder.join("appendonly.aof.1.incr.aof");
-    if matches!(file, Folder::Whole | Folder::SetAside) {
+    let increment = aof_directory.join("appendonly.aof.1.incr.aof");
+    if matches!(file, AofState::Complete | AofState::SetAside) {
         let manifest = b"file appendonly.aof.1.incr.aof seq 1 type i\n";
-        put(&folder.join("appendonly.aof.manifest"), manifest, -30);
+        put(&aof_directory.join("appendonly.aof.manifest"), manifest, -30);
         put(&increment, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", -5);
     }
-    known::note(&settings(dir, true), &(Arc::new(SystemDisk) as Arc<dyn Disk>), None).unwrap();
+    inventory::note(&settings(dir, true), &(Arc::new(SystemDisk) as Arc<dyn Disk>), None).unwrap();
     match origin {
         Origin::Absent | Origin::LastSave => {}
         Origin::LastSaveAgain => put(&dump, &snapshot("last"), 0),
@@ -104,27 +104,27 @@ fn lay_out(dir: &Path, file: Folder, origin: Origin) {
         Origin::Foreign => put(&dump, &snapshot("foreign"), 0),
         Origin::ForeignBefore => {
             put(&dump, &snapshot("foreign"), -5);
-            if file == Folder::Whole {
+            if file == AofState::Complete {
                 date(&increment, 5);
             }
         }
     }
-    if file == Folder::SetAside {
-        fs::rename(&folder, dir.join("appendonlydir.kept-1")).unwrap();
+    if file == AofState::SetAside {
+        fs::rename(&aof_directory, dir.join("appendonlydir.kept-1")).unwrap();
     }
-    if file == Folder::Beginning {
-        put(&folder.join("appendonly.aof.1.base.rdb"), b"REDIS", -1);
-        put(&folder.join("temp-appendonly.aof.incr"), b"", -1);
+    if file == AofState::Beginning {
+        put(&aof_directory.join("appendonly.aof.1.base.rdb"), b"REDIS", -1);
+        put(&aof_directory.join("temp-appendonly.aof.incr"), b"", -1);
     }
 }
 
-fn expected(appends: bool, file: Folder, origin: Origin) -> Expected {
+fn expected(appends: bool, file: AofState, origin: Origin) -> Expected {
     use Origin::{Absent, ForeignBefore, LastSave};
     match (appends, file, origin) {
-        (true, Folder::Whole, Absent | LastSave | ForeignBefore) => Expected::File,
+        (true, AofState::Complete, Absent | LastSave | ForeignBefore) => Expected::File,
         (_, _, Absent) => Expected::Nothing,
-        // What has only begun is nothing that could be loaded, and is set aside like a whole file.
-        (true, Folder::Whole | Folder::Beginning, origin) if origin != LastSave => {
+        // An incomplete append-only file cannot be loaded, and is renamed like a complete one.
+        (true, AofState::Complete | AofState::Beginning, origin) if origin != LastSave => {
             Expected::Restored
         }
         _ => Expected::Snapshot,
@@ -132,19 +132,24 @@ fn expected(appends: bool, file: Folder, origin: Origin) -> Expected {
 }
 
 fn look(dir: &Path, appends: bool) -> Expected {
-    match Found::look(&settings(dir, appends), &StartOptions::default()).unwrap() {
-        Found::Nothing => Expected::Nothing,
-        Found::Snapshot { replaces_file: false, .. } => Expected::Snapshot,
-        Found::Snapshot { replaces_file: true, .. } => Expected::Restored,
-        Found::AppendOnly { .. } => Expected::File,
+    match StartupData::inspect(&settings(dir, appends), &StartOptions::default()).unwrap() {
+        StartupData::Nothing => Expected::Nothing,
+        StartupData::Snapshot { replaces_file: false, .. } => Expected::Snapshot,
+        StartupData::Snapshot { replaces_file: true, .. } => Expected::Restored,
+        StartupData::AppendOnly { .. } => Expected::File,
     }
 }
 
 #[test]
-fn each_state_of_a_folder_has_one_thing_that_is_loaded() {
+fn each_directory_state_loads_the_expected_file() {
     use Origin::{Absent, EarlierSave, Foreign, ForeignBefore, LastSave, LastSaveAgain};
-    for file in [Folder::Missing, Folder::Empty, Folder::Whole, Folder::SetAside, Folder::Beginning]
-    {
+    for file in [
+        AofState::Missing,
+        AofState::Empty,
+        AofState::Complete,
+        AofState::SetAside,
+        AofState::Beginning,
+    ] {
         for origin in [Absent, LastSave, LastSaveAgain, EarlierSave, Foreign, ForeignBefore] {
             for appends in [false, true] {
                 let dir = tempfile::tempdir().unwrap();
@@ -157,7 +162,7 @@ fn each_state_of_a_folder_has_one_thing_that_is_loaded() {
     }
 }
 
-/// Does as a person does at a prompt, in the folder `dir`, with a backup of the whole folder in `backup`.
+/// Runs a user's shell command in `dir`. `backup` contains a backup of the entire directory.
 fn shell(dir: &Path, backup: &Path, line: &str) {
     let mut command = Command::new("sh");
     command.args(["-ec", line]).current_dir(dir).env("B", backup);
@@ -169,33 +174,33 @@ fn a_snapshot_is_restored_however_it_was_put_there_and_by_nothing_else() {
     use Expected::{File, Restored};
     for (line, of_last_save, of_another) in [
         (":", File, File),
-        // The snapshot alone.
+        // Only the snapshot.
         ("cp $B/dump.rdb dump.rdb", Restored, Restored),
         ("rm dump.rdb; cp -p $B/dump.rdb .", Restored, Restored),
         ("mv $B/dump.rdb dump.rdb", Restored, Restored),
         ("mv $B/dump.rdb dump.rdb; chown -R $(id -u) .", Restored, Restored),
         ("tar c -C $B dump.rdb | tar x", Restored, Restored),
-        // The last save over itself with its times is as if only its owner had been set.
+        // Copying the last save over itself with its timestamps looks like a change of owner.
         ("cp -p $B/dump.rdb dump.rdb", File, Restored),
-        // The append-only file alone, or both.
+        // Only the append-only file, or both files.
         ("rm -r appendonlydir; cp -r $B/appendonlydir .", File, File),
         ("rm -r appendonlydir; mv $B/appendonlydir .", File, File),
         ("rm -r appendonlydir; cp -r $B/appendonlydir $B/dump.rdb .", File, File),
         ("cp -r $B/appendonlydir $B/dump.rdb .", File, File),
         ("rm -r *; mv $B/appendonlydir $B/dump.rdb .", File, File),
-        // What is no restoring.
+        // Operations that are not a restore.
         ("ln dump.rdb hourly.rdb; chmod 600 dump.rdb", File, File),
         ("chown -R $(id -u) .", File, File),
         ("rm -r *; cp -r $B/* .", File, File),
         ("rm -r *; cp -a $B/* .; touch dump.rdb", File, File),
-        // A copy of the folder, into which something is put.
+        // A snapshot is added to a copy of the directory.
         ("rm -r *; cp -r $B/* .; cp $B/../foreign.rdb dump.rdb", Restored, Restored),
         ("rm -r *; cp -a $B/* .; mv $B/../foreign.rdb dump.rdb", Restored, Restored),
     ] {
         for (origin, expected) in [("last", of_last_save), ("earlier", of_another)] {
             let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
             let backup = outside.path().join("backup");
-            lay_out(dir.path(), Folder::Whole, Origin::LastSave);
+            lay_out(dir.path(), AofState::Complete, Origin::LastSave);
             shell(dir.path(), outside.path(), "cp -a . $B/backup");
             put(&outside.path().join("foreign.rdb"), &snapshot("foreign"), -60);
             if origin == "earlier" && !line.contains("$B/*") {
@@ -211,14 +216,14 @@ fn a_snapshot_is_restored_however_it_was_put_there_and_by_nothing_else() {
 fn without_a_note_the_append_only_file_is_loaded() {
     for origin in [Origin::EarlierSave, Origin::Foreign] {
         let dir = tempfile::tempdir().unwrap();
-        lay_out(dir.path(), Folder::Whole, origin);
-        fs::remove_file(known::path(&settings(dir.path(), true))).unwrap();
+        lay_out(dir.path(), AofState::Complete, origin);
+        fs::remove_file(inventory::path(&settings(dir.path(), true))).unwrap();
         assert_eq!(look(dir.path(), true), Expected::File, "{origin:?}");
     }
 }
 
 #[test]
-fn a_snapshot_is_restored_beside_an_append_only_file_that_cannot_be_read() {
+fn a_snapshot_is_restored_despite_an_unreadable_append_only_file() {
     for line in [
         "rm appendonlydir/*.incr.aof",
         "rm appendonlydir/*.manifest",
@@ -226,7 +231,7 @@ fn a_snapshot_is_restored_beside_an_append_only_file_that_cannot_be_read() {
          touch -r time appendonlydir/*.manifest",
     ] {
         let dir = tempfile::tempdir().unwrap();
-        lay_out(dir.path(), Folder::Whole, Origin::Foreign);
+        lay_out(dir.path(), AofState::Complete, Origin::Foreign);
         shell(dir.path(), dir.path(), line);
         date(&dir.path().join("dump.rdb"), 0);
         assert_eq!(look(dir.path(), true), Expected::Restored, "{line}");
@@ -234,17 +239,17 @@ fn a_snapshot_is_restored_beside_an_append_only_file_that_cannot_be_read() {
 }
 
 #[test]
-fn a_file_is_kept_under_a_name_that_nobody_has() {
+fn a_file_is_preserved_under_an_unused_name() {
     let dir = tempfile::tempdir().unwrap();
     let dump = dir.path().join("dump.rdb");
     assert_eq!(keep(&dump), Ok(None));
     put(&dump, b"first", 0);
-    // Twice in a second, and all of them the same file.
-    let kept = [(); 3].map(|()| keep(&dump).unwrap().unwrap());
-    assert_ne!(kept[0], kept[1]);
-    assert_ne!(kept[1], kept[2]);
-    assert_eq!(copy(&dump, &kept[0]).unwrap_err().kind(), ErrorKind::AlreadyExists);
+    // Several calls in the same second, all for the same file.
+    let preserved = [(); 3].map(|()| keep(&dump).unwrap().unwrap());
+    assert_ne!(preserved[0], preserved[1]);
+    assert_ne!(preserved[1], preserved[2]);
+    assert_eq!(copy(&dump, &preserved[0]).unwrap_err().kind(), ErrorKind::AlreadyExists);
     fs::remove_file(&dump).unwrap();
     put(&dump, b"second", 0);
-    assert!(kept.iter().all(|path| fs::read(path).unwrap() == b"first"));
+    assert!(preserved.iter().all(|path| fs::read(path).unwrap() == b"first"));
 }

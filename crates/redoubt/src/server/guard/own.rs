@@ -1,12 +1,12 @@
-//! Whether an address that somebody names is this node's own.
+//! Determines whether an address refers to this node.
 //!
-//! Sentinels name a node by the address that was configured for its group, by the one its primary
-//! saw it connect from, or by the one it announces: a number or a name, here or beyond a NAT. So an
-//! address is our own if it is what we announce, or our port on an address of an interface of this
-//! machine. The kernel lists those (rtnetlink: a dump of `RTM_GETADDR`); what can be bound proves
-//! nothing, for `net.ipv4.ip_nonlocal_bind` lets every address be bound. Servers of one machine may share
-//! a port on different addresses, so only those count on which this node is going to listen, and the one
-//! that stands for the machine's name.
+//! Sentinels identify a node by the address configured for its group, the address from which it connected to its
+//! primary, or the address that it announces. That may be an IP address or a host name, local or behind NAT. An address
+//! therefore refers to this node if it is the announced one, or if it is the node's port on a local interface. The
+//! interface addresses come from the kernel (an rtnetlink dump of `RTM_GETADDR`). A successful bind proves nothing,
+//! because `net.ipv4.ip_nonlocal_bind` allows binding any address. Servers on one host may use the same port on
+//! different addresses, so only the addresses on which this node will listen count, plus the one that represents the
+//! host name.
 //!
 //! ```text
 //! reply:     header                              ifaddrmsg             attributes
@@ -24,43 +24,43 @@ const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
 const RTM_NEWADDR: u16 = 20;
 const RTM_GETADDR: u16 = 22;
-/// A request, and one for everything.
+/// The flags of a request to dump all entries.
 const NLM_F_REQUEST_DUMP: u16 = 0x301;
 const HEADER_BYTES: usize = 16;
 const IFADDRMSG_BYTES: usize = 8;
 const ATTRIBUTE_BYTES: usize = 4;
 /// The address of the interface, or of its peer if there is one.
 const IFA_ADDRESS: u16 = 1;
-/// The address of the interface where there is a peer.
+/// The address of the interface if there is a peer.
 const IFA_LOCAL: u16 = 2;
-/// The kernel's own bound on one part of a dump.
+/// The kernel's limit on the size of one part of a dump.
 const PART_BYTES_MAX: usize = 32 << 10;
-/// How long the kernel may take.
+/// The timeout for the kernel's reply.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Parts of a dump that are read at most.
+/// Maximum number of parts read from a dump.
 const PARTS_MAX: usize = 10_000;
 
-/// What `/etc/hosts` of Debian gives for the machine's own name, which others look up elsewhere.
+/// The address of the local host name in Debian's `/etc/hosts`. Other hosts resolve that name differently.
 const NAMED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 
-/// The addresses under which this node is known.
+/// The addresses of this node.
 #[derive(Debug)]
-pub(super) struct Own<'s> {
+pub(super) struct OwnAddresses<'s> {
     port: u16,
     announced_port: u16,
     announced_host: String,
-    /// The addresses of this machine; `None` if the kernel does not tell.
+    /// The addresses of this host, or `None` if the kernel does not report them.
     interfaces: Option<Vec<IpAddr>>,
     settings: &'s Settings,
 }
 
-impl<'s> Own<'s> {
-    /// What holds at this moment.
-    pub(super) fn look(settings: &'s Settings) -> Own<'s> {
+impl<'s> OwnAddresses<'s> {
+    /// Collects the current addresses.
+    pub(super) fn current(settings: &'s Settings) -> OwnAddresses<'s> {
         let port = |number: i64| u16::try_from(number).unwrap_or(0);
         let own = settings.group_port();
         let announced = port(settings.replica_announce_port.get());
-        Own {
+        OwnAddresses {
             port: own,
             announced_port: if announced == 0 { own } else { announced },
             announced_host: settings.replica_announce_ip.string(),
@@ -69,7 +69,7 @@ impl<'s> Own<'s> {
         }
     }
 
-    /// Whether `address` is this node. A name is looked up.
+    /// Returns whether `address` refers to this node. Host names are resolved.
     pub(super) fn is(&self, address: &HostPort) -> bool {
         let announced = !self.announced_host.is_empty()
             && self.announced_host.eq_ignore_ascii_case(&address.host);
@@ -96,9 +96,9 @@ impl<'s> Own<'s> {
     }
 }
 
-/// The addresses of this machine's interfaces.
+/// Returns the addresses of this host's interfaces.
 pub(crate) fn interfaces() -> io::Result<Vec<IpAddr>> {
-    // Without a protocol it is NETLINK_ROUTE.
+    // The default protocol is NETLINK_ROUTE.
     let family = AddressFamily::NETLINK;
     let kernel = rustix::net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
     sockopt::set_socket_timeout(&kernel, sockopt::Timeout::Recv, Some(ANSWER_MAX))?;
@@ -119,12 +119,12 @@ fn request() -> Vec<u8> {
     let mut bytes = len.to_ne_bytes().to_vec();
     bytes.extend(RTM_GETADDR.to_ne_bytes());
     bytes.extend(NLM_F_REQUEST_DUMP.to_ne_bytes());
-    // Sequence, process and the message: zeros mean that all families and interfaces are wanted.
+    // The sequence number, the process ID and the message are zero, which selects all families and interfaces.
     bytes.resize(HEADER_BYTES + IFADDRMSG_BYTES, 0);
     bytes
 }
 
-/// Reads one part of the dump; true if it is the last one.
+/// Parses one part of the dump. Returns whether it is the last part.
 fn read_part(part: &[u8], found: &mut Vec<IpAddr>) -> io::Result<bool> {
     let mut rest = part;
     while let Some((len, kind)) = long(rest).zip(short(rest, 4)) {
@@ -140,7 +140,7 @@ fn read_part(part: &[u8], found: &mut Vec<IpAddr>) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The address that one message is about.
+/// Returns the address in one message.
 fn address(message: &[u8]) -> Option<IpAddr> {
     let mut rest = message.get(IFADDRMSG_BYTES..)?;
     let mut best: Option<(u16, IpAddr)> = None;
@@ -178,9 +178,9 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    fn own<'s>(settings: &'s Settings, interfaces: Option<&[&str]>) -> Own<'s> {
+    fn own<'s>(settings: &'s Settings, interfaces: Option<&[&str]>) -> OwnAddresses<'s> {
         let parse = |list: &[&str]| list.iter().map(|ip| ip.parse().unwrap()).collect();
-        Own {
+        OwnAddresses {
             port: 6379,
             announced_port: 7000,
             announced_host: "node1.example".to_owned(),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_what_it_announces_or_its_port_on_this_machine() {
+    fn a_node_matches_its_announced_address_and_its_local_port() {
         let settings = Settings::default();
         let interfaces: Option<&[&str]> = Some(&["192.0.2.2", "2001:db8::2"]);
         let here = own(&settings, interfaces);
@@ -214,7 +214,7 @@ mod tests {
         }
         let untold = HostPort::new("192.0.2.77", 6379);
         assert!(!own(&settings, None).is(&untold), "it cannot be bound");
-        // Another server of this machine may have the same port there.
+        // Another server on this host may use the same port on another address.
         settings.bind.set(Arc::new(vec![b"127.0.0.5".to_vec()]));
         let at = |host: &str| HostPort::new(host, 6379);
         let here = own(&settings, interfaces);
@@ -223,13 +223,13 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_lists_what_can_be_reached() {
+    fn the_kernel_lists_the_loopback_address() {
         let listed = interfaces().unwrap();
         assert!(listed.contains(&"127.0.0.1".parse().unwrap()), "{listed:?}");
     }
 
     #[test]
-    fn messages_are_read_and_junk_is_passed_over() {
+    fn messages_are_parsed_and_junk_is_skipped() {
         let attribute = |kind: u16, bytes: &[u8]| {
             let mut text = u16::try_from(4 + bytes.len()).unwrap().to_ne_bytes().to_vec();
             text.extend(kind.to_ne_bytes());
@@ -246,7 +246,7 @@ mod tests {
             text.extend(body);
             text
         };
-        // A point-to-point interface: the peer's address, ours, and a label.
+        // A point-to-point interface: the peer's address, the local address and a label.
         let both = [
             attribute(IFA_ADDRESS, &[10, 0, 0, 9]),
             attribute(IFA_LOCAL, &[10, 0, 0, 1]),

@@ -1,59 +1,60 @@
-//! The cluster as one of its nodes describes it, by CLUSTER NODES.
+//! The cluster topology as one node reports it in `CLUSTER NODES`.
 
 use super::super::group::Node;
-use super::super::observe::ask;
+use super::super::observe::query;
 use wireclient::Address;
 
-/// One node's line.
+/// One line of `CLUSTER NODES`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Seat {
+struct ClusterNode {
     id: String,
-    /// Its host and port, as clients are told them.
+    /// The host and port that the node announces to clients.
     address: String,
     is_primary: bool,
     is_down: bool,
-    /// The id of the primary that it follows.
-    follows: String,
-    /// Those that it serves, as the line says them.
+    /// The ID of the node's primary.
+    primary_id: String,
+    /// The node's slot ranges, as they appear in the line.
     slots: String,
 }
 
-/// What one node says of all.
+/// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct View(Vec<Seat>);
+pub(super) struct View(Vec<ClusterNode>);
 
 impl View {
-    /// What `node` says; `None` if it does not answer.
+    /// Queries the view of `node`. Returns `None` if the node does not reply.
     pub(super) fn of(node: &Node) -> Option<View> {
-        let told = ask(&mut None, node.server_door(), &["CLUSTER", "NODES"])?;
-        Some(View::parse(&told.as_text()?))
+        let response = query(&mut None, node.server_endpoint(), &["CLUSTER", "NODES"])?;
+        Some(View::parse(&response.as_text()?))
     }
 
     fn parse(text: &str) -> View {
-        let seats = text.lines().filter_map(|line| {
+        let entries = text.lines().filter_map(|line| {
             let mut words = line.split(' ');
-            let (id, address, flags, follows) =
+            let (id, address, flags, primary_id) =
                 (words.next()?, words.next()?, words.next()?, words.next()?);
             let has = |flag: &str| flags.split(',').any(|found| found == flag);
-            // Behind them stand two times, the epoch and the state of the link; slots on their way are in brackets.
+            // Skips two timestamps, the epoch and the link state. Migrating slots are in brackets.
             let slots = words.skip(4).filter(|slots| !slots.starts_with('['));
-            Some(Seat {
+            Some(ClusterNode {
                 id: id.to_owned(),
                 address: address.split('@').next()?.to_owned(),
                 is_primary: has("master"),
                 is_down: has("fail"),
-                follows: follows.to_owned(),
+                primary_id: primary_id.to_owned(),
                 slots: slots.collect::<Vec<_>>().join(" "),
             })
         });
-        View(seats.collect())
+        View(entries.collect())
     }
 
-    /// The primaries that serve something, by their first slot.
-    fn primaries(&self) -> Vec<&Seat> {
-        let mut primaries: Vec<&Seat> =
-            self.0.iter().filter(|seat| seat.is_primary && !seat.slots.is_empty()).collect();
-        let first = |seat: &&Seat| seat.slots.split(['-', ' ']).next()?.parse::<u16>().ok();
+    /// Returns the primaries that own slots, sorted by their first slot.
+    fn primaries(&self) -> Vec<&ClusterNode> {
+        let mut primaries: Vec<&ClusterNode> =
+            self.0.iter().filter(|entry| entry.is_primary && !entry.slots.is_empty()).collect();
+        let first =
+            |entry: &&ClusterNode| entry.slots.split(['-', ' ']).next()?.parse::<u16>().ok();
         primaries.sort_by_key(first);
         primaries
     }
@@ -66,7 +67,7 @@ impl View {
         self.primaries().len()
     }
 
-    /// What has happened since `before`.
+    /// Returns a log line for each failover since `before`.
     pub(super) fn changes(&self, before: &View, nodes: &[Node]) -> Vec<String> {
         let then = before.primaries();
         let moved = self.primaries().into_iter().filter_map(|now| {
@@ -77,13 +78,13 @@ impl View {
         moved.collect()
     }
 
-    /// A table with a line for each shard.
+    /// Returns a table with one row per shard.
     pub(super) fn rows(&self, nodes: &[Node]) -> Vec<String> {
-        let state = |seat: &Seat| if seat.is_down { " (down)" } else { "" };
+        let state = |entry: &ClusterNode| if entry.is_down { " (down)" } else { "" };
         let mut rows = vec![format!("{:<14}{:<26}replicas", "slots", "primary")];
         for primary in self.primaries() {
-            let replicas = self.0.iter().filter(|seat| seat.follows == primary.id);
-            let replicas = replicas.map(|seat| format!("{}{}", name(seat, nodes), state(seat)));
+            let replicas = self.0.iter().filter(|entry| entry.primary_id == primary.id);
+            let replicas = replicas.map(|entry| format!("{}{}", name(entry, nodes), state(entry)));
             let replicas = replicas.collect::<Vec<_>>().join(", ");
             let own = format!("{} {}{}", name(primary, nodes), primary.address, state(primary));
             rows.push(format!("{:<14}{own:<26}{replicas}", primary.slots));
@@ -92,14 +93,14 @@ impl View {
     }
 }
 
-/// As its folder is called; another one, that somebody has added, by its address.
-fn name(seat: &Seat, nodes: &[Node]) -> String {
-    let is_it = |node: &Node| match &node.server {
-        Address::Tcp(at) => at.to_string() == seat.address || at.words() == seat.address,
+/// Returns the name of the node's directory, or the address of a node that was added manually.
+fn name(entry: &ClusterNode, nodes: &[Node]) -> String {
+    let is_same_node = |node: &Node| match &node.server {
+        Address::Tcp(at) => at.to_string() == entry.address || at.words() == entry.address,
         Address::Unix(_) => false,
     };
-    let index = nodes.iter().position(is_it);
-    index.map_or_else(|| seat.address.clone(), |index| format!("node-{index}"))
+    let index = nodes.iter().position(is_same_node);
+    index.map_or_else(|| entry.address.clone(), |index| format!("node-{index}"))
 }
 
 #[cfg(test)]
@@ -108,7 +109,7 @@ mod tests {
     use crate::up::group;
 
     #[test]
-    fn a_failover_is_told_and_shown() {
+    fn a_failover_is_logged_and_shown() {
         let nodes = group::tests::group(7000, 4).nodes;
         let before = View::parse(
             "a 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-8191\n\
@@ -122,8 +123,8 @@ mod tests {
         );
         assert_eq!((before.shards(), after.shards()), (2, 2));
         assert_eq!(before.changes(&View::default(), &nodes), [""; 0]);
-        let told = after.changes(&before, &nodes);
-        assert_eq!(told, ["node-2 has taken over slots 0-8191 from node-0"]);
+        let response = after.changes(&before, &nodes);
+        assert_eq!(response, ["node-2 has taken over slots 0-8191 from node-0"]);
         let rows = before.rows(&nodes);
         assert_eq!(rows[1], "0-8191        node-0 127.0.0.1:7000     node-2");
         assert_eq!(rows[2], "8192-16383    node-1 127.0.0.1:7001     ");

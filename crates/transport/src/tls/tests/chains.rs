@@ -3,7 +3,9 @@
 use super::super::chain::Purpose;
 use super::super::signature::RSA_BITS_MIN;
 use super::super::x509::X509;
-use super::super::{Acceptor, Authorities, Connector, ServerRules, Speech, files, names, pem};
+use super::super::{
+    Acceptor, Authorities, Connector, ProtocolConfig, ServerTlsOptions, files, names, pem,
+};
 use super::openssl::{CA, LEAF, OpenSsl};
 use super::{exchange, sockets};
 use base::random::Random;
@@ -97,7 +99,7 @@ fn only_a_valid_ca_can_sign() {
 }
 
 #[test]
-fn the_whole_chain_counts() {
+fn every_certificate_in_the_chain_is_checked() {
     let openssl = OpenSsl::new();
     openssl.issue("old", "", CA, "-days 1 -subj /CN=root");
     fs::copy(openssl.path("old.key"), openssl.path("root.key")).unwrap();
@@ -182,8 +184,9 @@ fn key_types_and_signatures() {
         let (server, client) = openssl.both_sides(openssl.pair(name), &format!("{name}.crt"));
         assert_eq!(exchange(&server, &client, None, b"PING"), Ok(()), "{name}");
         if name != "pss" {
-            let speech = Speech { protocols: "TLSv1.2".into(), ..Speech::default() };
-            let server = ServerRules { speech, ..server };
+            let protocol_config =
+                ProtocolConfig { protocols: "TLSv1.2".into(), ..ProtocolConfig::default() };
+            let server = ServerTlsOptions { protocol_config, ..server };
             assert_eq!(exchange(&server, &client, None, b"PING"), Ok(()), "{name}");
         }
     }
@@ -205,7 +208,7 @@ fn key_types_and_signatures() {
     let (server, _) = openssl.both_sides(openssl.pair("weak"), "rsa.crt");
     assert!(Acceptor::new(&server).unwrap_err().to_string().contains("1024 bits"));
     let (mut server, client) = openssl.both_sides(openssl.pair("rsa"), "rsa.crt");
-    server.speech.ciphers = "DEFAULT@SECLEVEL=3".into();
+    server.protocol_config.ciphers = "DEFAULT@SECLEVEL=3".into();
     assert!(format!("{:?}", exchange(&server, &client, None, b"PING")).contains("at least 3072"));
 }
 
@@ -264,7 +267,7 @@ fn both_sides_complete_their_chain_from_the_ca_file() {
     let (peer_server, peer_client) = openssl.both_sides(openssl.pair("peer"), "root.crt");
     assert_eq!(exchange(&server, &peer_client, None, b"PING"), Ok(()));
     assert_eq!(exchange(&peer_server, &client, None, b"PING"), Ok(()));
-    let server = ServerRules { strangers: super::Strangers::Unasked, ..server };
+    let server = ServerTlsOptions { client_auth: super::ClientAuth::Disabled, ..server };
     assert_eq!(exchange(&server, &peer_client, None, b"PING"), Ok(()));
 }
 
@@ -275,7 +278,7 @@ fn the_certificate_request_lists_no_ca() {
     openssl.issue("leaf", "", LEAF, "");
     let (mut server, client) = openssl.both_sides(openssl.pair("leaf"), "listed-ca.crt");
     // TLS 1.2 does not encrypt the request.
-    server.speech.protocols = "TLSv1.2".into();
+    server.protocol_config.protocols = "TLSv1.2".into();
     let ((one, plain), (far, other)) = (sockets(), sockets());
     Connector::new(&client).unwrap().connect(other, None).unwrap().write(b"PING").unwrap();
     let (mut hello, mut reply) = (Vec::with_capacity(4096), Vec::with_capacity(4096));

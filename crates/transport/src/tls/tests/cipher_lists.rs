@@ -1,12 +1,13 @@
 //! Cipher lists and protocol versions, compared with `openssl ciphers`.
 
-use super::super::Speech;
+use super::super::ProtocolConfig;
 use super::super::ciphers::Policy;
 use super::openssl::OpenSsl;
 
 fn policy(protocols: &str, ciphers: &str, ciphersuites: &str) -> Result<Policy, String> {
     let [protocols, ciphers, ciphersuites] = [protocols, ciphers, ciphersuites].map(str::to_owned);
-    Policy::new(&Speech { protocols, ciphers, ciphersuites }).map_err(|error| error.to_string())
+    Policy::new(&ProtocolConfig { protocols, ciphers, ciphersuites })
+        .map_err(|error| error.to_string())
 }
 
 fn names(policy: &Policy) -> Vec<String> {

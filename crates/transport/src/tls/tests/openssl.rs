@@ -1,6 +1,6 @@
 //! Runs the `openssl` command, which creates the files of these tests and serves as their oracle.
 
-use super::super::{Authorities, ClientRules, Pair, ServerRules};
+use super::super::{Authorities, ClientTlsOptions, Pair, ServerTlsOptions};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -78,13 +78,17 @@ impl OpenSsl {
     }
 
     /// Returns the rules of a server and a client that both use `pair` and trust `ca_file`.
-    pub(super) fn both_sides(&self, pair: Pair, ca_file: &str) -> (ServerRules, ClientRules) {
+    pub(super) fn both_sides(
+        &self,
+        pair: Pair,
+        ca_file: &str,
+    ) -> (ServerTlsOptions, ClientTlsOptions) {
         let authorities = self.trusting(ca_file);
-        let client = ClientRules {
+        let client = ClientTlsOptions {
             pair: Some(pair.clone()),
             authorities: Some(authorities.clone()),
-            ..ClientRules::default()
+            ..ClientTlsOptions::default()
         };
-        (ServerRules { pair, authorities, ..ServerRules::default() }, client)
+        (ServerTlsOptions { pair, authorities, ..ServerTlsOptions::default() }, client)
     }
 }

@@ -8,9 +8,10 @@
 //! - The socket delivers only a prefix of what the peer wrote before its `close_notify`.
 //! - If no record was damaged, it delivers all of that, and then the end.
 
-use super::authority::{Authority, Term};
+use super::authority::{Authority, Lifetime};
 use super::{
-    Acceptor, Authorities, ClientRules, Connector, Pair, Read, ServerRules, Socket, Strangers,
+    Acceptor, Authorities, ClientAuth, ClientTlsOptions, Connector, Pair, Read, ServerTlsOptions,
+    Socket,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
@@ -66,14 +67,19 @@ impl Harness {
             dir.path().join(name)
         };
         let ca = Authority::new("ca").unwrap();
-        let issued = ca.issue("server", &["localhost"], Term::Open).unwrap();
+        let issued = ca.issue("server", &["localhost"], Lifetime::Unlimited).unwrap();
         let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
         let authorities =
             Authorities { file: Some(write("ca", ca.certificate())), directory: None };
-        let client = ClientRules { authorities: Some(authorities.clone()), ..Default::default() };
+        let client =
+            ClientTlsOptions { authorities: Some(authorities.clone()), ..Default::default() };
         let pair = Pair { certificate, key, password: Vec::new() };
-        let server =
-            ServerRules { pair, authorities, strangers: Strangers::Welcome, ..Default::default() };
+        let server = ServerTlsOptions {
+            pair,
+            authorities,
+            client_auth: ClientAuth::Optional,
+            ..Default::default()
+        };
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let peers = [&TLS12, &TLS13].map(|version| {
             let mut roots = RootCertStore::empty();
@@ -101,7 +107,7 @@ impl Harness {
         let Some((&mode, mut steps)) = script.split_first() else { return };
         let mut run = self.connect(mode);
         let completes_handshake = mode & 4 == 0;
-        while completes_handshake && (run.socket.is_greeting() || run.peer.is_handshaking()) {
+        while completes_handshake && (run.socket.is_handshaking() || run.peer.is_handshaking()) {
             run.deliver(usize::MAX);
             assert!(!run.has_failed && !run.has_ended);
         }

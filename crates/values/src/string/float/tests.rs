@@ -1,4 +1,4 @@
-//! Rows observed with stock 7.0.15 on x86-64 (SET key value, INCRBYFLOAT key by), and properties.
+//! Cases observed with Redis 7.0.15 on x86-64 (SET key value, INCRBYFLOAT key by), and property tests.
 
 use super::*;
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ fn check(value: &str, by: &str, expected: Result<&str, StringError>) {
 }
 
 #[test]
-fn sums_are_those_of_a_long_double() {
+fn sums_match_long_double() {
     let rows = [
         ("0.1", "0.2", "0.3"),
         ("10.50", "0.1", "10.6"),
@@ -39,7 +39,7 @@ fn sums_are_those_of_a_long_double() {
 }
 
 #[test]
-fn what_is_no_number_is_refused() {
+fn non_numbers_are_rejected() {
     let rows = [
         "",
         " 1",
@@ -87,8 +87,8 @@ fn infinities_are_numbers_but_their_sums_are_refused() {
 }
 
 #[test]
-fn the_ends_of_the_range() {
-    // The largest number of the format, and the smallest, which prints as nothing.
+fn range_limits() {
+    // The largest number of the format, and the smallest, which prints as 0.
     let largest = "0xffffffffffffffffp16320";
     let text = increment_float(largest.as_bytes(), b"0").unwrap();
     assert_eq!((text.len(), &text[..17]), (4933, &b"11897314953572317"[..]));
@@ -112,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn short_decimals_add_as_on_paper(a in -30_000i64..30_000, b in -30_000i64..30_000) {
+    fn short_decimals_add_exactly(a in -30_000i64..30_000, b in -30_000i64..30_000) {
         let written = |n: i64| format!("{}{}.{:04}", if n < 0 { "-" } else { "" }, n.abs() / 10_000, n.abs() % 10_000);
         let sum = increment_float(written(a).as_bytes(), written(b).as_bytes()).unwrap();
         let paper = written(a + b);
@@ -121,7 +121,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_answered(a: Vec<u8>, b in "[-+0-9.eExXpPa-f]{0,30}") {
+    fn arbitrary_bytes_never_panic(a: Vec<u8>, b in "[-+0-9.eExXpPa-f]{0,30}") {
         let _ = increment_float(&a, b.as_bytes());
         let _ = increment_float(b.as_bytes(), b.as_bytes());
     }
@@ -133,7 +133,7 @@ proptest! {
         let (mantissa, exponent) = if biased == 0 { (fraction, -1074) } else { (fraction | 1 << 52, i64::try_from(biased).unwrap() - 1075) };
         let hex = Extended::parse(format!("0x{mantissa:x}p{exponent}").as_bytes());
         let decimal = Extended::parse(format!("{:e}", value.abs()).as_bytes());
-        // The shortest decimal form of a double is not its value, but within half a double's unit.
+        // The shortest decimal form of a double is not exact, but is within 0.5 ULP of its value.
         if let (Some(Extended::Finite { mantissa: a, exponent: e, .. }), Some(Extended::Finite { mantissa: b, exponent: f, .. })) = (hex, decimal) {
             if e == f { prop_assert!(a.abs_diff(b) <= 1 << 11 || biased == 0); }
         } else { prop_assert!(value == 0.0, "{value}"); }

@@ -1,25 +1,25 @@
-//! Whether the gate asks about every key that a command comes to look for.
+//! Tests that the ACL check covers every key that a command looks up.
 
 use crate::harness::{Contents, Server};
-use crate::malformed::{Draw, FILLING, rows};
-use acl::Demand;
+use crate::malformed::{ArgGenerator, FILLING, rows};
+use acl::AccessCheck;
 use base::random::Random;
 use engine::Command;
 use engine::args::OwnedRequest;
 use engine::context::Outcome;
-use engine::keys::sought;
+use engine::keys::lookups;
 use spec::Flag;
 
-/// Requests of each command, and of one that has not come to look for a key by then.
+/// The number of requests per command, and the maximum for a command that has not yet looked up a key.
 const REQUESTS: [usize; 2] = [15, 4000];
 
-/// Whether the command itself does: those of a script are asked about one by one.
+/// Returns whether the command itself looks up keys. The commands of a script are checked individually.
 fn looks_for_keys(command: &Command) -> bool {
     let runs_script = command.spec.flag_set().has(Flag::RunsScript);
     command.spec.keys.iter().any(|keys| !keys.is_no_key()) && !runs_script
 }
 
-/// Empties the server and gives each key of [`crate::malformed::KEYS`] something to hold.
+/// Flushes the server and populates the keys in [`crate::malformed::KEYS`].
 fn fill(server: &mut Server) -> Contents {
     server.line("flushall");
     for line in FILLING {
@@ -28,49 +28,49 @@ fn fill(server: &mut Server) -> Contents {
     server.contents()
 }
 
-/// Whoever may not use a key must not reach it through any command: what a handler looks for is among what the
-/// gate asks about, and what it changes is asked about as written.
+/// No command may give a user access to a forbidden key. Every key that a handler looks up must be checked, and every
+/// key that it changes must be checked for write access.
 #[test]
-fn commands_look_for_no_key_that_nobody_was_asked_about() {
-    let (mut server, mut draw) = (Server::new(), Draw(Random::from_seed(13)));
+fn commands_look_up_only_checked_keys() {
+    let (mut server, mut generator) = (Server::new(), ArgGenerator(Random::from_seed(13)));
     let mut before = fill(&mut server);
     for (name, command) in rows().into_iter().filter(|(_, command)| looks_for_keys(command)) {
-        // WATCH takes the shards itself.
+        // WATCH locks the shards itself.
         let mut has_looked = name == "watch";
         for round in 0..REQUESTS[1] {
             if round >= REQUESTS[0] && has_looked {
                 break;
             }
             let mut words: Vec<String> = name.split(' ').map(str::to_owned).collect();
-            draw.all(command.spec.args, &mut words);
+            generator.all(command.spec.args, &mut words);
             if name == "bitop" {
-                // No such word is ever drawn.
+                // The generator never produces this keyword.
                 words[1] = "AND".to_owned();
             }
             let owned = OwnedRequest::from_words(words.iter().map(String::as_bytes));
             let Some(found) = server.node().table.resolve(owned.request()) else { continue };
-            let wanted = found.wanted(owned.request(), server.node(), 0);
-            let asked: Vec<(&[u8], acl::Access)> = wanted.keys().collect();
+            let wanted = found.acl_request(owned.request(), server.node(), 0);
+            let checked_keys: Vec<(&[u8], acl::Access)> = wanted.keys().collect();
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
             let mut outcome = Outcome::Done;
-            let sought = sought::during(|| outcome = server.run(&bytes).1);
+            let sought = lookups::during(|| outcome = server.run(&bytes).1);
             has_looked |= !sought.is_empty();
             if !matches!(outcome, Outcome::Done) {
                 server = Server::new();
                 before = fill(&mut server);
                 continue;
             }
-            let is_asked = |key: &[u8]| asked.iter().any(|(known, _)| *known == key);
+            let is_checked = |key: &[u8]| checked_keys.iter().any(|(known, _)| *known == key);
             // SORT with BY or GET needs the right to read every key.
             let reads_any = name.starts_with("sort")
                 && words.iter().any(|word| ["by", "get"].contains(&&*word.to_ascii_lowercase()));
-            let missed = sought.iter().find(|key| !reads_any && !is_asked(key));
+            let missed = sought.iter().find(|key| !reads_any && !is_checked(key));
             assert_eq!(missed, None, "{words:?}");
             if found.may_change {
                 let after = server.contents();
-                // PFCOUNT keeps what it has worked out, which is no change for anybody.
+                // PFCOUNT caches its result, which is not a logical change.
                 let is_written = |key: &[u8]| {
-                    asked.iter().any(|(known, access)| *known == key && access.writes)
+                    checked_keys.iter().any(|(known, access)| *known == key && access.writes)
                         || name == "pfcount"
                 };
                 let differs = |key: &&(u32, Vec<u8>)| before.get(*key) != after.get(*key);

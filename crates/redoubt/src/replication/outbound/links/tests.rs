@@ -1,4 +1,4 @@
-//! Handing over, with nobody else there who could.
+//! Tests of sending the log without a replicas thread.
 
 use super::*;
 use crate::identity::Identity;
@@ -12,33 +12,33 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::thread;
 
-fn lonely() -> Shared {
+fn without_threads() -> Shared {
     let all = commands::all();
     let node = Node::new(Arc::new(Settings::default()), None, &all, &[], 1, None);
     Shared::new(Arc::new(node), Identity::generate(None)).unwrap()
 }
 
 impl Shared {
-    /// A replica that has everything, and its other end.
+    /// Adds an up-to-date replica, and returns its end of the connection.
     fn with_replica(&self) -> UnixStream {
         self.with_replication_client(true)
     }
 
     fn with_replication_client(&self, is_promotable: bool) -> UnixStream {
-        let (ours, theirs) = UnixStream::pair().unwrap();
-        theirs.set_nonblocking(true).unwrap();
-        ours.set_nonblocking(true).unwrap();
+        let (local, remote) = UnixStream::pair().unwrap();
+        remote.set_nonblocking(true).unwrap();
+        local.set_nonblocking(true).unwrap();
         let info = self.node.clients.add(Origin { unix_socket: true, ..Origin::default() });
         let client = info.id;
-        let socket = OwnedFd::from(ours).into();
+        let socket = OwnedFd::from(local).into();
         let mut link = ReplicaLink::new(&self.node, info, socket, Vec::new());
         link.stream = Some(self.node.log.reader(self.node.log.end()).unwrap().into());
         link.is_promotable = is_promotable;
         self.replicas.insert(client, link);
-        theirs
+        remote
     }
 
-    /// Writes, and gives what the log says of it.
+    /// Makes a write, and returns its encoding in the log.
     fn write(&self, value: &[u8]) -> Vec<u8> {
         let mut batch = Batch::new();
         batch.keyless(&[b"SET", b"k", value]);
@@ -52,20 +52,24 @@ impl Shared {
         self.node.barrier.must_hold(self.node.log.end(), Millis(0))
     }
 
-    fn is_asked(&self) -> bool {
-        let is_asked = self.replicas.take_asked();
-        assert_eq!(self.outbound.wake.take(), is_asked, "woken to be asked, and for nothing else");
-        is_asked
+    fn is_send_requested(&self) -> bool {
+        let is_send_requested = self.replicas.take_send_request();
+        assert_eq!(
+            self.outbound.wake.take(),
+            is_send_requested,
+            "the thread is woken only for a send request"
+        );
+        is_send_requested
     }
 
     fn send_all(&self) {
         let pumped = self.replicas.pump(&mut self.replicas.links(), &self.node, Millis(0));
-        assert!(matches!(pumped, Pumped::Sent(ended) if ended.is_empty()));
+        assert!(matches!(pumped, SendResult::Sent(ended) if ended.is_empty()));
     }
 }
 
-/// Writes while somebody else hands over, who stops before that.
-fn write_beside_another(shared: &Shared) -> Vec<u8> {
+/// Makes a write while another thread holds the links and does not send it.
+fn write_under_contention(shared: &Shared) -> Vec<u8> {
     let links = shared.replicas.links();
     let written = thread::scope(|scope| scope.spawn(|| shared.write(b"beside")).join().unwrap());
     drop(links);
@@ -75,14 +79,14 @@ fn write_beside_another(shared: &Shared) -> Vec<u8> {
 
 fn received(replica: &mut UnixStream) -> Vec<u8> {
     let mut bytes = Vec::new();
-    // The end of what there is: an error, since the socket does not wait.
+    // The socket is non-blocking, so the read ends with an error.
     let _ = replica.read_to_end(&mut bytes);
     bytes
 }
 
 #[test]
 fn a_backup_neither_holds_nor_releases_replies() {
-    let shared = lonely();
+    let shared = without_threads();
     let mut backup = shared.with_replication_client(false);
     assert_eq!(shared.write(b"1"), received(&mut backup));
     assert!(!shared.node.barrier.must_hold(Offset(u64::MAX), Millis(0)), "no watermark is set");
@@ -90,7 +94,7 @@ fn a_backup_neither_holds_nor_releases_replies() {
     // The replica still has part of the log to read when the backup has been sent all of it.
     let _replica = shared.with_replica();
     shared.send_all();
-    write_beside_another(&shared);
+    write_under_contention(&shared);
     let mut links = shared.replicas.links();
     let link = links.by_client.values_mut().find(|link| !link.is_promotable).unwrap();
     link.fill().unwrap();
@@ -103,53 +107,53 @@ fn a_backup_neither_holds_nor_releases_replies() {
 }
 
 #[test]
-fn who_writes_hands_over() {
-    let shared = lonely();
-    shared.write(b"for nobody");
+fn the_writing_thread_sends_the_log() {
+    let shared = without_threads();
+    shared.write(b"no replica");
     let mut replicas = [shared.with_replica(), shared.with_replica()];
     for value in [&b"1"[..], b"2"] {
         let written = shared.write(value);
         assert!(replicas.iter_mut().all(|replica| received(replica) == written));
-        assert!(!shared.is_asked() && !shared.holds_replies());
+        assert!(!shared.is_send_requested() && !shared.holds_replies());
     }
 }
 
 #[test]
-fn while_somebody_else_is_at_it_the_thread_is_asked() {
-    let shared = lonely();
+fn contention_wakes_the_replicas_thread() {
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     shared.write(b"1");
     received(&mut replica);
-    let written = write_beside_another(&shared);
-    assert!(received(&mut replica).is_empty() && shared.is_asked());
+    let written = write_under_contention(&shared);
+    assert!(received(&mut replica).is_empty() && shared.is_send_requested());
     shared.send_all();
     assert!(received(&mut replica) == written && !shared.holds_replies());
 }
 
 #[test]
-fn much_is_left_to_the_thread() {
-    let shared = lonely();
+fn large_writes_are_left_to_the_replicas_thread() {
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     let size = usize::try_from(AT_ONCE_BYTES).unwrap();
     let written = shared.write(&vec![b'v'; size]);
-    assert!(received(&mut replica).is_empty() && shared.is_asked());
+    assert!(received(&mut replica).is_empty() && shared.is_send_requested());
     shared.send_all();
     assert!(received(&mut replica) == written);
     let written = shared.write(&vec![b'v'; size / 2]);
-    assert!(received(&mut replica) == written && !shared.is_asked());
+    assert!(received(&mut replica) == written && !shared.is_send_requested());
 }
 
 #[test]
-fn the_thread_is_asked_once_to_wait_for_room() {
-    let shared = lonely();
+fn a_full_socket_wakes_the_replicas_thread_once() {
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     let mut written = Vec::new();
-    while !shared.is_asked() {
+    while !shared.is_send_requested() {
         written.extend(shared.write(&[b'v'; 1000]));
     }
     assert!(shared.replicas.links().by_client.values_mut().all(|link| link.watch().1));
     written.extend(shared.write(b"more"));
-    assert!(!shared.is_asked(), "it waits already");
+    assert!(!shared.is_send_requested(), "it waits already");
     let mut got = received(&mut replica);
     shared.send_all();
     got.extend(received(&mut replica));
@@ -157,38 +161,41 @@ fn the_thread_is_asked_once_to_wait_for_room() {
 }
 
 #[test]
-fn nothing_of_a_history_leaves_before_it_was_told() {
-    let shared = lonely();
+fn nothing_is_sent_before_a_new_history_is_announced() {
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     let renamed = RunId::generate(&mut Random::from_seed(7));
     shared.node.replication.state().history.shift(shared.node.log.end(), renamed);
     let written = shared.write(b"1");
-    assert!(received(&mut replica).is_empty() && shared.is_asked());
+    assert!(received(&mut replica).is_empty() && shared.is_send_requested());
     let history = shared.node.replication.state().history;
-    shared.replicas.links().told = history;
+    shared.replicas.links().announced = history;
     shared.send_all();
     assert!(received(&mut replica) == written);
 }
 
 #[test]
-fn the_thread_is_asked_to_end_what_is_over() {
-    let shared = lonely();
+fn a_failed_link_wakes_the_replicas_thread() {
+    let shared = without_threads();
     drop(shared.with_replica());
     shared.write(b"1");
-    assert!(shared.is_asked(), "the peer has gone");
-    let shared = lonely();
+    assert!(shared.is_send_requested(), "the peer has gone");
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     shared.node.log.reset(Offset(5000));
     shared.write(b"2");
-    assert!(received(&mut replica).is_empty() && shared.is_asked(), "the log is another");
+    assert!(
+        received(&mut replica).is_empty() && shared.is_send_requested(),
+        "the log was replaced"
+    );
 }
 
 #[test]
-fn no_reply_waits_for_who_has_gone() {
-    let shared = lonely();
+fn replies_do_not_wait_for_a_disconnected_replica() {
+    let shared = without_threads();
     let _replicas = [shared.with_replica(), shared.with_replica()];
     shared.write(b"1");
-    write_beside_another(&shared);
+    write_under_contention(&shared);
     let clients: Vec<u64> = shared.replicas.links().by_client.keys().copied().collect();
     assert!(shared.replicas.remove(clients[0], &shared.node).is_some());
     assert!(shared.holds_replies(), "the other keeps up");
@@ -197,12 +204,12 @@ fn no_reply_waits_for_who_has_gone() {
 }
 
 #[test]
-fn the_end_lets_replies_go() {
-    let shared = lonely();
+fn closing_all_links_releases_replies() {
+    let shared = without_threads();
     let mut replica = shared.with_replica();
     shared.write(b"1");
     received(&mut replica);
-    write_beside_another(&shared);
+    write_under_contention(&shared);
     shared.replicas.end(&shared.node);
     assert!(!shared.holds_replies());
     assert_eq!(replica.read(&mut [0]).unwrap(), 0, "closed");
@@ -211,30 +218,30 @@ fn the_end_lets_replies_go() {
 }
 
 #[test]
-fn whom_writes_wait_for_is_dropped_for_no_limit_while_it_reads() {
+fn a_throttling_replica_is_not_dropped_while_it_reads() {
     let hard = ClassLimit { hard_bytes: 2 << 20, soft_bytes: 0, soft_seconds: 0 };
     let soft = ClassLimit { hard_bytes: 0, soft_bytes: 2 << 20, soft_seconds: 1 };
     for limit in [hard, soft] {
-        let shared = lonely();
+        let shared = without_threads();
         shared.node.settings.client_output_buffer_limit.set(Arc::new([limit; 3]));
         shared.node.settings.repl_throttle_writes.set(true);
-        let mut theirs = shared.with_replica();
-        // More at once than the throttle leaves room for.
+        let mut remote = shared.with_replica();
+        // A single write that exceeds the throttle's headroom.
         shared.write(&vec![b'v'; 20 << 20]);
         let is_dropped = |now| {
             let pumped = shared.replicas.pump(&mut shared.replicas.links(), &shared.node, now);
-            matches!(pumped, Pumped::Sent(ended) if !ended.is_empty())
+            matches!(pumped, SendResult::Sent(ended) if !ended.is_empty())
         };
         let holds_writes = |now| {
             let (hard, limits) = limits(&shared.node);
             let mut links = shared.replicas.links();
-            links.by_client.values_mut().any(|link| link.is_pressed(now, hard, &limits))
+            links.by_client.values_mut().any(|link| link.is_near_limit(now, hard, &limits))
         };
         for now in (0..5000).step_by(200) {
             assert!(!is_dropped(Millis(now)), "{limit:?} at {now}");
             assert!(holds_writes(Millis(now)), "{limit:?} at {now}");
-            // Until there is no more for now.
-            theirs.read_to_end(&mut Vec::new()).unwrap_err();
+            // Read until no more data is available.
+            remote.read_to_end(&mut Vec::new()).unwrap_err();
         }
         assert!((5000..9000).step_by(200).any(|now| is_dropped(Millis(now))), "it reads no more");
     }

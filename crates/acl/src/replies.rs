@@ -1,0 +1,122 @@
+//! Replies of the ACL subcommands, shared by the server and the sentinel.
+
+use crate::log::Entry;
+use crate::user::User;
+use crate::users::Users;
+use base::Millis;
+use resp::reply::Writer;
+use std::fmt::Write;
+
+/// Default length of a generated password, in bits.
+const BITS_DEFAULT: u64 = 256;
+/// Maximum length of a generated password, in bits.
+const BITS_MAX: u64 = 4096;
+
+/// Writes the reply to ACL GETUSER, which is null if the user does not exist.
+pub fn user(reply: &mut Writer<'_>, user: Option<&User>) {
+    let Some(user) = user else { return reply.null() };
+    let (flags, passwords, selectors) = (user.flags(), user.passwords(), user.selector_rules());
+    reply.map(3 + selectors.first().map_or(0, Vec::len));
+    reply.bulk("flags");
+    reply.set(flags.len());
+    for flag in flags {
+        reply.bulk(flag);
+    }
+    reply.bulk("passwords");
+    reply.array(passwords.len());
+    for hash in passwords {
+        reply.bulk(hash);
+    }
+    for (at, rules) in selectors.iter().enumerate() {
+        // The root selector's fields come first; the other selectors follow in a list.
+        if at > 0 {
+            reply.map(rules.len());
+        }
+        for (name, text) in rules {
+            reply.bulk(name);
+            reply.bulk(text);
+        }
+        if at == 0 {
+            reply.bulk("selectors");
+            reply.array(selectors.len() - 1);
+        }
+    }
+}
+
+/// Writes the reply to ACL LIST.
+pub fn lines(reply: &mut Writer<'_>, users: &Users) {
+    reply.array(users.iter().len());
+    users.iter().for_each(|user| reply.bulk(user.line()));
+}
+
+/// Writes the reply to ACL USERS.
+pub fn names(reply: &mut Writer<'_>, users: &Users) {
+    reply.array(users.iter().len());
+    users.iter().for_each(|user| reply.bulk(user.name()));
+}
+
+/// Writes the reply to ACL LOG. `now` is the current Unix time.
+pub fn entries<'a>(
+    reply: &mut Writer<'_>,
+    entries: impl ExactSizeIterator<Item = &'a Entry>,
+    now: Millis,
+) {
+    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    reply.array(entries.len());
+    for entry in entries {
+        reply.map(10);
+        reply.bulk("count");
+        reply.integer(number(entry.count));
+        for (name, text) in [
+            ("reason", entry.refusal.name().as_bytes()),
+            ("context", entry.context.name().as_bytes()),
+            ("object", &entry.object),
+            ("username", &entry.user),
+        ] {
+            reply.bulk(name);
+            reply.bulk(text);
+        }
+        reply.bulk("age-seconds");
+        let age = std::time::Duration::from_millis(now.0.saturating_sub(entry.updated.0));
+        reply.double(age.as_secs_f64());
+        reply.bulk("client-info");
+        reply.bulk(&entry.client);
+        for (name, value) in [
+            ("entry-id", entry.id),
+            ("timestamp-created", entry.created.0),
+            ("timestamp-last-updated", entry.updated.0),
+        ] {
+            reply.bulk(name);
+            reply.integer(number(value));
+        }
+    }
+}
+
+/// Generates a hexadecimal password of `bits` bits (default: 256) for ACL GENPASS.
+///
+/// # Errors
+/// Returns the error message if `bits` is not an integer or is out of range.
+pub fn password(bits: Option<&[u8]>) -> Result<String, String> {
+    let requested = match bits {
+        None => Some(BITS_DEFAULT),
+        Some(word) => {
+            let number = std::str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
+            let number = number.ok_or("value is not an integer or out of range")?;
+            u64::try_from(number).ok().filter(|bits| (1..=BITS_MAX).contains(bits))
+        }
+    };
+    let bits = requested.ok_or_else(|| {
+        format!(
+            "ACL GENPASS argument must be the number of bits for the output password, a positive number \
+             up to {BITS_MAX}"
+        )
+    })?;
+    let digits = usize::try_from(bits.div_ceil(4)).unwrap_or(usize::MAX);
+    let mut password = String::with_capacity(digits + 16);
+    while password.len() < digits {
+        // Writing to a string cannot fail.
+        let _ = write!(password, "{:016x}", base::random::system_u64());
+    }
+    password.truncate(digits);
+    Ok(password)
+}

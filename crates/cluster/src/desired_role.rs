@@ -1,0 +1,139 @@
+//! The role and routing table that the cluster state requires of the server.
+//!
+//! They are always passed as a complete state, not as a change, so a driver that is late still applies the current
+//! state.
+
+use crate::machine::Cluster;
+use crate::moves::Move;
+use crate::node::Node;
+use crate::routes::{Endpoint, NodeIndex, OpenSlot, Owner, Routes};
+use crate::settings::EndpointKind;
+use crate::wire::Address;
+use base::{HostPort, NodeId};
+use std::collections::BTreeMap;
+
+/// The role and routing table that the server must apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DesiredRole {
+    /// The primary to replicate from, if this node is a replica. Port 0 means that its address is unknown.
+    pub primary: Option<HostPort>,
+    /// Whether writes must be paused for a manual failover.
+    pub holds_writes: bool,
+    /// The routing table, which determines whether a command is served or redirected.
+    pub routes: Routes,
+}
+
+impl Cluster {
+    /// Returns the role and routing table that the server must apply. O(slots).
+    pub fn desired_role(&self) -> DesiredRole {
+        DesiredRole {
+            primary: self.followed(),
+            holds_writes: self.holds_writes(),
+            routes: self.routes(),
+        }
+    }
+
+    /// Returns the address of this node's primary, if this node is a replica.
+    pub fn followed(&self) -> Option<HostPort> {
+        (!self.myself.is_primary()).then(|| {
+            let is_known = |id: &NodeId| self.moved.is_none_or(|moved| moved.id != *id);
+            let primary = self.myself.primary().filter(is_known);
+            let primary = primary.and_then(|id| self.peers.get(&id));
+            let at = |primary: &Node| {
+                let (plain, encrypted) = self.ports(primary);
+                let (wanted, other) = if self.settings.replication_uses_tls {
+                    (encrypted, plain)
+                } else {
+                    (plain, encrypted)
+                };
+                let port = if wanted == 0 { other } else { wanted };
+                HostPort::new(primary.address.ip.clone(), port)
+            };
+            primary.map_or_else(|| HostPort::new("", 0), at)
+        })
+    }
+
+    /// Returns the address of the server that owns `slot`, which may be this node.
+    pub fn server_of(&self, slot: u16) -> Option<HostPort> {
+        let owner = self.nodes().find(|node| node.slots.contains(slot))?;
+        let (at, is_me) = (&owner.address, owner.id == self.myself.id);
+        let ip = if is_me && at.ip.is_empty() { "127.0.0.1" } else { &at.ip };
+        (!ip.is_empty()).then(|| HostPort::new(ip, at.port))
+    }
+
+    /// Maps the address in a redirection to the address that nodes use, if it belongs to a member of the cluster.
+    pub fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
+        let node = self.nodes().filter(|node| !node.address.ip.is_empty()).find(|node| {
+            let hosts = [node.ip_for(false), node.ip_for(true), &node.host_name];
+            let ports: [u16; 2] = self.client_ports(node).into();
+            hosts.contains(&announced.host.as_str()) && ports.contains(&announced.port)
+        })?;
+        Some(HostPort::new(node.address.ip.clone(), node.address.port))
+    }
+
+    /// Returns whether writes must be paused for a manual failover.
+    pub fn holds_writes(&self) -> bool {
+        self.failover_pause.is_some()
+    }
+
+    fn routes(&self) -> Routes {
+        let (is_down, held) = (!self.health_state.is_up(), self.held_slots());
+        let mut routes = Routes { held, is_down, ..Routes::default() };
+        let mut indexes: BTreeMap<NodeId, NodeIndex> = BTreeMap::new();
+        for (index, peer) in (0..).zip(self.peers.values()) {
+            indexes.insert(peer.id, index);
+            routes.nodes.push(self.endpoint_of(peer));
+            let has_other = peer.ip_for(true) != peer.ip_for(false);
+            if has_other && self.settings.endpoint == EndpointKind::Ip {
+                routes.ipv6_hosts.insert(index, peer.ip_for(true).to_owned());
+            }
+            let Address { ip, port, other_port, .. } = &peer.address;
+            if *port != 0 && *other_port != 0 {
+                routes.migrate_ports.insert(HostPort::new(ip.clone(), *other_port), *port);
+            }
+            own(&mut routes, peer, Owner::Other(index));
+        }
+        own(&mut routes, &self.myself, Owner::Me);
+        routes.primary = self.myself.primary().and_then(|id| indexes.get(&id).copied());
+        for (&slot, one) in &self.moves {
+            let open = indexes.get(&one.other()).map(|&other| match one {
+                Move::To(_) => OpenSlot::MigratingTo(other),
+                Move::From(_) => OpenSlot::ImportingFrom(other),
+            });
+            routes.open.extend(open.map(|open| (slot, open)));
+        }
+        routes
+    }
+
+    /// Returns the endpoint of a node as it is reported to clients.
+    fn endpoint_of(&self, node: &Node) -> Endpoint {
+        let host = match self.settings.endpoint {
+            EndpointKind::Ip => node.ip_for(false).to_owned(),
+            EndpointKind::HostName if node.host_name.is_empty() => "?".to_owned(),
+            EndpointKind::HostName => node.host_name.clone(),
+            EndpointKind::Unknown => String::new(),
+        };
+        let (port, tls_port) = self.client_ports(node);
+        Endpoint { host, port, tls_port }
+    }
+
+    /// Returns the plaintext and TLS ports of a node as they are reported to clients.
+    pub(crate) fn client_ports(&self, node: &Node) -> (u16, u16) {
+        let ([plain, encrypted], own) = (node.client_ports, self.ports(node));
+        (if plain == 0 { own.0 } else { plain }, if encrypted == 0 { own.1 } else { encrypted })
+    }
+
+    /// Returns the plaintext and TLS ports of a node. A missing port is 0.
+    fn ports(&self, node: &Node) -> (u16, u16) {
+        let (first, other) = (node.address.port, node.address.other_port);
+        if self.settings.is_encrypted { (other, first) } else { (first, other) }
+    }
+}
+
+fn own(routes: &mut Routes, node: &Node, owner: Owner) {
+    for slot in node.slots.iter() {
+        if let Some(index) = routes.owners.get_mut(usize::from(slot)) {
+            *index = owner;
+        }
+    }
+}

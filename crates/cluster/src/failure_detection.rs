@@ -1,0 +1,128 @@
+//! Failure detection, from local timeouts and from the reports of other nodes.
+//!
+//! A node that has not replied within the node timeout is *suspect* (PFAIL) to the node that pinged it. When a majority
+//! of the primaries with slots report this within two timeouts, it is marked as *failed* (FAIL), and that state is
+//! broadcast.
+
+use crate::action::Level;
+use crate::machine::{Cluster, UnsavedChanges};
+use crate::node::{Health, Node};
+use crate::wire::Body;
+use base::{Millis, NodeId};
+
+impl Cluster {
+    /// Marks nodes as suspect if they have not replied within the node timeout.
+    pub(crate) fn detect_timeouts(&mut self, now: Millis) {
+        let (timeout, lately) = (self.settings.node_timeout, self.twice_the_timeout());
+        for peer in self.peers.values_mut() {
+            peer.reports.retain(|_, at| now.since(*at) <= lately);
+        }
+        let is_silent = |peer: &Node| {
+            let last_received = peer.last_received.max(peer.pinged);
+            peer.pinged.is_some() && last_received.is_some_and(|at| now.since(at) > timeout)
+        };
+        let silent: Vec<NodeId> = self
+            .peers
+            .values()
+            .filter(|peer| peer.health == Health::Fine && is_silent(peer))
+            .map(|peer| peer.id)
+            .collect();
+        for id in silent {
+            self.log(Level::Debug, format!("*** NODE {id} possibly failing"));
+            self.set_health(id, Health::Suspect);
+            self.count_reports(now, id);
+        }
+    }
+
+    fn set_health(&mut self, id: NodeId, health: Health) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.health = health;
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
+        }
+    }
+
+    /// Records a PONG from a node.
+    pub(crate) fn record_pong(&mut self, now: Millis, id: NodeId) {
+        let twice = self.twice_the_timeout();
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let link = peer.outbound.and_then(|link| self.links.get_mut(&link));
+        if let Some(asked) = link.and_then(|link| link.asked.pop_front()) {
+            peer.lease_start = peer.lease_start.max(Some(asked));
+        }
+        peer.last_pong = Some(now);
+        peer.pinged = None;
+        let why = match peer.health {
+            Health::Suspect => {
+                self.set_health(id, Health::Fine);
+                return;
+            }
+            Health::Failed(_) if !peer.is_primary() => "replica is reachable again.",
+            Health::Failed(_) if peer.slots.is_empty() => {
+                "master without slots is reachable again."
+            }
+            // Its replicas have had enough time to fail over.
+            Health::Failed(since) if now.since(since) > twice => {
+                "is reachable again and nobody is serving its slots after some time."
+            }
+            Health::Fine | Health::Failed(_) => return,
+        };
+        let name = self.display_name(id);
+        self.log(Level::Notice, format!("Clear FAIL state for node {name}: {why}"));
+        self.set_health(id, Health::Fine);
+    }
+
+    /// Records or clears a primary's failure report about the node `about`.
+    pub(crate) fn take_report(&mut self, now: Millis, from: NodeId, about: NodeId, is_down: bool) {
+        let Some(peer) = self.peers.get_mut(&about) else { return };
+        if from == about {
+            return;
+        }
+        if !is_down {
+            if peer.reports.remove(&from).is_some() {
+                let (from, about) = (self.display_name(from), self.display_name(about));
+                let text = format!("Node {from} reported node {about} is back online.");
+                self.log(Level::Verbose, text);
+            }
+            return;
+        }
+        if peer.reports.insert(from, now).is_none() {
+            let (from, about) = (self.display_name(from), self.display_name(about));
+            let text = format!("Node {from} reported node {about} as not reachable.");
+            self.log(Level::Verbose, text);
+        }
+        self.count_reports(now, about);
+    }
+
+    /// Returns the number of recent failure reports about a node from primaries with slots.
+    pub(crate) fn reports_on(&self, now: Millis, id: NodeId) -> usize {
+        let lately = self.twice_the_timeout();
+        let counts = |from: NodeId| self.node(from).is_some_and(Node::is_voter);
+        let reports = self.node(id).into_iter().flat_map(|node| &node.reports);
+        reports.filter(|&(&from, &at)| now.since(at) <= lately && counts(from)).count()
+    }
+
+    /// Marks a suspect node as failed if a majority agrees.
+    fn count_reports(&mut self, now: Millis, id: NodeId) {
+        let own = usize::from(self.myself.is_voter());
+        let is_suspect = self.peers.get(&id).is_some_and(|peer| peer.health == Health::Suspect);
+        if is_suspect && self.reports_on(now, id) + own >= self.quorum() {
+            let name = self.display_name(id);
+            self.log(Level::Notice, format!("Marking node {name} as failing (quorum reached)."));
+            self.set_health(id, Health::Failed(now));
+            self.broadcast(Body::Fail(id));
+        }
+    }
+
+    /// Handles a FAIL message, which reports that a majority of primaries consider a node failed.
+    pub(crate) fn process_fail(&mut self, now: Millis, from: NodeId, about: NodeId) {
+        if self.peers.get(&about).is_some_and(|peer| !peer.has_failed()) {
+            let (sender_name, name) = (self.display_name(from), self.display_name(about));
+            self.log(
+                Level::Notice,
+                format!("FAIL message received from {sender_name} about {name}"),
+            );
+            self.set_health(about, Health::Failed(now));
+        }
+    }
+}

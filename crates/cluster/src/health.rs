@@ -1,0 +1,129 @@
+//! Cluster health: whether this node considers the cluster up and serves keys.
+//!
+//! The cluster is up while every slot has a healthy owner (unless full coverage is disabled) and a majority of the
+//! primaries with slots are reachable. A primary that has just started, or was in a minority partition, waits briefly
+//! first, because it may have been replaced and not been notified yet.
+//!
+//! A primary must stop accepting writes before it is replaced. A node that replies to a ping will not mark the sender
+//! as failing until one node timeout after the ping was *sent*, so the reply is a *lease* for that time. A primary
+//! without leases from a majority stops accepting writes. Incoming pings do not renew a lease, because old pings may be
+//! waiting in the socket after a pause.
+
+use crate::action::{Level, LinkId};
+use crate::machine::{Cluster, TICK};
+use crate::node::{Health, Node};
+use crate::slots::SlotSet;
+use base::Millis;
+
+/// How long a primary waits after startup before it serves keys.
+const AFTER_START: Millis = Millis(2_000);
+/// The bounds of the delay after a primary rejoins the majority.
+const REJOIN_MIN: Millis = Millis(500);
+const REJOIN_MAX: Millis = Millis(5_000);
+
+/// The health of the cluster in this node's view.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClusterHealth {
+    is_up: bool,
+    /// The earliest time at which a primary may consider the cluster up.
+    not_before: Millis,
+    /// Whether this node started without slots, has not served yet, and has not been partitioned while it had a
+    /// replica.
+    is_joining: bool,
+    /// Whether this node has been promoted and has not saved that yet.
+    pub(crate) is_promotion_unsaved: bool,
+}
+
+impl ClusterHealth {
+    pub(crate) fn new(now: Millis, has_slots: bool) -> ClusterHealth {
+        let not_before = now + AFTER_START;
+        ClusterHealth {
+            is_up: false,
+            not_before,
+            is_joining: !has_slots,
+            is_promotion_unsaved: false,
+        }
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_up
+    }
+}
+
+impl Cluster {
+    /// Returns whether this node considers the cluster up.
+    pub fn is_up(&self) -> bool {
+        self.health_state.is_up
+    }
+
+    /// Re-evaluates whether the cluster is up.
+    pub(crate) fn update_health(&mut self, now: Millis) {
+        let voters = self.nodes().filter(|node| node.is_voter());
+        let answering = voters.filter(|node| node.health == Health::Fine).count();
+        let rejoins = if answering < self.quorum() {
+            Some(self.settings.node_timeout.clamp(REJOIN_MIN, REJOIN_MAX))
+        } else {
+            // Any node that knows of a successor reports it as soon as it receives a message from this node.
+            (!self.has_lease(now)).then_some(REJOIN_MIN)
+        };
+        if let Some(wait) = rejoins {
+            self.health_state.not_before = self.health_state.not_before.max(now + wait);
+            if self.replicas(self.myself.id).next().is_some() {
+                self.health_state.is_joining = false;
+            }
+        }
+        let is_up = rejoins.is_none() && (!self.settings.needs_all_slots || self.all_slots_work());
+        let is_too_soon = self.myself.is_primary() && now < self.health_state.not_before;
+        if is_up == self.health_state.is_up || is_up && is_too_soon {
+            return;
+        }
+        (self.health_state.is_up, self.health_state.is_joining) = (is_up, false);
+        let word = if is_up { "ok" } else { "fail" };
+        self.log(Level::Notice, format!("Cluster state changed: {word}"));
+        self.role_changed();
+    }
+
+    fn all_slots_work(&self) -> bool {
+        let working = |node: &&Node| !node.has_failed();
+        let served = self.nodes().filter(working).fold(0, |sum, node| sum + node.slots.len());
+        served == SlotSet::all().len()
+    }
+
+    /// Returns whether this node holds leases from a majority, so that it cannot have been replaced. Always true for a
+    /// node without slots.
+    pub fn has_lease(&self, now: Millis) -> bool {
+        let timeout = self.settings.node_timeout;
+        // Allow for clock drift, and for the lease being checked only once per tick.
+        let margin = (TICK.0 + timeout.0 / 16).min(timeout.0 / 4);
+        let lasts = timeout.since(Millis(margin));
+        let vouches = |peer: &&Node| {
+            peer.is_voter() && peer.lease_start.is_some_and(|at| now.since(at) < lasts)
+        };
+        // A promotion that cannot be saved has not been announced, so the former primary may return.
+        let is_known = !(self.health_state.is_promotion_unsaved && self.dropped_replies);
+        let vouching = 1 + self.peers.values().filter(vouches).count();
+        !self.myself.is_voter() || is_known && vouching >= self.quorum()
+    }
+
+    /// Returns whether this node may have been replaced without knowing it, or may be replaced while a disk failure
+    /// suspends sending. It must not increment its epoch then, because that would override the successor and discard
+    /// the successor's writes.
+    pub(crate) fn may_be_replaced(&self, now: Millis) -> bool {
+        // The primaries of a new cluster resolve their epoch collisions during the startup delay.
+        let has_waited = self.health_state.is_joining || now >= self.health_state.not_before;
+        let is_heard = has_waited && self.has_lease(now);
+        self.myself.is_voter() && (!is_heard || self.dropped_replies)
+    }
+
+    /// Returns the connections to the primaries whose leases are due for renewal.
+    pub(crate) fn due_for_lease_renewal(&self, now: Millis) -> Vec<LinkId> {
+        let period = Millis(self.settings.node_timeout.0 / 4);
+        let voters = self.peers.values().filter(|peer| self.myself.is_voter() && peer.is_voter());
+        let is_due = |link: &LinkId| {
+            let asked = self.links.get(link).and_then(|link| link.asked.back().copied());
+            asked.is_none_or(|at| now.since(at) >= period)
+        };
+        let due = voters.filter(|peer| peer.lease_start.is_none_or(|at| now.since(at) >= period));
+        due.filter_map(|peer| peer.outbound).filter(is_due).collect()
+    }
+}

@@ -1,0 +1,315 @@
+//! Processing of incoming bus messages.
+//!
+//! Only messages from known nodes are trusted. Every ping gets a reply, because its sender may be a node that is not
+//! known yet and is checking that this node is reachable.
+
+use crate::action::{Action, Level, LinkId};
+use crate::links::{End, Link};
+use crate::machine::{Cluster, UnsavedChanges};
+use crate::node::{Node, Role};
+use crate::wire::{
+    Address, Body, Dialect, Extension, Flags, Header, Heartbeat, Message, MessageFlags,
+};
+use base::{Millis, NodeId};
+
+impl Cluster {
+    /// Handles a message that cannot be parsed.
+    pub fn handle_invalid_message(&mut self, link: LinkId, why: &str) {
+        self.log_invalid_message(link, why);
+        self.finish();
+    }
+
+    /// Handles an incoming message.
+    pub fn handle_message(&mut self, now: Millis, link: LinkId, message: Message) {
+        let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return };
+        let (end, is_inbound) = (*end, *is_inbound);
+        if let Some(count) = self.received.get_mut(usize::from(message.kind())) {
+            *count += 1;
+        }
+        if let Some(closes) = self.should_drop(&message) {
+            if closes {
+                self.close(link);
+            }
+            return self.finish();
+        }
+        match message {
+            Message::Light(publication) => match end {
+                End::Node(id) => {
+                    self.record_activity(now, id);
+                    self.cause(Action::Publish(publication));
+                }
+                // A peer must identify itself before it sends a light message.
+                End::Handshake(_) | End::Unknown => self.close(link),
+            },
+            Message::Full(header, body) => {
+                let sender = self.peers.contains_key(&header.sender).then_some(header.sender);
+                if let Some(id) = sender {
+                    if is_inbound {
+                        self.bind_inbound(link, id);
+                    }
+                    self.record_activity(now, id);
+                    self.process_header(now, id, &header);
+                    self.check_restarted_primary(now, link, id, &header);
+                }
+                self.process_body(now, link, sender, &header, body);
+            }
+        }
+        self.finish();
+    }
+
+    fn record_activity(&mut self, now: Millis, id: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.last_received = Some(now);
+        }
+    }
+
+    fn process_body(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        sender: Option<NodeId>,
+        header: &Header,
+        body: Body,
+    ) {
+        let Some(id) = sender else {
+            if let Body::Heartbeat { kind, .. } = body {
+                self.process_unknown_sender(now, link, header, kind);
+            }
+            return;
+        };
+        match body {
+            Body::Heartbeat { kind, gossip, extensions } => {
+                self.note_abilities(id, header, &extensions);
+                let is_first = self.note_dialect(link, header);
+                if !self.process_heartbeat(now, link, id, header, kind) {
+                    return;
+                }
+                self.process_role(now, id, header);
+                self.process_slots(now, id, header);
+                self.process_gossip(now, Some(id), gossip);
+                self.process_moves(id, header, &extensions);
+                self.process_extensions(now, id, extensions, is_first);
+                // The ping that opened this connection could not include the client endpoint.
+                if is_first && kind == Heartbeat::Pong && !self.client_endpoint().is_empty() {
+                    self.send_heartbeat(now, link, Heartbeat::Pong);
+                }
+            }
+            Body::Fail(failed) => self.process_fail(now, id, failed),
+            Body::Publish(publication) => self.cause(Action::Publish(publication)),
+            Body::VoteRequest => {
+                self.give_precedence(now, id);
+                self.handle_vote_request(now, id, header);
+            }
+            Body::Vote => self.count_vote(now, id, header),
+            Body::Update { node, epoch, slots } => {
+                self.process_update(now, node, epoch, &slots);
+            }
+            Body::ManualFailoverStart => self.pause_for_failover(now, id),
+            Body::Module => {}
+        }
+    }
+
+    /// Processes the header fields that apply to every message from a known node.
+    fn process_header(&mut self, now: Millis, id: NodeId, header: &Header) {
+        if header.current_epoch > self.current_epoch {
+            self.current_epoch = header.current_epoch;
+            self.changed(UnsavedChanges::Critical);
+        }
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let gains = peer.offset == 0 && header.offset > 0;
+        peer.offset = header.offset;
+        if gains {
+            self.role_changed();
+        }
+        if header.marks.has(MessageFlags::PAUSED) {
+            self.process_final_offset(now, id, header.offset);
+        }
+    }
+
+    /// Records the dialect of a connection. Returns whether this is the first heartbeat received on it.
+    fn note_dialect(&mut self, link: LinkId, header: &Header) -> bool {
+        let dialect = Dialect::of(header.flags);
+        self.links.get_mut(&link).is_some_and(|link| link.dialect.replace(dialect).is_none())
+    }
+
+    fn note_abilities(&mut self, id: NodeId, header: &Header, extensions: &[Extension]) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let shows_more = extensions.iter().any(|one| !one.is_old());
+        let would = extensions.is_empty() && header.marks.has(MessageFlags::EXTENSIONS);
+        peer.knows_moves = header.marks.has(MessageFlags::MOVES);
+        peer.knows_light = header.flags.has(Flags::LIGHT);
+        peer.knows_extensions = shows_more || would || peer.knows_light;
+        peer.no_failover = header.flags.has(Flags::NO_FAILOVER);
+        peer.takes_replicas = header.flags.has(Flags::TAKES_REPLICAS);
+    }
+
+    /// Handles a heartbeat from an unknown node, in a handshake that either side has started.
+    fn process_unknown_sender(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        header: &Header,
+        kind: Heartbeat,
+    ) {
+        let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return };
+        // With a single database, database 1 is reserved for the keys of incoming slots.
+        let differs = header.marks.has(MessageFlags::DATABASES) != self.settings.has_databases;
+        if differs && header.marks.has(MessageFlags::MOVES) {
+            let text = format!(
+                "Node {} cannot be in this cluster: cluster-databases is 1 on one node and greater than 1 on the other",
+                header.sender
+            );
+            self.log(Level::Warning, text);
+            return self.close(link);
+        }
+        match *end {
+            End::Handshake(name) => self.complete_handshake(now, link, name, header),
+            End::Node(expected) if !is_inbound => {
+                self.lose(link, expected, header.sender);
+                return;
+            }
+            _ => {}
+        }
+        if kind == Heartbeat::Pong {
+            return;
+        }
+        self.learn_own_address(link, kind);
+        if kind == Heartbeat::Meet && header.sender != self.myself.id {
+            let address = self.address_of_sender(link, header);
+            self.start_handshake(now, address, false);
+        }
+        self.send_heartbeat(now, link, Heartbeat::Pong);
+    }
+
+    /// Completes a handshake now that the node's ID is known.
+    fn complete_handshake(&mut self, now: Millis, link: LinkId, name: NodeId, header: &Header) {
+        let Some(handshake) = self.handshakes.remove(&name) else { return };
+        if header.sender == self.myself.id {
+            self.close(link);
+            return;
+        }
+        let mut node = Node::new(header.sender, handshake.address);
+        node.address.port = header.address.port;
+        node.address.other_port = header.address.other_port;
+        node.role = header.primary.map_or(Role::Primary, |id| Role::Replica(Some(id)));
+        node.epoch = if node.is_primary() { header.epoch } else { 0 };
+        (node.last_pong, node.last_received) = (Some(now), Some(now));
+        (node.met, node.awaits_first_ping) = (Some(now), !handshake.sends_meet);
+        node.knows_moves = header.marks.has(MessageFlags::MOVES);
+        node.outbound = Some(link);
+        if let Some(link) = self.links.get_mut(&link) {
+            link.end = End::Node(node.id);
+            node.lease_start = link.asked.pop_front();
+        }
+        self.forgotten.remove(&node.id);
+        self.log(Level::Debug, format!("Handshake with node {} completed.", node.id));
+        let id = node.id;
+        self.add_peer(node);
+        self.process_slots(now, id, header);
+    }
+
+    /// Clears the address of `expected`, because a different node replied there.
+    fn lose(&mut self, link: LinkId, expected: NodeId, found: NodeId) {
+        self.log(
+            Level::Debug,
+            format!("PONG contains mismatching sender ID. About node {expected}, found {found}"),
+        );
+        if let Some(peer) = self.peers.get_mut(&expected) {
+            peer.address = Address::default();
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
+        }
+        self.close(link);
+    }
+
+    /// Handles a heartbeat from a known node on any connection. Returns false if the rest of the message must be
+    /// ignored.
+    fn process_heartbeat(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        id: NodeId,
+        header: &Header,
+        kind: Heartbeat,
+    ) -> bool {
+        let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return false };
+        match *end {
+            End::Handshake(name) => {
+                // The node is already known, possibly at another address.
+                self.update_address(link, id, header);
+                self.remove_handshake(name);
+                return false;
+            }
+            End::Node(expected) if !is_inbound && expected != id => {
+                self.lose(link, expected, id);
+                return false;
+            }
+            _ => {}
+        }
+        if kind == Heartbeat::Pong {
+            if !is_inbound {
+                self.record_pong(now, id);
+            }
+        } else {
+            let peer = self.peers.get_mut(&id).filter(|_| kind == Heartbeat::Ping);
+            if let Some(peer) = peer.filter(|peer| peer.awaits_first_ping) {
+                (peer.met, peer.awaits_first_ping) = (None, false);
+            }
+            self.learn_own_address(link, kind);
+            self.update_address(link, id, header);
+            self.send_heartbeat(now, link, Heartbeat::Pong);
+        }
+        true
+    }
+
+    /// Learns this node's own address from the local end of a connection: at a MEET, and whenever more nodes connect to
+    /// that address than to the recorded one, as after a restart with a new address.
+    fn learn_own_address(&mut self, link: LinkId, kind: Heartbeat) {
+        let Some(ip) = self.links.get(&link).map(|link| link.own_ip.clone()) else { return };
+        let recorded = &self.myself.address.ip;
+        if !self.settings.announced.ip.is_empty() || ip.is_empty() || *recorded == ip {
+            return;
+        }
+        let peers_at = |ip: &str| {
+            let inbound = self.peers.values().filter_map(|peer| self.links.get(&peer.inbound?));
+            inbound.filter(|link| link.own_ip == ip).count()
+        };
+        if kind == Heartbeat::Meet || recorded.is_empty() || peers_at(&ip) > peers_at(recorded) {
+            self.log(Level::Warning, format!("IP address for this node updated to {ip}"));
+            self.myself.address.ip = ip;
+            self.changed(UnsavedChanges::Recoverable);
+            self.role_changed();
+        }
+    }
+
+    fn address_of_sender(&self, link: LinkId, header: &Header) -> Address {
+        let mut address = header.address.clone();
+        if address.ip.is_empty() {
+            address.ip = self.links.get(&link).map(|link| link.peer_ip.clone()).unwrap_or_default();
+        }
+        address
+    }
+
+    /// Updates the address of a node from its header, and closes the connection to its old address.
+    fn update_address(&mut self, link: LinkId, id: NodeId, header: &Header) {
+        let address = self.address_of_sender(link, header);
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        if peer.outbound == Some(link) || peer.address == address || address.ip.is_empty() {
+            return;
+        }
+        let bus_address = |at: &Address| (at.ip.clone(), at.bus_port);
+        let has_moved = bus_address(&peer.address) != bus_address(&address);
+        peer.address = address;
+        let (outbound, at) = (peer.outbound, peer.address.clone());
+        self.changed(UnsavedChanges::Recoverable);
+        self.role_changed();
+        if has_moved {
+            self.note_moved(id);
+            if let Some(link) = outbound {
+                self.close(link);
+            }
+            let text = format!("Address updated for node {id}, now {}:{}", at.ip, at.port);
+            self.log(Level::Warning, text);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Restart protection: replaces a primary that has restarted with less data than before.
+//!
+//! A primary that restarts before its failure is detected would remain the primary, and its replicas would copy its
+//! data, which may be empty. To prevent that, the replica with the highest offset starts a forced failover as soon as
+//! its primary reports a lower offset than its own. Only a reply on an outbound connection opened after the replication
+//! stream stopped is used for this. An unsolicited message may be older than it appears: a replica that was paused can
+//! read it together with later writes.
+//!
+//! If the primary restarts at a new address, as it does in Kubernetes, replicas do not connect to its server until it
+//! has replied on the bus. Otherwise a full sync could erase their data before they fail over.
+//!
+//! A former primary can also have a higher offset than its successor, because of writes that it accepted while
+//! partitioned. That does not trigger a failover.
+
+use crate::action::{Level, LinkId};
+use crate::machine::Cluster;
+use crate::manual_failover::FailoverMode;
+use crate::wire::Header;
+use base::{Millis, NodeId};
+
+/// This node's primary has a new address and has not reported its offset from there yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RelocatedPrimary {
+    pub(crate) id: NodeId,
+    until: Millis,
+}
+
+impl Cluster {
+    /// Records that the address of a node has changed.
+    pub(crate) fn note_moved(&mut self, id: NodeId) {
+        let is_mine = self.stream_of == Some(id) && self.myself.follows(id);
+        if is_mine && !self.facts.is_linked {
+            let until = self.learned + self.settings.manual_failover_timeout;
+            self.moved = Some(RelocatedPrimary { id, until });
+        }
+    }
+
+    /// Resumes replication from a relocated primary, whatever its offset, if no replica has replaced it in time.
+    pub(crate) fn follow_moved(&mut self, now: Millis) {
+        if self.order.is_none() && self.moved.take_if(|moved| now > moved.until).is_some() {
+            self.role_changed();
+        }
+    }
+
+    /// Checks the offset that `id` reports. Starts a failover if it is this node's primary, has lost data, and this
+    /// replica is eligible.
+    pub(crate) fn check_restarted_primary(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        id: NodeId,
+        header: &Header,
+    ) {
+        let is_mine =
+            self.stream_of == Some(id) && self.myself.follows(id) && header.primary.is_none();
+        if !is_mine || self.facts.is_linked || self.order.is_some() {
+            return;
+        }
+        let asked = self.links.get(&link).filter(|link| !link.is_inbound);
+        let since = asked.map(|link| link.since);
+        let is_news = since.zip(self.facts.silence).is_some_and(|(since, last)| since > last);
+        let here = self.myself.offset;
+        if is_news && header.offset >= here && self.moved.take().is_some() {
+            self.role_changed();
+        }
+        let may = !self.settings.no_failover && self.has_recent_data(now) && self.rank() == 0;
+        if is_news && header.offset < here && may {
+            let there = header.offset;
+            self.log(
+                Level::Warning,
+                format!(
+                    "Primary restarted with offset {there}, behind this replica's offset {here}; starting a forced failover"
+                ),
+            );
+            self.start_manual_failover(now, FailoverMode::Forced);
+        }
+    }
+}

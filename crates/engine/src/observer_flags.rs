@@ -1,0 +1,41 @@
+//! Flags that select which commands, key lookups and key changes are recorded for observers.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// Record key misses, for keyspace events.
+pub(crate) const MISSES: u8 = 1;
+/// Record new keys, for keyspace events.
+pub(crate) const NEW: u8 = 2;
+/// Record changed keys, for client-side caching.
+pub(crate) const CHANGES: u8 = 4;
+/// Panic when a specific key changes (`DEBUG PANIC-ON-CHANGE`).
+pub(crate) const PANICS: u8 = 8;
+/// Record command cost per key (`HOTKEYS`).
+pub(crate) const HOT_KEYS: u8 = 16;
+/// Record command cost per slot (`cluster-slot-stats-enabled`).
+pub(crate) const SLOTS: u8 = 32;
+/// Record requests that a cluster would reject (`cluster-compatibility-sample-ratio`).
+pub(crate) const COMPATIBILITY: u8 = 64;
+/// The flags that require inspecting every executed command.
+pub(crate) const OF_COMMANDS: u8 = HOT_KEYS | SLOTS | COMPATIBILITY;
+
+/// The currently enabled observer flags.
+#[derive(Debug, Default)]
+pub struct ObserverFlags(AtomicU8);
+
+impl ObserverFlags {
+    /// Returns all enabled flags. Costs one load.
+    #[inline]
+    pub(crate) fn enabled(&self) -> u8 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Enables or disables the flags in `which`.
+    pub(crate) fn set(&self, which: u8, is_enabled: bool) {
+        if is_enabled {
+            self.0.fetch_or(which, Ordering::Relaxed);
+        } else {
+            self.0.fetch_and(!which, Ordering::Relaxed);
+        }
+    }
+}

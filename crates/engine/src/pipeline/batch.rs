@@ -1,0 +1,238 @@
+//! A request batch: requests that are parsed and prefetched together and then run in order. They come from the ready
+//! connections of an event loop or from the replication stream.
+
+use super::{PreparedRequest, prepare};
+use crate::args::Request;
+use crate::command::CommandTable;
+use keyspace::Keyspace;
+use resp::request::{Arguments, Limits, Parser, Progress};
+use std::cell::Cell;
+use structures::{Lines, PrefetchStage};
+
+/// The maximum number of requests in a batch.
+const BATCH_MAX: usize = 128;
+/// The argument capacity retained between batches.
+const RANGES_RETAINED_MAX: usize = 16 * 1024;
+/// The capacity retained for inline commands, in bytes.
+const INLINE_BYTES_RETAINED_MAX: usize = 64 * 1024;
+
+/// One request of a batch.
+#[derive(Debug)]
+pub struct PendingRequest {
+    /// The slot of the request's connection.
+    pub slot: usize,
+    /// The request's argument ranges in the batch.
+    ranges: (usize, usize),
+    /// The start of the request's bytes, in the connection's input or in the batch's own buffer.
+    base: usize,
+    /// The request is an inline command, whose bytes are in the batch's own buffer.
+    is_inline: bool,
+    is_canonical: bool,
+    /// The start of the next request in the connection's input.
+    pub end: usize,
+    /// The command and the location of its first key.
+    pub prepared: PreparedRequest,
+    /// The connection's database at parse time, which is accurate enough for prefetching.
+    db: u32,
+    fetched: Cell<PrefetchStage>,
+}
+
+impl PendingRequest {
+    /// Returns the cache lines to prefetch after the stage `fetched`. Skips a locked shard.
+    #[inline]
+    fn next_lines(&self, fetched: PrefetchStage, keyspace: &Keyspace) -> Option<Lines> {
+        let place = self.prepared.place;
+        let next = keyspace.try_lock(place.shard())?.next_lines(self.db, place.hash, fetched);
+        let (lines, fetched) = next?;
+        self.fetched.set(fetched);
+        Some(lines)
+    }
+}
+
+#[inline]
+fn prefetch<const N: usize>(all: [Option<Lines>; N]) {
+    all.iter().flatten().for_each(|lines| lines.prefetch());
+}
+
+/// The reason why a batch stopped filling.
+#[derive(Debug)]
+pub enum Stop {
+    /// The batch is full.
+    Full,
+    /// The remaining bytes are an incomplete request.
+    Incomplete,
+    /// The remaining bytes are a protocol error.
+    Unreadable(String),
+}
+
+/// A batch of parsed requests.
+#[derive(Debug, Default)]
+pub struct RequestBatch {
+    /// The requests in execution order.
+    pub pending: Vec<PendingRequest>,
+    ranges: Vec<(u32, u32)>,
+    inline_bytes: Vec<u8>,
+}
+
+impl RequestBatch {
+    /// Empties the batch for reuse.
+    #[inline]
+    pub fn clear(&mut self) {
+        self.pending.clear();
+        self.ranges.clear();
+        self.ranges.shrink_to(RANGES_RETAINED_MAX);
+        self.inline_bytes.clear();
+        self.inline_bytes.shrink_to(INLINE_BYTES_RETAINED_MAX);
+    }
+
+    /// Returns whether the batch contains a request of the given connection.
+    #[inline]
+    pub fn holds(&self, slot: usize) -> bool {
+        self.pending.iter().any(|pending| pending.slot == slot)
+    }
+
+    /// Extends the connection's last request to also consume the input up to `end`.
+    pub fn extend_last(&mut self, slot: usize, end: usize) {
+        if let Some(last) = self.pending.iter_mut().rev().find(|pending| pending.slot == slot) {
+            last.end = end;
+        }
+    }
+
+    /// Returns whether the batch is full.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.pending.len() >= BATCH_MAX
+    }
+
+    /// Adds the request that `arguments` describes. It begins at `start` in `input`, and its connection uses database
+    /// `db`.
+    #[inline]
+    pub fn push(
+        &mut self,
+        (slot, db): (usize, u32),
+        arguments: &Arguments,
+        input: &[u8],
+        start: usize,
+        end: usize,
+        table: &CommandTable,
+    ) {
+        let first = self.ranges.len();
+        self.ranges.extend_from_slice(arguments.ranges());
+        let (is_inline, is_canonical) = (arguments.is_inline(), arguments.is_canonical());
+        let base = if is_inline {
+            let base = self.inline_bytes.len();
+            self.inline_bytes.extend_from_slice(arguments.bytes(&[]));
+            base
+        } else {
+            start
+        };
+        let bytes = if is_inline { &self.inline_bytes[base..] } else { &input[start..] };
+        let prepared = prepare(table, Request::new(bytes, &self.ranges[first..]));
+        if let Some(last) = self.pending.last_mut() {
+            last.prepared.note_next(&prepared);
+        }
+        let ranges = (first, self.ranges.len());
+        let has_key = prepared.key_word > 0;
+        let fetched = Cell::new(if has_key { PrefetchStage::Nothing } else { PrefetchStage::All });
+        self.pending.push(PendingRequest {
+            slot,
+            ranges,
+            base,
+            is_inline,
+            is_canonical,
+            end,
+            prepared,
+            db,
+            fetched,
+        });
+    }
+
+    /// Adds the complete requests in `input` from `at`, and advances `at` past them. For a single connection, which
+    /// uses database `db`.
+    pub fn fill(
+        &mut self,
+        (parser, limits): (&mut Parser, &Limits),
+        arguments: &mut Arguments,
+        input: &[u8],
+        at: &mut usize,
+        db: u32,
+        table: &CommandTable,
+    ) -> Stop {
+        while !self.is_full() {
+            let start = *at;
+            match parser.parse(input.get(start..).unwrap_or_default(), limits, arguments) {
+                Ok(Progress::Complete { consumed }) => {
+                    *at += consumed;
+                    self.push((0, db), arguments, input, start, *at, table);
+                }
+                Ok(Progress::Empty { consumed }) => {
+                    *at += consumed;
+                    self.extend_last(0, *at);
+                }
+                Ok(Progress::Incomplete { .. }) => return Stop::Incomplete,
+                Err(error) => return Stop::Unreadable(error.to_string()),
+            }
+        }
+        Stop::Full
+    }
+
+    /// Prefetches memory for later requests; call this before running the request at `at`. The shard, bucket, overflow
+    /// bucket and entry each depend on the previous one, so the stages are two requests apart, and each handles two
+    /// requests at once.
+    #[inline]
+    pub fn prefetch(&self, at: usize, keyspace: &Keyspace) {
+        // With a single request, there is no latency to overlap.
+        if at.is_multiple_of(2) && self.pending.len() > 1 {
+            self.prefetch_pairs(at, keyspace);
+        }
+    }
+
+    fn prefetch_pairs(&self, at: usize, keyspace: &Keyspace) {
+        if at == 0 {
+            // The first requests have no predecessors that prefetched for them.
+            prefetch(self.next_lines::<6>(0, PrefetchStage::Nothing, keyspace));
+            prefetch(self.next_lines::<4>(0, PrefetchStage::Bucket, keyspace));
+            prefetch(self.next_lines::<2>(0, PrefetchStage::Overflow, keyspace));
+        }
+        let buckets = self.next_lines::<2>(at + 6, PrefetchStage::Nothing, keyspace);
+        let entries = self.next_lines::<2>(at + 4, PrefetchStage::Bucket, keyspace);
+        let overflow_entries = self.next_lines::<2>(at + 2, PrefetchStage::Overflow, keyspace);
+        prefetch(buckets);
+        prefetch(entries);
+        prefetch(overflow_entries);
+        for pending in self.pending.iter().skip(at + 8).take(2) {
+            keyspace.lines_of(pending.prepared.place.shard()).prefetch();
+        }
+    }
+
+    /// Returns the next cache lines for those of the `N` requests from `first` that have reached the stage `fetched`.
+    #[allow(
+        clippy::inline_always,
+        reason = "runs for every request, and its result should stay in registers"
+    )]
+    #[inline(always)]
+    fn next_lines<const N: usize>(
+        &self,
+        first: usize,
+        fetched: PrefetchStage,
+        keyspace: &Keyspace,
+    ) -> [Option<Lines>; N] {
+        let mut all = [None; N];
+        for (lines, at) in all.iter_mut().zip(first..) {
+            let due = self.pending.get(at).filter(|pending| pending.fetched.get() == fetched);
+            *lines = due.and_then(|pending| pending.next_lines(fetched, keyspace));
+        }
+        all
+    }
+
+    /// Returns the arguments of `pending`, given its connection's `input`.
+    #[inline]
+    pub fn request<'a>(&'a self, pending: &PendingRequest, input: &'a [u8]) -> Request<'a> {
+        let bytes = if pending.is_inline { &self.inline_bytes } else { input };
+        Request {
+            bytes: bytes.get(pending.base..).unwrap_or_default(),
+            ranges: &self.ranges[pending.ranges.0..pending.ranges.1],
+            is_canonical: pending.is_canonical,
+        }
+    }
+}

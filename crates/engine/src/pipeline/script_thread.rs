@@ -1,0 +1,431 @@
+//! The script thread, which runs long scripts outside the event loops.
+//!
+//! A script or function first runs [speculatively](super::speculative) on its client's event loop. If it runs for more than
+//! [`SPECULATION_US_MAX`], or does something that cannot be undone, it is rolled back and its request is passed to the script
+//! thread ([`crate::long_scripts`]). So is an `EXEC` that contains a script. The connection blocks as if on a key, and
+//! its event loop continues.
+//!
+//! On the script thread, a script may run indefinitely and holds no locks between commands. Each command locks its
+//! shards as usual and [reserves](crate::reservations) them until the script has finished and its effects are in the log. No
+//! client sees partial results, and the log order is a valid serial order. A command that needs the entire keyspace
+//! reserves all shards. The global keyspace lock is also reserved, so no other thread can get exclusive access.
+//!
+//! A command that needs a reserved shard is parked or, once the script has exceeded `busy-reply-threshold`, rejected
+//! with `BUSY`.
+
+use super::call::Call;
+use super::worker::Worker;
+use crate::args::Request;
+use crate::blocking::{Wait, Waiter};
+use crate::command::{CommandEntry, Scope};
+use crate::context::Outcome;
+use crate::error::CommandError;
+use crate::gates::Verdict;
+use crate::keys::KeyLocation;
+use crate::long_scripts::ScriptJob;
+use crate::mailbox::Answer;
+use crate::node::Node;
+use crate::placement::{Slices, place};
+use crate::session::{Blocked, Session};
+use keyspace::{LockSet, Reservation, SHARD_COUNT};
+use smallvec::SmallVec;
+use spec::Flag;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// How long a script may occupy its event loop, in microseconds.
+pub(super) const SPECULATION_US_MAX: u64 = 2_000;
+/// The polling interval for conditions that have no wake-up.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long the next script waits, so that clients delayed by the previous one run first.
+const GIVE_WAY: Duration = Duration::from_micros(100);
+
+/// Starts the script thread.
+pub(super) fn start(node: &Node) -> io::Result<Thread> {
+    let node = node.shared().ok_or(io::ErrorKind::NotFound)?;
+    let body = move || {
+        place(&[&node.settings.server_cpulist]);
+        node.take_slices(Slices::Long);
+        let Some(mut worker) = Worker::new(&node) else {
+            return tracing::error!(
+                "Cannot start the script thread: all worker slots are in use. This is a bug; please report it."
+            );
+        };
+        loop {
+            if let Some(job) = node.long_scripts.next() {
+                worker.run_script_job(job);
+            } else {
+                worker.tidy_programs();
+                thread::park();
+            }
+        }
+    };
+    let started = thread::Builder::new().name("programs".into()).spawn(body)?;
+    Ok(started.thread().clone())
+}
+
+/// The holder of a reservation that blocks a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReservedBy {
+    /// A key is being migrated to another server.
+    Move,
+    /// A script has reserved a shard.
+    Script,
+}
+
+impl<'n> Worker<'n> {
+    /// Returns the holder of a reservation on the keys of `request`, which must be locked. Costs one load while nothing
+    /// is reserved.
+    #[inline]
+    pub(super) fn reserved_by(
+        &self,
+        command: &CommandEntry,
+        request: Request<'_>,
+    ) -> Option<ReservedBy> {
+        if self.node.reservations.any() { self.find_reservation(command, request) } else { None }
+    }
+
+    #[cold]
+    fn find_reservation(&self, command: &CommandEntry, request: Request<'_>) -> Option<ReservedBy> {
+        let reservations = &self.node.reservations;
+        let keys = || command.keys(request).map(|(_, key)| key);
+        let is_held = || keys().any(|key| reservations.holds(KeyLocation::of(key).shard()));
+        // WATCH only registers the key, so it may proceed.
+        if !self.holds_reservations
+            && !command.flags.has(Flag::AllowBusy)
+            && reservations.holds_back(is_held)
+        {
+            return Some(ReservedBy::Script);
+        }
+        reservations.holds_back(|| reservations.moves_any(keys())).then_some(ReservedBy::Move)
+    }
+
+    /// Handles a command that conflicts with a reservation. It receives `BUSY` if a script has run for too long, and is
+    /// parked otherwise. A role change, which Sentinel depends on, kills a long script that has only read.
+    #[cold]
+    pub(super) fn hold_back(
+        &mut self,
+        reserved_by: ReservedBy,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        let is_killed = reserved_by == ReservedBy::Script
+            && self.changes_role(session, command)
+            && self.node.long_scripts.make_way();
+        if reserved_by == ReservedBy::Script
+            && !is_killed
+            && let Some(busy) = self.node.long_scripts.refusal()
+        {
+            return self.refuse(session, Some(command), &busy, out);
+        }
+        self.node.reservations.note_held_back();
+        session.postponed = true;
+        session.info.blocked.store(true, Ordering::Relaxed);
+        Outcome::Parked
+    }
+
+    /// Returns whether `command`, or a queued command that it runs, changes the node's role.
+    fn changes_role(&self, session: &Session, command: &CommandEntry) -> bool {
+        let does = |command: &CommandEntry| command.flags.has(Flag::ChangesRole);
+        let queued = session.queue.iter().flat_map(|queue| &queue.requests);
+        let mut queued = queued.filter_map(|owned| self.node.table.resolve(owned.request()));
+        does(command) || command.flags.has(Flag::RunsQueued) && queued.any(does)
+    }
+
+    /// Passes a request to the script thread.
+    #[cold]
+    pub(super) fn send_to_script_thread(
+        &mut self,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        if let Some(busy) = self.node.long_scripts.refusal() {
+            return self.refuse(session, Some(command), &busy, out);
+        }
+        let waiting = session.wait(command.index, request, Wait::for_itself());
+        let own = Box::new(session.lend());
+        session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
+        match self.node.long_scripts.send(ScriptJob { waiting, session: own }, || start(self.node))
+        {
+            Ok(()) => Outcome::Blocked,
+            Err(job) => {
+                *session = *job.session;
+                self.refuse(session, Some(command), &CommandError::Internal, out)
+            }
+        }
+    }
+
+    /// Runs a request from an event loop and replies to it. Called outside a request batch.
+    pub(crate) fn run_script_job(&mut self, job: ScriptJob) {
+        let ScriptJob { waiting, mut session } = job;
+        let (command, request) = self.request_of(&waiting);
+        let mut reply = Vec::new();
+        self.enter();
+        let run = || self.run_on_script_thread(&mut session, command, request, &mut reply);
+        let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
+            self.recover(&mut session);
+            reply = CommandError::Internal.reply();
+            Outcome::Done
+        });
+        if !self.deferred.is_empty() {
+            self.serve_deferred();
+        }
+        self.leave();
+        self.node.hand_over();
+        self.reply_to_script_job(&waiting, session, outcome, reply);
+        if self.resume_delayed_clients() {
+            thread::park_timeout(GIVE_WAY);
+        }
+        self.node.long_scripts.give_way();
+    }
+
+    fn reply_to_script_job(
+        &self,
+        waiting: &Arc<Waiter>,
+        mut session: Box<Session>,
+        outcome: Outcome,
+        reply: Vec<u8>,
+    ) {
+        session.runs_locally = false;
+        if waiting.claim() {
+            let tag = session.last_write;
+            self.node.answer(Arc::clone(waiting), Answer::Ran(session, outcome, reply), tag);
+        } else {
+            self.node.end_session(&mut session);
+        }
+    }
+
+    /// Replies `BUSY` to all queued requests, which have waited long enough.
+    #[cold]
+    pub(super) fn reject_script_jobs(&mut self) {
+        while let Some(busy) = self.node.long_scripts.refusal()
+            && let Some(ScriptJob { waiting, mut session }) = self.node.long_scripts.next()
+        {
+            let mut reply = Vec::new();
+            let (command, _) = self.request_of(&waiting);
+            let outcome = self.refuse(&mut session, Some(command), &busy, &mut reply);
+            self.reply_to_script_job(&waiting, session, outcome, reply);
+        }
+    }
+
+    pub(super) fn run_on_script_thread(
+        &mut self,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        loop {
+            let reservation = self.reserve();
+            // The node's state may have changed during the wait.
+            self.shut_own_gates(command);
+            let verdict = match self.ask(session, command, request) {
+                Verdict::Pass if command.flags.has(Flag::RunsQueued) => {
+                    self.exec_refusal(session).map_or(Verdict::Pass, Verdict::Refuse)
+                }
+                verdict => verdict,
+            };
+            match verdict {
+                Verdict::Pass => {
+                    return self.run_with_reservations(&reservation, session, out, |call| {
+                        if call.worker.is_debugging_synchronously() {
+                            call.reserve_all_shards(&reservation);
+                        }
+                        if command.flags.has(Flag::RunsQueued) {
+                            return call.exec(command);
+                        }
+                        let outcome = call.run_any(command, request, None);
+                        call.finish();
+                        outcome
+                    });
+                }
+                Verdict::Refuse(error) => return self.refuse(session, Some(command), &error, out),
+                // Only the event loop can forward or redirect a request to the new primary.
+                Verdict::Wait if self.debugger.is_none() && self.node.is_changing_role() => {
+                    return Outcome::Parked;
+                }
+                Verdict::Wait => {
+                    drop(reservation);
+                    self.leave();
+                    thread::park_timeout(POLL_INTERVAL);
+                    self.enter();
+                }
+            }
+        }
+    }
+
+    /// Reserves the global keyspace lock, leaving the request batch while it waits.
+    pub(super) fn reserve(&mut self) -> Reservation<'n> {
+        self.leave();
+        let reservation = self.node.keyspace.global_lock.reserve();
+        self.enter();
+        reservation
+    }
+
+    /// Runs `action` with a call whose commands reserve the shards that they access, then releases the shards. The
+    /// global keyspace lock must be reserved.
+    pub(super) fn run_with_reservations<T>(
+        &mut self,
+        reservation: &Reservation<'_>,
+        session: &mut Session,
+        out: &mut Vec<u8>,
+        action: impl FnOnce(&mut Call<'_, 'n>) -> T,
+    ) -> T {
+        self.holds_reservations = true;
+        let mut locks = LockSet::none(&self.node.keyspace);
+        let mut call = self.call(session, &mut locks, None, out);
+        call.program = Some(reservation);
+        let result = action(&mut call);
+        drop(locks);
+        self.end_script();
+        result
+    }
+
+    /// Releases the reservations of the script that ran on this thread, if any. Its effects must be in the log.
+    pub(super) fn end_script(&mut self) {
+        if std::mem::take(&mut self.holds_reservations) {
+            self.node.reservations.release_shards();
+        }
+    }
+
+    /// Waits while the script is suspended. Leaves the request batch so that other threads are not blocked.
+    pub(super) fn wait_while_halted(&mut self) {
+        while self.node.long_scripts.is_halted() {
+            self.seat.leave();
+            thread::park_timeout(POLL_INTERVAL);
+            self.seat.enter();
+        }
+    }
+
+    /// Resumes the clients that were delayed by the released reservations. Returns whether there were any.
+    pub(super) fn resume_delayed_clients(&mut self) -> bool {
+        if !self.node.reservations.take_held_back() {
+            return false;
+        }
+        self.enter();
+        self.effects.begin(self.node);
+        self.effects.everything_ready();
+        self.serve_removal_waiters();
+        self.leave();
+        self.node.wake_loops();
+        true
+    }
+}
+
+impl Call<'_, '_> {
+    /// Like [`Call::run`], but takes its own locks on the script thread.
+    #[inline]
+    pub(super) fn run_next(
+        &mut self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        first: Option<(&[u8], KeyLocation)>,
+    ) -> Outcome {
+        match self.program {
+            Some(program) => self.run_reserving(program, command, request, first),
+            None => self.run(command, request, first),
+        }
+    }
+
+    /// Runs a command of a script. The shards that it accesses stay reserved until the script finishes.
+    fn run_reserving(
+        &mut self,
+        program: &Reservation<'_>,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        first: Option<(&[u8], KeyLocation)>,
+    ) -> Outcome {
+        if command.scope_of(request) == Scope::All {
+            self.reserve_all_shards(program);
+            return self.run_exclusive(program, command, request);
+        }
+        if command.flags.has(Flag::EntersShards) {
+            self.reserve_all_shards(program);
+        }
+        self.reserve_key_shards(command, request);
+        let outcome = self.run(command, request, first);
+        self.unlock_shards();
+        outcome
+    }
+
+    /// Locks and reserves the shards of the command's keys.
+    pub(super) fn reserve_key_shards(&mut self, command: &CommandEntry, request: Request<'_>) {
+        let reservations = &self.worker.node.reservations;
+        let keys = || command.keys(request).map(|(_, key)| key);
+        let shards = keys().map(|key| KeyLocation::of(key).shard()).collect();
+        self.take(shards, || reservations.moves_any(keys()));
+    }
+
+    /// Unlocks the script's shards, which stay reserved.
+    pub(super) fn unlock_shards(&mut self) {
+        *self.locks = LockSet::none(&self.worker.node.keyspace);
+    }
+
+    /// Locks and reserves `shards`, once none of the command's keys is being migrated.
+    pub(super) fn take(&mut self, mut shards: SmallVec<[u16; 8]>, moves: impl Fn() -> bool) {
+        let node = self.worker.node;
+        loop {
+            match LockSet::keys(&node.keyspace, &mut shards) {
+                Some(locks) if !moves() => {
+                    shards.iter().for_each(|&shard| node.reservations.take(shard));
+                    *self.locks = locks;
+                    return;
+                }
+                // The migrating thread needs the key's lock.
+                Some(locks) => {
+                    drop(locks);
+                    thread::park_timeout(POLL_INTERVAL);
+                }
+                // Shard locks are held only briefly.
+                None => thread::yield_now(),
+            }
+        }
+    }
+
+    /// Reserves all shards and waits for running key migrations. No new ones can start.
+    fn reserve_all_shards(&mut self, program: &Reservation<'_>) {
+        let node = self.worker.node;
+        if !node.reservations.holds_all() {
+            self.worker.seat.leave();
+            let exclusive = program.exclusive();
+            (0..SHARD_COUNT).for_each(|shard| node.reservations.take(shard));
+            drop(exclusive);
+            self.worker.seat.enter();
+        }
+        while node.reservations.any_moves() {
+            thread::park_timeout(POLL_INTERVAL);
+        }
+    }
+
+    /// Runs a command with exclusive access. The time remains the script's start time.
+    fn run_exclusive(
+        &mut self,
+        program: &Reservation<'_>,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> Outcome {
+        self.worker.seat.leave();
+        let exclusive = program.exclusive();
+        let mut locks = LockSet::all(&self.worker.node.keyspace);
+        let mut call = Call {
+            worker: &mut *self.worker,
+            session: &mut *self.session,
+            locks: &mut locks,
+            exclusive: Some(&exclusive),
+            program: None,
+            reply: &mut *self.reply,
+        };
+        let outcome = call.run(command, request, None);
+        drop(locks);
+        drop(exclusive);
+        self.worker.seat.enter();
+        outcome
+    }
+}

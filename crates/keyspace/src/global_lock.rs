@@ -1,0 +1,205 @@
+//! The global keyspace lock, which gives one thread brief exclusive access to the entire keyspace.
+//!
+//! Every thread that accesses the keyspace owns a [`ReaderSlot`] and is *inside* while it runs commands. A thread that needs
+//! exclusive access (FLUSHALL, a role change, the start of a snapshot) *closes* the lock and waits until no thread is
+//! inside. No thread enters until the lock reopens. This avoids taking 1024 shard locks.
+//!
+//! A long-running script *reserves* the lock: it stays open, but no other thread can acquire it exclusively.
+//!
+//! Correctness: entering is "store inside, fence, load closed" and closing is "store closed, fence, load inside", so at
+//! least one of two racing threads sees the other (`tests/model.rs` checks every interleaving). Entering costs one
+//! fence per request batch, not per command.
+
+use crate::sync::{
+    AtomicBool, Mutex, MutexGuard, Ordering, Rank, SPINS_MAX, fence, spin_loop, yield_now,
+};
+
+/// The state of a reader slot. Each has its own cache line, because each is written by a different thread.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct SlotState {
+    taken: AtomicBool,
+    inside: AtomicBool,
+}
+
+/// The global keyspace lock of a node.
+#[derive(Debug)]
+pub struct GlobalLock {
+    closed: AtomicBool,
+    /// Held by the thread that is allowed to close the lock.
+    owner: Mutex<()>,
+    /// Set while that thread holds a long-term reservation, during which the lock is mostly open.
+    reserved: AtomicBool,
+    /// Held while the lock is closed. Threads that are waiting to enter sleep on this mutex.
+    closing: Mutex<()>,
+    slots: Box<[SlotState]>,
+}
+
+impl GlobalLock {
+    /// Creates a lock for at most `readers` threads.
+    pub fn new(readers: usize) -> GlobalLock {
+        GlobalLock {
+            closed: AtomicBool::new(false),
+            owner: Mutex::new(Rank::GlobalLock, ()),
+            reserved: AtomicBool::new(false),
+            closing: Mutex::new(Rank::ClosedGlobalLock, ()),
+            slots: (0..readers).map(|_| SlotState::default()).collect(),
+        }
+    }
+
+    /// Allocates a reader slot for the calling thread. Returns `None` if all slots are in use.
+    pub fn reader_slot(&self) -> Option<ReaderSlot<'_>> {
+        let free = |state: &&SlotState| {
+            state.taken.compare_exchange(false, true, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+        };
+        self.slots.iter().find(free).map(|state| ReaderSlot { global_lock: self, state })
+    }
+
+    /// Returns whether a thread has, or is waiting for, exclusive access.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Relaxed)
+    }
+
+    /// Waits until no thread is inside, and keeps all threads out until the guard is dropped. If the lock is reserved,
+    /// first waits for the reservation to end, so do not call this from a thread that other threads wait for.
+    ///
+    /// The caller must not be inside; otherwise it deadlocks.
+    pub fn exclusive(&self) -> Exclusive<'_> {
+        self.close(Some(self.owner.lock()))
+    }
+
+    /// Like [`GlobalLock::exclusive`], but returns `None` if the lock is reserved.
+    pub fn try_exclusive(&self) -> Option<Exclusive<'_>> {
+        loop {
+            if let Some(owner) = self.owner.try_lock() {
+                return Some(self.close(Some(owner)));
+            }
+            if self.reserved.load(Ordering::Acquire) {
+                return None;
+            }
+            // Another thread briefly has exclusive access.
+            self.await_opening();
+            yield_now();
+        }
+    }
+
+    /// Waits until every thread that is inside has left once, even if the lock is reserved.
+    pub fn settle(&self) {
+        drop(self.close(None));
+    }
+
+    /// Waits to reserve the lock. No other thread can get exclusive access until the reservation is dropped.
+    pub fn reserve(&self) -> Reservation<'_> {
+        let owner = self.owner.lock();
+        self.reserved.store(true, Ordering::Release);
+        Reservation { global_lock: self, _owner: owner }
+    }
+
+    fn close<'a>(&'a self, owner: Option<MutexGuard<'a, ()>>) -> Exclusive<'a> {
+        let closing = self.closing.lock();
+        self.closed.store(true, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+        for state in &self.slots {
+            // No thread stays inside for longer than one request batch.
+            while !spin_until(|| !state.inside.load(Ordering::Acquire)) {
+                yield_now();
+            }
+        }
+        Exclusive { global_lock: self, _closing: closing, _owner: owner }
+    }
+
+    /// Waits until the lock is open. Spins briefly, then sleeps.
+    fn await_opening(&self) {
+        if !spin_until(|| !self.closed.load(Ordering::Acquire)) {
+            drop(self.closing.lock());
+        }
+    }
+}
+
+/// One thread's reader slot in the global keyspace lock.
+#[derive(Debug)]
+pub struct ReaderSlot<'a> {
+    global_lock: &'a GlobalLock,
+    state: &'a SlotState,
+}
+
+impl ReaderSlot<'_> {
+    /// Acquires shared access. While the lock is closed, spins briefly and then sleeps until exclusive access ends.
+    #[inline]
+    pub fn enter(&self) {
+        loop {
+            self.state.inside.store(true, Ordering::Relaxed);
+            fence(Ordering::SeqCst);
+            if !self.global_lock.closed.load(Ordering::Acquire) {
+                return;
+            }
+            self.state.inside.store(false, Ordering::Release);
+            self.global_lock.await_opening();
+        }
+    }
+
+    /// Returns whether the thread has shared access.
+    pub fn is_inside(&self) -> bool {
+        self.state.inside.load(Ordering::Acquire)
+    }
+
+    /// Releases shared access.
+    #[inline]
+    pub fn leave(&self) {
+        self.state.inside.store(false, Ordering::Release);
+    }
+}
+
+impl Drop for ReaderSlot<'_> {
+    fn drop(&mut self) {
+        self.leave();
+        self.state.taken.store(false, Ordering::Release);
+    }
+}
+
+/// A guard that grants exclusive access to the keyspace until it is dropped.
+#[derive(Debug)]
+pub struct Exclusive<'a> {
+    global_lock: &'a GlobalLock,
+    _closing: MutexGuard<'a, ()>,
+    /// `None` within a reservation, which already holds this mutex.
+    _owner: Option<MutexGuard<'a, ()>>,
+}
+
+impl Drop for Exclusive<'_> {
+    fn drop(&mut self) {
+        self.global_lock.closed.store(false, Ordering::Release);
+    }
+}
+
+/// A guard that grants the sole right to acquire exclusive access until it is dropped.
+#[derive(Debug)]
+pub struct Reservation<'a> {
+    global_lock: &'a GlobalLock,
+    _owner: MutexGuard<'a, ()>,
+}
+
+impl Reservation<'_> {
+    /// Like [`GlobalLock::exclusive`], for the holder of the reservation.
+    pub fn exclusive(&self) -> Exclusive<'_> {
+        self.global_lock.close(None)
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.global_lock.reserved.store(false, Ordering::Release);
+    }
+}
+
+/// Spins briefly. Returns whether `done` became true.
+fn spin_until(done: impl Fn() -> bool) -> bool {
+    for _ in 0..SPINS_MAX {
+        if done() {
+            return true;
+        }
+        spin_loop();
+    }
+    done()
+}

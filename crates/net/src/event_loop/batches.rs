@@ -1,0 +1,246 @@
+//! Phases 2 and 3 of an iteration: parses the requests of all ready connections into batches and executes them.
+
+use super::LoopState;
+use crate::connection::{Connection, ITERATION_OUTPUT_BYTES, Suspension};
+use engine::CommandEntry;
+use engine::context::Outcome;
+use engine::gates::CLIENTS;
+use engine::mailbox::Message;
+use engine::session::{Blocked, ReplyMode};
+use engine::tracking::flag;
+use resp::reply::Writer;
+use resp::request::{Limits, Progress};
+use std::sync::atomic::Ordering;
+
+/// The maximum number of request batches per iteration, so that a connection with a lot of input does not delay writes
+/// and other connections.
+const BATCHES_MAX: usize = 64;
+
+impl LoopState<'_> {
+    /// Phases 2 and 3: fills request batches from the ready connections and executes them, until no input is left or
+    /// the limit per iteration is reached.
+    pub(super) fn run_batches(&mut self) {
+        for _ in 0..BATCHES_MAX {
+            self.window.clear();
+            let mut at = 0;
+            while at < self.ready.len() && !self.window.is_full() {
+                let slot = self.ready[at];
+                if self.parse(slot) {
+                    self.ready.swap_remove(at);
+                    if let Some(connection) = self.slots[slot].as_mut() {
+                        connection.queued = false;
+                    }
+                } else {
+                    at += 1;
+                }
+            }
+            if self.window.pending.is_empty() {
+                return;
+            }
+            self.run_batch();
+        }
+        // The remaining input waits for the next iteration, which starts with a different connection.
+        if !self.ready.is_empty() {
+            self.ready.rotate_left(1);
+        }
+    }
+
+    /// Parses as many requests as fit into the batch. Returns true if the connection has nothing more to parse in this
+    /// iteration.
+    fn parse(&mut self, slot: usize) -> bool {
+        let Some(connection) = self.slots[slot].as_mut() else { return true };
+        let waits = connection.hold != Suspension::None || connection.tag.is_some();
+        if connection.dead || connection.closing || waits {
+            return true;
+        }
+        let limit = self.node.settings.proto_max_bulk_len.get();
+        let limits = Limits {
+            authenticated: connection.session.info.login.is_authenticated(),
+            bulk_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX),
+        };
+        while !self.window.is_full() {
+            if connection.parse_held || connection.fault.is_some() {
+                // Parsing resumes after the parsed requests have executed.
+                return false;
+            }
+            let start = connection.parsed;
+            let input = connection.input.get(start..).unwrap_or_default();
+            match connection.parser.parse(input, &limits, &mut self.arguments) {
+                Ok(Progress::Complete { consumed }) => {
+                    connection.parsed = start + consumed;
+                    let (table, arguments) = (&self.node.table, &self.arguments);
+                    let (from, end) = ((slot, connection.session.db), connection.parsed);
+                    self.window.push(from, arguments, &connection.input, start, end, table);
+                    let last = self.window.pending.last();
+                    connection.parse_held = last
+                        .and_then(|pending| pending.prepared.command)
+                        .is_some_and(CommandEntry::ends_window);
+                }
+                Ok(Progress::Empty { consumed }) => {
+                    connection.parsed = start + consumed;
+                    if !connection.skip_empty(start) {
+                        self.window.extend_last(slot, connection.parsed);
+                    }
+                }
+                Ok(Progress::Incomplete { .. }) => {
+                    if !connection.ended {
+                        if !input.is_empty() {
+                            connection.keeps_input = true;
+                            connection.publish(&self.node.clients);
+                        }
+                        if !connection.interest.0 {
+                            // Reading was throttled; the write phase enables it again.
+                            self.mark_dirty(slot);
+                        }
+                        return true;
+                    }
+                    if self.window.holds(slot) {
+                        // Execute its requests first, then parse the connection again.
+                        return false;
+                    }
+                    connection.closing = true;
+                    self.mark_dirty(slot);
+                    return true;
+                }
+                Err(error) => {
+                    connection.fault = Some(error.message());
+                    if self.window.holds(slot) {
+                        return false;
+                    }
+                    self.fail_protocol(slot);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    fn fail_protocol(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        let Some(message) = connection.fault.take().filter(|_| !connection.closing) else { return };
+        let info = &connection.session.info;
+        tracing::debug!(
+            "Protocol error ({}) from client: id={} addr={}",
+            String::from_utf8_lossy(&message),
+            info.id,
+            info.address
+        );
+        if connection.session.reply_mode != ReplyMode::Off {
+            let text = [b"ERR ", &message[..]].concat();
+            Writer::new(&mut connection.output, connection.session.protocol).error(text);
+        }
+        connection.closing = true;
+        connection.consumed = connection.input.len();
+        connection.parsed = connection.consumed;
+        self.mark_dirty(slot);
+    }
+
+    fn run_batch(&mut self) {
+        self.worker.enter();
+        let window = std::mem::take(&mut self.window);
+        for (at, pending) in window.pending.iter().enumerate() {
+            window.prefetch(at, &self.node.keyspace);
+            let Some(connection) = self.slots[pending.slot].as_mut() else { continue };
+            // A connection that was suspended, even briefly, restarts parsing after its last executed request.
+            let is_rewound = connection.parsed < pending.end;
+            if connection.hold != Suspension::None || is_rewound || connection.ends() {
+                continue;
+            }
+            if connection.output.capacity() == 0 {
+                connection.output = self.pool.take(crate::connection::READ_BYTES);
+            }
+            let Connection { session, output, input, .. } = &mut **connection;
+            let reply_at = output.len();
+            let request = window.request(pending, input);
+            let outcome = self.worker.execute(session, &pending.prepared, request, output);
+            let caches = session.info.tracks(flag::ON);
+            let subscribes = !session.subscriptions.is_empty() || caches;
+            if matches!(outcome, Outcome::Parked) {
+                self.hold(pending.slot, Suspension::Parked);
+            } else {
+                connection.consumed = pending.end;
+                connection.parse_held = false;
+                self.after(pending.slot, &outcome);
+                if subscribes && self.mailbox().has_mail() {
+                    // Messages that the client sent to itself precede its next reply.
+                    self.reply_at = caches.then_some((pending.slot, reply_at));
+                    self.take_mail();
+                    self.reply_at = None;
+                }
+            }
+            self.worker.give_way();
+        }
+        self.worker.leave();
+        let mut faulty = Vec::new();
+        for pending in &window.pending {
+            if let Some(connection) = self.slots[pending.slot].as_mut()
+                && connection.fault.is_some()
+                && connection.hold == Suspension::None
+            {
+                faulty.push(pending.slot);
+            }
+        }
+        for slot in faulty {
+            self.fail_protocol(slot);
+        }
+        self.window = window;
+        self.detach_all();
+    }
+
+    /// Handles the outcome of a connection's command.
+    pub(super) fn after(&mut self, slot: usize, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Abort) {
+            self.kill(slot);
+            return;
+        }
+        let Some(mut connection) = self.slots[slot].as_mut() else { return };
+        let waits_for_key = matches!(connection.session.blocked, Some(Blocked::Keys(_)));
+        let is_executing = matches!(
+            &connection.session.blocked,
+            Some(Blocked::Keys(waiting)) if self.node.table.is_executing(waiting)
+        );
+        let waits_for_copies = matches!(connection.session.blocked, Some(Blocked::Replicas { .. }));
+        if matches!(outcome, Outcome::Blocked) && waits_for_copies {
+            // Count the waiter now, because closing the connection decrements the count.
+            self.node.replication.note_waiting(true);
+        }
+        if connection.has_much_output() {
+            if connection.exceeds_output_limit(&self.node.settings, self.now) {
+                return self.close_for_output(slot);
+            }
+            if self.node.shut_gates() & CLIENTS != 0 {
+                connection.publish(&self.node.clients);
+                // Evict clients before the next request evicts a key.
+                self.limit_clients();
+                match self.slots[slot].as_mut() {
+                    Some(same) if !same.dead => connection = same,
+                    _ => return,
+                }
+            }
+        }
+        let info = &connection.session.info;
+        let close = matches!(outcome, Outcome::Close) || info.closing.load(Ordering::Relaxed);
+        let is_output_full = connection.output.len() > ITERATION_OUTPUT_BYTES;
+        if close {
+            info.closing.store(true, Ordering::Relaxed);
+            connection.closing = true;
+        }
+        self.mark_dirty(slot);
+        match outcome {
+            Outcome::Blocked if is_executing => self.hold(slot, Suspension::Executing),
+            Outcome::Blocked => {
+                if !waits_for_key {
+                    // The condition may have been met before the client was registered as waiting.
+                    self.mailbox().send(Message::Recheck);
+                }
+                self.hold(slot, Suspension::Blocked);
+            }
+            Outcome::Detach => {
+                self.hold(slot, Suspension::Blocked);
+                self.detaching.push(slot);
+            }
+            _ if is_output_full => self.hold(slot, Suspension::Writing),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Removes connections from the event loop when the peer disconnects, the server closes them, or they become replicas
+//! or script debugging sessions.
+
+use super::LoopState;
+use crate::connection::{Connection, Suspension};
+use crate::listener::Listeners;
+use base::Millis;
+use engine::Session;
+use engine::session::Blocked;
+use std::os::fd::AsFd;
+use std::sync::atomic::Ordering;
+
+/// How long the reply to a write waits while AOF writes fail. The connection is then closed, because it is unknown
+/// whether the write will be durable.
+const REFUSED_MS: u64 = 10_000;
+/// A connection marked for closing is assumed to have no request in flight after it has been idle for this long.
+const LEAVING_MS: u64 = 100;
+/// The same limit between WATCH and EXEC, where client libraries cannot reconnect transparently.
+const LEAVING_WATCHER_MS: u64 = 5_000;
+
+impl LoopState<'_> {
+    /// Handles the end of a connection's input. As in Redis, requests already read are still executed, unless clients
+    /// are paused.
+    pub(super) fn end(&mut self, slot: usize) {
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        // The peer may have closed only its sending side, so first deliver the replies that are held by the reply
+        // barrier or did not fit into the socket.
+        let has_replies = connection.dirty || connection.unsent() > 0;
+        if !has_replies && !self.is_left_to_run(slot) {
+            return self.kill(slot);
+        }
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        connection.ended = true;
+        let (wants_write, hold) = (connection.interest.1, connection.hold);
+        if hold != Suspension::Executing {
+            self.stop_waiting(slot);
+        }
+        self.watch(slot, wants_write);
+        if hold == Suspension::Writing && !has_replies {
+            // The output that the connection was waiting to write has been discarded.
+            self.resume(slot);
+        }
+    }
+
+    /// Returns whether a connection whose input has ended still has requests to execute.
+    pub(super) fn is_left_to_run(&self, slot: usize) -> bool {
+        self.slots[slot].as_ref().is_some_and(|connection| match connection.hold {
+            Suspension::None => connection.queued && !connection.closing,
+            Suspension::Parked => !self.node.pause.is_running(self.now),
+            Suspension::Writing => !connection.closing,
+            Suspension::Executing => true,
+            Suspension::Blocked => false,
+        })
+    }
+
+    /// Cancels a connection's wait for keys, so that it consumes no more elements.
+    fn stop_waiting(&mut self, slot: usize) {
+        if let Some(connection) = self.slots[slot].as_ref()
+            && let Some(Blocked::Keys(waiting)) = &connection.session.blocked
+            && waiting.abandon()
+        {
+            self.node.waiters.remove(waiting);
+        }
+    }
+
+    /// Closes a connection at the end of the iteration.
+    pub(super) fn kill(&mut self, slot: usize) {
+        if let Some(connection) = self.slots.get_mut(slot).and_then(Option::as_mut)
+            && !connection.dead
+        {
+            connection.dead = true;
+            self.node.clients.set_memory(&connection.session.info, 0);
+            self.dead.push(slot);
+            self.stop_waiting(slot);
+        }
+    }
+
+    /// Closes a connection for CLIENT KILL.
+    pub(super) fn close_on_demand(&mut self, slot: usize, gently: bool) {
+        let Some(connection) = self.slots[slot].as_mut() else { return };
+        if gently {
+            connection.closing = true;
+            self.mark_dirty(slot);
+        } else {
+            self.kill(slot);
+        }
+    }
+
+    /// Returns whether the reply barrier has held the replies of `slot` for too long while AOF writes fail.
+    fn has_aof_wait_expired(&mut self, slot: usize) -> bool {
+        let Some(connection) = self.slots[slot].as_mut() else { return false };
+        if !connection.dirty || !self.node.append_only.refuses() {
+            connection.held_since = None;
+            return false;
+        }
+        let since = *connection.held_since.get_or_insert(self.now);
+        self.now.since(since).0 > REFUSED_MS
+    }
+
+    pub(super) fn close_idle(&mut self) {
+        let timeout_ms = self.node.settings.timeout.get().unsigned_abs() * 1000;
+        for slot in 0..self.slots.len() {
+            let Some(connection) = self.slots[slot].as_mut() else { continue };
+            connection.tidy(&mut self.pool, self.now);
+            connection.publish(&self.node.clients);
+            let session = &connection.session;
+            let last = Millis(session.info.last_interaction.load(Ordering::Relaxed));
+            let exempt = session.blocked.is_some()
+                || connection.held_in.is_some()
+                || session.postponed
+                || session.monitors
+                || !session.subscriptions.is_empty();
+            let idle_ms = self.now.since(last).0;
+            let leaving_ms =
+                if session.watched.is_some() { LEAVING_WATCHER_MS } else { LEAVING_MS };
+            let leaves = session.info.leaves.load(Ordering::Relaxed) && idle_ms > leaving_ms;
+            let idle = !exempt && (leaves || timeout_ms > 0 && idle_ms > timeout_ms);
+            if idle {
+                tracing::debug!("Closing idle client");
+            }
+            let over = connection.exceeds_output_limit(&self.node.settings, self.now);
+            let id = connection.session.info.id;
+            if over {
+                self.close_for_output(slot);
+            } else if self.has_aof_wait_expired(slot) {
+                tracing::warn!("Closing client id={id}: cannot append its write to the AOF");
+                self.kill(slot);
+            } else if idle {
+                self.kill(slot);
+            }
+        }
+    }
+
+    pub(super) fn free_dead(&mut self) {
+        for slot in std::mem::take(&mut self.dead) {
+            if let Some(connection) = self.take_out(slot) {
+                self.driver.forget(slot, connection.socket.as_fd());
+                self.end_session(connection);
+            }
+        }
+    }
+
+    /// Removes a connection from the event loop. Its socket stays open and registered with the driver.
+    fn take_out(&mut self, slot: usize) -> Option<Box<Connection>> {
+        let connection = self.slots.get_mut(slot)?.take()?;
+        self.by_id.remove(&connection.session.info.id);
+        self.waits.forget(slot, connection.recheck_at);
+        self.ready.retain(|&ready| ready != slot);
+        self.dirty.retain(|&dirty| dirty != slot);
+        self.free.push(slot);
+        self.forget_connection();
+        Some(connection)
+    }
+
+    fn end_session(&mut self, mut connection: Box<Connection>) {
+        let session = &mut connection.session;
+        match session.blocked.take() {
+            Some(Blocked::Keys(waiting)) if waiting.abandon() => self.node.waiters.remove(&waiting),
+            Some(Blocked::Replicas { .. }) => self.node.replication.note_waiting(false),
+            Some(Blocked::Keys(_) | Blocked::Shutdown) | None => {}
+        }
+        self.node.end_session(session);
+        self.node.clients.set_memory(&session.info, 0);
+        self.node.clients.remove(session.info.id);
+        self.pool.give(&mut connection.input);
+        self.pool.give(&mut connection.output);
+    }
+
+    pub(super) fn close_all(&mut self) {
+        self.home.handle().listening.lock().wanted = Listeners::default();
+        self.listeners.clear();
+        self.handshakes = None;
+        // Submit the queued sends first. Errors are ignored, because the output is lost either way.
+        let _ = self.driver.wait(0);
+        self.take_sent();
+        let now = base::clock::monotonic();
+        for slot in 0..self.slots.len() {
+            if let Some(mut connection) = self.slots[slot].take() {
+                // Send as much of the remaining output as the socket accepts, if the reply barrier allows it.
+                let tag = Self::tag_of(&mut connection, self.node);
+                let may_send = !self.node.must_hold(tag, now)
+                    && connection.held_in.is_none_or(|held| held == self.node.barrier.generation());
+                if connection.in_flight == 0 && may_send {
+                    let _ = connection.write();
+                }
+                self.end_session(connection);
+            }
+        }
+    }
+
+    /// Transfers detached connections to their new owners: replicas to the replication driver, and debugging sessions
+    /// to the script debugger.
+    pub(super) fn detach_all(&mut self) {
+        for slot in std::mem::take(&mut self.detaching) {
+            let wanted = self.slots[slot].as_ref().is_some_and(|connection| {
+                connection.hold == Suspension::Blocked
+                    && connection.session.blocked.is_none()
+                    && leaves(&connection.session)
+            });
+            if !wanted {
+                continue;
+            }
+            let Some(mut connection) = self.take_out(slot) else { continue };
+            self.driver.release(slot, &mut connection);
+            // The replies that precede PSYNC are small, so the socket accepts them.
+            let _ = connection.write();
+            let unread = connection.input.get(connection.consumed..).unwrap_or_default().to_vec();
+            self.node.end_session(&mut connection.session);
+            let Connection { socket, mut session, .. } = *connection;
+            let id = session.info.id;
+            session.info.blocked.store(false, Ordering::Relaxed);
+            self.node.clients.set_memory(&session.info, 0);
+            let Some(services) = self.node.services() else {
+                self.node.clients.remove(id);
+                continue;
+            };
+            if let Some(facts) = session.replica.take_if(|facts| !facts.request.is_empty()) {
+                session.info.replica.store(true, Ordering::Relaxed);
+                services.adopt_replica(id, *facts, socket, unread);
+            } else {
+                services.debug_script(Box::new(session), socket, unread);
+            }
+        }
+    }
+}
+
+/// Returns whether a command of the session has requested that its connection be detached.
+fn leaves(session: &Session) -> bool {
+    session.replica.as_ref().is_some_and(|facts| !facts.request.is_empty())
+        || session.debug.as_ref().is_some_and(|follow| follow.request.is_some())
+}

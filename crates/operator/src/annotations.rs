@@ -1,0 +1,14 @@
+//! Annotations that request operations on a group. They are set on the group's custom resource, whatever its kind.
+//!
+//! `redoubt kubectl` or `kubectl annotate` writes them, and the controller reads them.
+
+/// A comma-separated list of pods whose servers must stay stopped while the pods keep running: `redis-1,redis-2`.
+pub const FENCED: &str = "redoubt.io/fenced";
+/// The pod to promote to primary. The controller removes the annotation once it has handled the request, and reports a
+/// failure in an event.
+pub const PROMOTE: &str = "redoubt.io/promote";
+/// A timestamp such as `2026-12-24T05:50:00Z`. Older pods are replaced one at a time, the primary last.
+pub const RESTARTED_AT: &str = "redoubt.io/restarted-at";
+/// If `true`, the operator makes no changes to this group. The `.../skip-reconcile` of other operators has the same
+/// effect.
+pub const PAUSED: &str = "redoubt.io/paused";

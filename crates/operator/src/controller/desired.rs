@@ -1,0 +1,75 @@
+//! Converts a group into the desired state that the planner uses.
+
+use crate::group::{Group, Member, Shape, sizes};
+use crate::objects;
+use crate::plan::{DesiredState, Templates};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use sha2::{Digest, Sha256};
+
+/// Returns the desired state for the current manifest. `former` is the last known good group, and `crew` lists the
+/// recorded members, including those that the manifest no longer specifies.
+pub fn wanted(group: &Group, former: Option<&Group>, crew: &[Member]) -> DesiredState {
+    let members = group.members();
+    let leaving =
+        crew.iter().filter(|member| !members.iter().any(|wanted| wanted.name == member.name));
+    let all: Vec<Member> = members.iter().chain(leaving).cloned().collect();
+    let (shards, replicas) = match group.shape {
+        Shape::Replicated { servers, .. } => (None, servers.saturating_sub(1)),
+        Shape::Sharded { shards, replicas, .. } => (Some(shards), replicas),
+    };
+    DesiredState {
+        members,
+        shards,
+        replicas,
+        follows: group.follows.as_ref().map(|upstream| upstream.addresses.join(", ")),
+        is_stopped: group.is_stopped,
+        templates: templates(group, &all),
+        former: former.map(|former| templates(former, &all)),
+        settings: settings(group),
+        claim_bytes: group.claim.as_ref().and_then(bytes),
+        restore: objects::restorer(group).as_ref().map(template),
+    }
+}
+
+fn templates(group: &Group, members: &[Member]) -> Templates {
+    let of = |member: &Member| template(&objects::pod(group, member));
+    // Hash placeholder members so that the version does not depend on the number of pods.
+    let typical = |is_witness, place| of(&Member { place, is_witness, ..Member::default() });
+    Templates {
+        version: [typical(false, 0), typical(false, 1), typical(true, 0)].join("-"),
+        of: members.iter().map(|member| (member.name.clone(), of(member))).collect(),
+    }
+}
+
+/// Returns the template hash of a pod.
+pub fn template(pod: &Pod) -> String {
+    pod.annotations().get(objects::TEMPLATE).cloned().unwrap_or_default()
+}
+
+/// Returns a hash of the group's settings.
+pub fn settings(group: &Group) -> String {
+    digest(&format!("{:?} {:?}", group.settings, group.replica_settings))
+}
+
+/// Returns a hash of the config maps among `objects`, which the pods mount.
+pub fn mounted(objects: &[DynamicObject]) -> String {
+    let is_map = |object: &&DynamicObject| {
+        object.types.as_ref().is_some_and(|types| types.kind == "ConfigMap")
+    };
+    let maps = objects.iter().filter(is_map).map(|map| map.data.to_string());
+    digest(&maps.collect::<String>())
+}
+
+fn digest(text: &str) -> String {
+    let first =
+        Sha256::digest(text).iter().take(8).fold(0, |all, byte| (all << 8) | u64::from(*byte));
+    format!("{first:016x}")
+}
+
+/// Returns the storage size that a PVC requests, in bytes.
+pub fn bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    sizes::of_quantity(&requests.get("storage")?.0)
+}

@@ -1,0 +1,151 @@
+//! Executes the step that the planner has chosen.
+
+use super::observe::{MOUNTED, Pods, SETTINGS, TURN, WITNESS};
+use super::servers::{PodAddress, Servers};
+use super::{Failure, KubeWriter, StoredState, claims, desired};
+use crate::annotations::PROMOTE;
+use crate::group::{Group, Member};
+use crate::objects;
+use crate::plan::{ClusterOperation, Step};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{ApiResource, DynamicObject};
+use serde_json::json;
+
+/// The context needed to execute a step.
+pub struct StepContext<'a> {
+    /// Makes changes in Kubernetes.
+    pub writer: &'a KubeWriter,
+    /// Sends commands to the servers.
+    pub servers: &'a Servers,
+    /// The pods of the group and their addresses.
+    pub pods: &'a Pods,
+    /// The group that the current manifest describes.
+    pub group: &'a Group,
+    /// The group that the last known good manifest describes.
+    pub former: Option<&'a Group>,
+    /// See [`MOUNTED`].
+    pub mounted: &'a str,
+    /// The pod that starts as the primary of a new group.
+    pub first: Option<&'a str>,
+    /// The group's custom resource.
+    pub object: &'a DynamicObject,
+    /// The API resource of `object`.
+    pub resource: &'a ApiResource,
+}
+
+impl StepContext<'_> {
+    /// Executes the step.
+    ///
+    /// # Errors
+    /// Returns an error if the step failed or was only partly executed. In both cases it is safe to retry.
+    pub async fn take(&self, step: &Step, stored: StoredState) -> Result<(), Failure> {
+        let (writer, namespace) = (self.writer, &self.group.owner.namespace);
+        match step {
+            Step::SaveState(memory) => {
+                let is_good = memory.good != stored.memory.good;
+                let manifest = is_good.then_some(&self.object.data["spec"]);
+                stored.write(writer, memory, manifest).await
+            }
+            Step::CreateClaim(member) => match objects::claim(self.group, member) {
+                Some(claim) => writer.make_claim(namespace, &claim).await,
+                None => Ok(()),
+            },
+            Step::ExpandClaim { claim, bytes } => {
+                // Use the quantity as written in the manifest, if available.
+                let wanted = self
+                    .group
+                    .claim
+                    .as_ref()
+                    .and_then(|claim| claim.spec.as_ref()?.resources.as_ref());
+                let storage =
+                    wanted.and_then(|wanted| wanted.requests.as_ref()?.get("storage").cloned());
+                let storage = storage.map_or_else(|| bytes.to_string(), |storage| storage.0);
+                let resources = json!({ "requests": { "storage": storage } });
+                writer
+                    .change_claim(namespace, claim, &json!({ "spec": { "resources": resources } }))
+                    .await
+            }
+            Step::DisownClaim(claim) => {
+                let is_tie = |owner: &OwnerReference| claims::is_tie(self.group, owner);
+                writer.free_claim(namespace, claim, is_tie).await
+            }
+            Step::RetainClaims(set) => writer.spare_claims(namespace, set).await,
+            Step::MarkClaim { claim, turn } => {
+                let annotations = json!({ TURN: turn.to_string() });
+                writer
+                    .change_claim(
+                        namespace,
+                        claim,
+                        &json!({ "metadata": { "annotations": annotations } }),
+                    )
+                    .await
+            }
+            Step::CreatePod { member, is_former } => {
+                let group = self.former.filter(|_| *is_former).unwrap_or(self.group);
+                writer.make_pod(namespace, &self.pod(group, member)).await
+            }
+            Step::Evict { pod, uid, .. } => writer.evict(namespace, pod, uid).await,
+            Step::Remove { pod, uid, is_forced, .. } => {
+                writer.remove(namespace, pod, uid, *is_forced).await
+            }
+            Step::Switchover { from, to, .. } => self.switch_over(from, to).await,
+            Step::Cluster(order) => self.order(order).await,
+            Step::Restore => match objects::restorer(self.group) {
+                Some(pod) => writer.make_pod(namespace, &pod).await,
+                None => Ok(()),
+            },
+            Step::ReportPromotion(_) => {
+                writer.annotate(self.object, self.resource, PROMOTE, None).await
+            }
+            Step::Wait(_) | Step::Idle => Ok(()),
+        }
+    }
+
+    fn pod(&self, group: &Group, member: &Member) -> Pod {
+        let mut pod = objects::pod(group, member);
+        if let Some(former) = group.former_password(self.former) {
+            objects::mount_former_password(&mut pod, former);
+        }
+        if self.first == Some(member.name.as_str()) {
+            objects::restore_into(&mut pod, group);
+        }
+        let annotations = pod.metadata.annotations.get_or_insert_default();
+        annotations.insert(SETTINGS.to_owned(), desired::settings(self.group));
+        annotations.insert(MOUNTED.to_owned(), self.mounted.to_owned());
+        if member.is_witness {
+            annotations.insert(WITNESS.to_owned(), "true".to_owned());
+        }
+        pod
+    }
+
+    fn pod_address(&self, pod: &str) -> Result<PodAddress, Failure> {
+        let pod_address = self.pods.addresses.get(pod).cloned();
+        pod_address.ok_or_else(|| Failure::Server(format!("pod {pod} has no IP address")))
+    }
+
+    async fn switch_over(&self, from: &str, to: &str) -> Result<(), Failure> {
+        let (servers, from, to) =
+            (self.servers.clone(), self.pod_address(from)?, self.pod_address(to)?);
+        let is_sharded = self.group.is_sharded();
+        let commands = move || {
+            if is_sharded { servers.take_over(&to) } else { servers.switch_over(&from, &to) }
+        };
+        self.writer.change(run_blocking(commands)).await
+    }
+
+    async fn order(&self, order: &ClusterOperation) -> Result<(), Failure> {
+        let (servers, order, addresses) =
+            (self.servers.clone(), order.clone(), self.pods.addresses.clone());
+        let commands = move || servers.execute(&order, |pod| addresses.get(pod).cloned());
+        self.writer.change(run_blocking(commands)).await
+    }
+}
+
+/// Runs blocking server commands without blocking other tasks.
+async fn run_blocking(
+    commands: impl FnOnce() -> Result<(), Failure> + Send + 'static,
+) -> Result<(), Failure> {
+    let result = tokio::task::spawn_blocking(commands).await;
+    result.unwrap_or_else(|error| Err(Failure::Server(error.to_string())))
+}

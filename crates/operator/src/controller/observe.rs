@@ -1,0 +1,297 @@
+//! Observes the state of a group by querying Kubernetes, the agents and the servers.
+
+use super::servers::{PodAddress, Servers};
+use super::{Failure, Operator, agents, annotations, claims, desired, list, pods};
+use crate::facts::BackupReport;
+use crate::group::{Group, Labels, Member, ROLE_LABEL};
+use crate::objects;
+use crate::plan::{Claim, PlannerState, Pod as ObservedPod, RestorePhase, RestorePod, Stage, View};
+use futures_util::future::join_all;
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolumeClaim, Pod};
+use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The pod annotation with the hash of the settings that the pod was created with.
+pub const SETTINGS: &str = "redoubt.io/settings";
+/// The pod annotation with the hash of the mounted config maps. The kubelet refreshes mounts once a minute, or
+/// immediately when the pod changes, so updating this annotation triggers a refresh.
+pub const MOUNTED: &str = "redoubt.io/mounted";
+/// The pod annotation that marks a witness.
+pub const WITNESS: &str = "redoubt.io/witness";
+/// The PVC annotation that stores [`Claim::turn`].
+pub const TURN: &str = "redoubt.io/turn";
+
+/// The pods of a group and their addresses.
+#[derive(Debug, Default)]
+pub struct Pods {
+    /// The observed state of each pod, for the planner.
+    pub seen: BTreeMap<String, ObservedPod>,
+    /// The address of each pod, for sending commands.
+    pub addresses: BTreeMap<String, PodAddress>,
+    /// The [`MOUNTED`] annotation of each pod.
+    pub mounted: BTreeMap<String, String>,
+    /// Some pods were created by a release without the internal user.
+    pub is_any_legacy: bool,
+}
+
+/// Lists the pods of a group and fetches the status of each.
+///
+/// # Errors
+/// Returns an error if the request to the API server fails.
+pub async fn pods(
+    operator: &Operator,
+    group: &Group,
+    servers: &Servers,
+    object: &DynamicObject,
+) -> Result<Pods, Failure> {
+    let api: Api<Pod> = Api::namespaced(operator.writer.client.clone(), &group.owner.namespace);
+    let (fenced, restarted_at) = (annotations::fenced(object), annotations::restarted_at(object));
+    let found = api.list(&selected(&group.selector())).await?;
+    let owned = found.items.into_iter().filter(|pod| is_of(pod, group));
+    let asked = owned.map(|pod| async {
+        let pod_address = pod_address(&pod, group);
+        let report = agents::report(&pod_address.address);
+        let view =
+            async { if group.is_sharded() { view(servers, &pod_address).await } else { None } };
+        let (report, view) = tokio::join!(report, view);
+        (pod, pod_address.clone(), report, view)
+    });
+    let mut pods = Pods::default();
+    for (pod, pod_address, report, view) in join_all(asked).await {
+        let name = pod.name_any();
+        let is_fenced = fenced.contains(&name);
+        let made = pod.creation_timestamp().map(|time| time.0);
+        let is_old = restarted_at.is_some_and(|time| made.is_some_and(|made| made < time));
+        let is_missing_primary_label =
+            pod.labels().get(ROLE_LABEL) != group.primary_labels().get(ROLE_LABEL);
+        pods.is_any_legacy |= !objects::has_internal_user(&pod);
+        let seen = ObservedPod {
+            is_old,
+            is_missing_primary_label,
+            report,
+            view,
+            ..self::pod(operator, &pod, is_fenced).await
+        };
+        pods.seen.insert(name.clone(), seen);
+        let mounted = pod.annotations().get(MOUNTED).cloned().unwrap_or_default();
+        pods.mounted.insert(name.clone(), mounted);
+        pods.addresses.insert(name, pod_address);
+    }
+    Ok(pods)
+}
+
+fn selected(labels: &Labels) -> ListParams {
+    let labels: Vec<String> =
+        labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    ListParams::default().labels(&labels.join(","))
+}
+
+/// Fetches the report of the group's backup pod, if the manifest enables backups.
+///
+/// # Errors
+/// Returns an error if the request to the API server fails.
+pub async fn backups(operator: &Operator, group: &Group) -> Result<Option<BackupReport>, Failure> {
+    if group.backups.is_none() {
+        return Ok(None);
+    }
+    let api: Api<Pod> = Api::namespaced(operator.writer.client.clone(), &group.owner.namespace);
+    let found = api.list(&selected(&objects::backup_labels(group))).await?;
+    for pod in &found.items {
+        if let Some(report) = agents::report(&pod_address(pod, group).address).await {
+            return Ok(Some(report));
+        }
+    }
+    Ok(Some(BackupReport::default()))
+}
+
+/// Returns the pod that restores a backup into a new cluster, if it exists.
+///
+/// # Errors
+/// Returns an error if the request to the API server fails.
+pub async fn restorer(
+    operator: &Operator,
+    group: &Group,
+    memory: &PlannerState,
+) -> Result<Option<RestorePod>, Failure> {
+    if memory.restoring == RestorePhase::NotYet {
+        return Ok(None);
+    }
+    let api: Api<Pod> = Api::namespaced(operator.writer.client.clone(), &group.owner.namespace);
+    let found = api.get_opt(&objects::restorer_name(group)).await?;
+    Ok(found.filter(|pod| is_of(pod, group)).as_ref().map(pods::restorer))
+}
+
+/// Returns whether the pod is owned by the group's custom resource.
+fn is_of(pod: &Pod, group: &Group) -> bool {
+    pod.owner_references().iter().any(|owner| owner.uid == group.owner.uid)
+}
+
+/// Returns the IP address and DNS name of a pod.
+pub fn pod_address(pod: &Pod, group: &Group) -> PodAddress {
+    let address = pod.status.as_ref().and_then(|status| status.pod_ip.clone()).unwrap_or_default();
+    let domain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).unwrap_or_default();
+    let host = format!("{}.{}", pod.name_any(), group.service_host(&domain));
+    PodAddress { address, host }
+}
+
+async fn view(servers: &Servers, pod_address: &PodAddress) -> Option<View> {
+    if pod_address.address.is_empty() {
+        return None;
+    }
+    let (servers, pod_address) = (servers.clone(), pod_address.clone());
+    tokio::task::spawn_blocking(move || servers.view(&pod_address)).await.ok()?
+}
+
+/// Returns the state of a pod according to Kubernetes.
+async fn pod(operator: &Operator, pod: &Pod, is_fenced: bool) -> ObservedPod {
+    let uid = pod.uid().unwrap_or_default();
+    let stage = pods::stage(pod);
+    let kind = match &stage {
+        // A fenced pod is intentionally not ready.
+        _ if is_fenced => "fenced",
+        Stage::Starting => "starts",
+        Stage::Stuck(_) => "stuck",
+        Stage::Ready => "ready",
+        Stage::Terminating | Stage::Terminated => "ends",
+    };
+    let since = operator.timers.since(&uid, kind).await;
+    let annotation = |name: &str| pod.annotations().get(name).cloned().unwrap_or_default();
+    let (node_silent, is_leaving_node) =
+        match pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) {
+            Some(node) => self::node(operator, node).await,
+            None => (None, false),
+        };
+    ObservedPod {
+        template: desired::template(pod),
+        settings: annotation(SETTINGS),
+        is_witness: pod.annotations().contains_key(WITNESS),
+        uid,
+        stage,
+        since,
+        node_silent,
+        is_leaving_node,
+        ..ObservedPod::default()
+    }
+}
+
+/// Returns how long a node has been unresponsive, and whether it is being drained. If the operator may not read nodes,
+/// it assumes that they are healthy.
+async fn node(operator: &Operator, name: &str) -> (Option<Duration>, bool) {
+    let api: Api<Node> = Api::all(operator.writer.client.clone());
+    let (is_node_ready, is_draining) = match api.get_opt(name).await {
+        Ok(Some(node)) => (pods::is_node_ready(&node), pods::is_draining(&node)),
+        Ok(None) => (false, true),
+        Err(_) => (true, false),
+    };
+    let since = operator
+        .timers
+        .since(&format!("node {name}"), if is_node_ready { "heard" } else { "silent" })
+        .await;
+    ((!is_node_ready).then_some(since), is_draining)
+}
+
+/// Returns the PVCs of a group, including those left by a deleted group with the same name.
+///
+/// # Errors
+/// Returns an error if the request to the API server fails.
+pub async fn claims(
+    operator: &Operator,
+    group: &Group,
+    memory: &PlannerState,
+) -> Result<BTreeMap<String, Claim>, Failure> {
+    let api: Api<PersistentVolumeClaim> =
+        Api::namespaced(operator.writer.client.clone(), &group.owner.namespace);
+    let members: Vec<Member> = group.members().into_iter().chain(memory.crew.clone()).collect();
+    let wanted = group.claim.as_ref().and_then(desired::bytes).unwrap_or(0);
+    let mut all = BTreeMap::new();
+    for claim in list::filtered(&api, |claim| server(&claim.name_any(), &members).is_some()).await?
+    {
+        let name = claim.name_any();
+        let (Some(server), Some(bytes)) = (server(&name, &members), desired::bytes(&claim)) else {
+            continue;
+        };
+        let conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let mut conditions = conditions.filter(|condition| condition.status == "True");
+        let needs_restart = conditions.clone().any(|one| one.type_ == "FileSystemResizePending");
+        let growth_error = if bytes < wanted && members.iter().any(|member| member.name == server) {
+            rejection_of_growth(&api, &name, wanted).await
+        } else {
+            conditions
+                .find(|one| one.type_.ends_with("ResizeError"))
+                .and_then(|one| one.message.clone())
+        };
+        let turn = claim.annotations().get(TURN).and_then(|turn| turn.parse().ok());
+        let is_tied = claim.owner_references().iter().any(|owner| claims::is_tie(group, owner));
+        all.insert(name, Claim { bytes, server, turn, needs_restart, is_tied, growth_error });
+    }
+    Ok(all)
+}
+
+/// Uses a dry run to find out why the API server would reject the expansion of a PVC.
+async fn rejection_of_growth(
+    api: &Api<PersistentVolumeClaim>,
+    name: &str,
+    bytes: u64,
+) -> Option<String> {
+    let requests = serde_json::json!({ "storage": bytes.to_string() });
+    let patch =
+        Patch::Merge(serde_json::json!({ "spec": { "resources": { "requests": requests } } }));
+    let failure =
+        Failure::from(api.patch(name, &PatchParams::default().dry_run(), &patch).await.err()?);
+    failure.reason().map(|_| failure.to_string())
+}
+
+/// Returns whether the platform assigns the user IDs of a namespace.
+///
+/// # Errors
+/// Returns the error of the API server.
+pub async fn assigns_ids(operator: &Operator, namespace: &str) -> Result<bool, Failure> {
+    let api: Api<Namespace> = Api::all(operator.writer.client.clone());
+    match api.get_metadata(namespace).await {
+        Ok(found) => Ok(found.annotations().contains_key("openshift.io/sa.scc.uid-range")),
+        // The operator's role is from an earlier chart, or limited to one namespace.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the pod that a PVC belongs to: a member, or a pod whose name differs from a member's only in its ordinal.
+fn server(claim: &str, members: &[Member]) -> Option<String> {
+    members.iter().find_map(|member| {
+        let prefix = member.claim.as_ref()?.strip_suffix(&member.name)?;
+        let server = claim.strip_prefix(prefix)?;
+        let (base, number) = server.rsplit_once('-')?;
+        let is_sibling = member.name.rsplit_once('-')?.0 == base && number.parse::<u16>().is_ok();
+        is_sibling.then(|| server.to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_belongs_to_the_pod_whose_name_it_ends_with() {
+        let member = Member {
+            name: "db-0".to_owned(),
+            claim: Some("data-db-0".to_owned()),
+            ..Member::default()
+        };
+        for (claim, expected) in [
+            ("data-db-0", Some("db-0")),
+            ("data-db-7", Some("db-7")),
+            ("data-db-0-0", None),
+            ("data-db-x", None),
+            ("other-db-0", None),
+            ("data-dbs-0", None),
+        ] {
+            assert_eq!(
+                server(claim, std::slice::from_ref(&member)).as_deref(),
+                expected,
+                "{claim}"
+            );
+        }
+    }
+}

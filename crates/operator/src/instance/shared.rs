@@ -1,0 +1,209 @@
+//! The state that the agent's threads share.
+//!
+//! Each field has one writer, and any thread can read it at any time.
+
+use super::files::MountedFiles;
+use super::observation::Observation;
+use super::passwords::Passwords;
+use super::settings::Values;
+use crate::facts::{Report, Role};
+use base::Millis;
+use base::lock::{Mutex, Rank};
+use std::sync::Arc;
+
+/// A server that has been unresponsive for this long fails the liveness probe.
+const SILENCE_MAX: Millis = Millis(30_000);
+
+/// The state of the server process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Process {
+    /// The server has not been started, because its role is not known yet.
+    #[default]
+    Waiting,
+    /// The server is running, and may still be loading its data.
+    Running,
+    /// The server is running but has stopped responding.
+    Hung,
+    /// The server has exited, and will be restarted after a backoff.
+    Exited,
+}
+
+/// The configuration that a server was started with.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServerStart {
+    /// The mounted files at startup.
+    pub(super) mounted: Arc<MountedFiles>,
+    /// The passwords of the server and its group.
+    pub(super) passwords: Passwords,
+    /// The DNS name of this pod.
+    pub(super) host: String,
+    /// A sentinel without data.
+    pub(super) is_witness: bool,
+    /// The server had no data.
+    pub(super) is_empty: bool,
+    /// The server starts with forwarding enabled.
+    pub(super) was_primary: bool,
+    /// The server's settings.
+    pub(super) values: Values,
+    /// The sequence number of this start.
+    pub(super) number: u64,
+}
+
+/// The state of the agent.
+#[derive(Debug, Default)]
+struct State {
+    process: Process,
+    is_empty: bool,
+    started: Arc<ServerStart>,
+    passwords: Passwords,
+    seen: Observation,
+    needs_restart: Vec<String>,
+    refused: Vec<String>,
+    renewed: Option<Millis>,
+    is_alone: bool,
+    /// When the running server last responded.
+    last_reply: Option<Millis>,
+    /// When the pod was labelled as a replica, if that is its current label.
+    labelled_replica: Option<Millis>,
+    has_stale_name: bool,
+    problem: Option<String>,
+}
+
+/// The agent's state, shared between threads.
+#[derive(Debug)]
+pub(super) struct SharedState(Mutex<State>);
+
+impl Default for SharedState {
+    fn default() -> SharedState {
+        SharedState(Mutex::new(Rank::Leaf, State::default()))
+    }
+}
+
+impl SharedState {
+    /// Records that the supervisor has started a server.
+    pub(super) fn start(&self, started: ServerStart) {
+        let mut state = self.0.lock();
+        (state.process, state.last_reply, state.problem) = (Process::Running, None, None);
+        state.is_empty = started.is_empty;
+        state.passwords = started.passwords.clone();
+        state.started = Arc::new(started);
+    }
+
+    /// Records that the server has exited.
+    pub(super) fn rest(&self) {
+        let mut state = self.0.lock();
+        (state.process, state.seen) = (Process::Exited, Observation::default());
+    }
+
+    /// Records that the server cannot be started yet. `is_empty` specifies whether the data directory is empty.
+    pub(super) fn wait(&self, is_empty: bool, reason: &str) {
+        let mut state = self.0.lock();
+        (state.process, state.is_empty) = (Process::Waiting, is_empty);
+        state.problem = Some(reason.to_owned());
+    }
+
+    /// Returns the startup configuration of the running server, or `None` if no server is running.
+    pub(super) fn running(&self) -> Option<Arc<ServerStart>> {
+        let state = self.0.lock();
+        (state.process == Process::Running).then(|| Arc::clone(&state.started))
+    }
+
+    /// Returns the current passwords.
+    pub(super) fn passwords(&self) -> Passwords {
+        self.0.lock().passwords.clone()
+    }
+
+    pub(super) fn set_passwords(&self, passwords: Passwords) {
+        self.0.lock().passwords = passwords;
+    }
+
+    /// Records the watcher's latest observation of the server.
+    pub(super) fn see(&self, seen: Observation) {
+        let mut state = self.0.lock();
+        if state.process == Process::Running {
+            if seen.responds {
+                state.last_reply = Some(base::clock::monotonic());
+            }
+            state.seen = seen;
+        }
+    }
+
+    pub(super) fn seen(&self) -> Observation {
+        self.0.lock().seen.clone()
+    }
+
+    /// Records the settings that could not be applied to the running server.
+    pub(super) fn set_unapplied(&self, needs_restart: Vec<String>, refused: Vec<String>) {
+        let mut state = self.0.lock();
+        (state.needs_restart, state.refused) = (needs_restart, refused);
+    }
+
+    pub(super) fn set_stale_name(&self, is_stale: bool) {
+        self.0.lock().has_stale_name = is_stale;
+    }
+
+    /// Records the result of labelling the pod.
+    pub(super) fn set_label(&self, is_primary: bool, error: Option<String>) {
+        let mut state = self.0.lock();
+        let since = state.labelled_replica.unwrap_or_else(base::clock::monotonic);
+        if is_primary {
+            state.labelled_replica = None;
+        } else if error.is_none() {
+            state.labelled_replica = Some(since);
+        }
+        state.problem = error;
+    }
+
+    /// Returns when the pod was labelled as a replica, if that is its current label.
+    pub(super) fn labelled_replica(&self) -> Option<Millis> {
+        self.0.lock().labelled_replica
+    }
+
+    /// Records that this pod has written the lease, or read it as its holder.
+    pub(super) fn renew(&self, now: Millis) {
+        self.0.lock().renewed = Some(now);
+    }
+
+    pub(super) fn renewed(&self) -> Option<Millis> {
+        self.0.lock().renewed
+    }
+
+    /// Records whether the other sentinels could have elected another primary by now.
+    pub(super) fn set_alone(&self, is_alone: bool) {
+        self.0.lock().is_alone = is_alone;
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        self.0.lock().is_alone
+    }
+
+    /// Returns the state of the process and the pod's status report.
+    pub(super) fn report(&self) -> (Process, Report) {
+        let state = self.0.lock();
+        let Observation { role, epoch, offset, is_in_sync, lag, .. } = state.seen;
+        let report = Report {
+            role: if role == Role::Unknown && state.started.is_witness && state.seen.responds {
+                Role::Witness
+            } else {
+                role
+            },
+            is_waiting: state.process == Process::Waiting,
+            is_empty: state.is_empty,
+            epoch,
+            primary: state.seen.primary.clone(),
+            offset,
+            has_data: state.seen.was_in_sync,
+            is_in_sync,
+            lag,
+            needs_restart: state.needs_restart.clone(),
+            refused: state.refused.clone(),
+            version: state.seen.version.clone(),
+            wants_password: (state.started.number > 0).then(|| !state.passwords.wanted.is_empty()),
+            has_stale_name: state.has_stale_name,
+            problem: state.problem.clone(),
+        };
+        let is_silent = |at: Millis| base::clock::monotonic().since(at) > SILENCE_MAX;
+        let hangs = state.process == Process::Running && state.last_reply.is_some_and(is_silent);
+        (if hangs { Process::Hung } else { state.process }, report)
+    }
+}

@@ -1,0 +1,200 @@
+//! The planner's inputs, and the queries that several rules share.
+
+use super::{DesiredState, ObservedState, Pod, Stage, Step, Templates, Timeouts};
+use crate::facts::Role;
+use crate::group::Member;
+use std::cmp::Reverse;
+
+pub(super) struct PlanContext<'a> {
+    pub(super) wanted: &'a DesiredState,
+    pub(super) seen: &'a ObservedState,
+    pub(super) timeouts: &'a Timeouts,
+}
+
+impl<'a> PlanContext<'a> {
+    pub(super) fn pod(&self, name: &str) -> Option<&'a Pod> {
+        self.seen.pods.get(name)
+    }
+
+    pub(super) fn is_wanted(&self, name: &str) -> bool {
+        self.wanted.members.iter().any(|member| member.name == name)
+    }
+
+    pub(super) fn is_fenced(&self, name: &str) -> bool {
+        self.seen.fenced.contains(name)
+    }
+
+    /// Returns the members that should have a pod: the desired ones, and those that have not been removed yet.
+    pub(super) fn members(&self) -> impl Iterator<Item = &'a Member> {
+        let leaving = self.seen.memory.crew.iter().filter(|member| !self.is_wanted(&member.name));
+        self.wanted.members.iter().chain(leaving)
+    }
+
+    /// Returns the members that are not fenced.
+    pub(super) fn serving(&self) -> impl Iterator<Item = &'a Member> {
+        self.members().filter(|member| !self.is_fenced(&member.name))
+    }
+
+    /// Returns the unfenced members that have a pod, each with its pod.
+    pub(super) fn member_pods(&self) -> impl Iterator<Item = (&'a Member, &'a Pod)> {
+        self.serving().filter_map(|member| Some((member, self.pod(&member.name)?)))
+    }
+
+    /// Returns the templates for new pods: the previous ones if the current version has failed.
+    pub(super) fn templates(&self) -> &'a Templates {
+        match &self.wanted.former {
+            Some(former) if self.is_refused() => former,
+            _ => &self.wanted.templates,
+        }
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.seen.memory.refused.as_ref() == Some(&self.wanted.templates.version)
+    }
+
+    /// Returns whether the pod is a primary.
+    pub(super) fn is_primary(&self, name: &str) -> bool {
+        let Some(pod) = self.pod(name) else { return false };
+        match &pod.view {
+            Some(view) => !view.me.slots.is_empty(),
+            None => pod.report.as_ref().is_some_and(|report| report.role == Role::Primary),
+        }
+    }
+
+    /// Returns the primary of an unsharded group. If several pods report that role, returns the one with the highest
+    /// epoch.
+    pub(super) fn primary(&self) -> Option<&'a str> {
+        let reports =
+            self.seen.pods.iter().filter_map(|(name, pod)| Some((name, pod.report.as_ref()?)));
+        let primaries = reports.filter(|(_, report)| report.role == Role::Primary);
+        primaries.max_by_key(|(_, report)| report.epoch).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns whether other pods have taken over from an unresponsive or unneeded pod: another pod is the primary, or
+    /// all slot owners respond.
+    pub(super) fn is_replaced(&self, name: &str) -> bool {
+        if self.wanted.shards.is_none() {
+            let is_led = self.primary().is_some_and(|primary| primary != name);
+            return is_led || self.wanted.follows.is_some();
+        }
+        let others = self.seen.pods.iter().filter(|(other, _)| *other != name);
+        let views: Vec<_> = others.filter_map(|(_, pod)| pod.view.as_ref()).collect();
+        let responds = |id: &str| views.iter().any(|view| view.me.id == id);
+        let mut nodes = views.iter().flat_map(|view| view.all());
+        !views.is_empty() && nodes.all(|node| node.slots.is_empty() || responds(&node.id))
+    }
+
+    /// Returns whether data outlives a pod. If it does, an empty server requires manual recovery from a backup.
+    pub(super) fn keeps_data(&self) -> bool {
+        self.wanted.members.iter().any(|member| member.claim.is_some())
+    }
+
+    /// Returns whether all servers are waiting and empty, because their data was stored in pods that no longer exist.
+    pub(super) fn is_emptied(&self) -> bool {
+        let mut servers = self.members().filter(|member| !member.is_witness);
+        let is_empty = |name: &str| {
+            let report = self.pod(name).and_then(|pod| pod.report.as_ref());
+            report.is_some_and(|report| report.is_waiting && report.is_empty)
+        };
+        !self.keeps_data() && servers.all(|member| is_empty(&member.name))
+    }
+
+    /// Returns whether the pod is ready and has all the data that it should have.
+    pub(super) fn is_healthy(pod: &Pod) -> bool {
+        let is_in_sync = pod.report.as_ref().is_some_and(|report| report.is_in_sync);
+        pod.stage == Stage::Ready
+            && (pod.is_witness || is_in_sync)
+            && !PlanContext::has_stale_name(pod)
+    }
+
+    fn has_stale_name(pod: &Pod) -> bool {
+        pod.report.as_ref().is_some_and(|report| report.has_stale_name)
+    }
+
+    /// Returns whether the pod has been stuck or starting for too long to become ready by itself.
+    pub(super) fn is_stuck(&self, pod: &Pod) -> bool {
+        match pod.stage {
+            Stage::Stuck(_) => pod.since >= self.timeouts.stuck,
+            Stage::Starting => pod.since >= self.timeouts.start,
+            _ => false,
+        }
+    }
+
+    /// Describes why the group is not healthy, ignoring the pod `except`. Returns `None` if it is healthy.
+    pub(super) fn unhealthy_reason(&self, except: Option<&str>) -> Option<String> {
+        let mut members = self.serving().filter(|member| Some(member.name.as_str()) != except);
+        let unhealthy_reason = members.find_map(|Member { name, .. }| match self.pod(name) {
+            None => Some(format!("{name} does not exist")),
+            Some(pod) if PlanContext::is_healthy(pod) => None,
+            Some(pod) => Some(match &pod.stage {
+                Stage::Starting => {
+                    match pod.report.as_ref().and_then(|report| report.problem.as_ref()) {
+                        Some(problem) => format!("{name} is not ready: {problem}"),
+                        None => format!("{name} is starting"),
+                    }
+                }
+                Stage::Stuck(reason) => format!("{name} cannot start: {reason}"),
+                Stage::Terminating | Stage::Terminated => format!("{name} is terminating"),
+                Stage::Ready if pod.report.is_none() => format!("{name} does not respond"),
+                Stage::Ready if PlanContext::has_stale_name(pod) => {
+                    format!("the DNS name of {name} does not resolve to its address yet")
+                }
+                Stage::Ready => format!("{name} is not in sync yet"),
+            }),
+        });
+        // A pod that is being removed may keep its role until it has terminated.
+        let mut others = self.seen.pods.iter().filter(|(name, _)| Some(name.as_str()) != except);
+        let mut ending = || others.find(|(_, pod)| pod.stage == Stage::Terminating);
+        unhealthy_reason.or_else(|| ending().map(|(name, _)| format!("{name} is terminating")))
+    }
+
+    /// Returns the failover target for a primary: a replica that is in sync, preferably one whose node is not being
+    /// drained and whose template is current.
+    pub(super) fn failover_target(&self, of: &str) -> Option<&'a str> {
+        let id = self.pod(of)?.view.as_ref().map(|view| &view.me.id);
+        let follows = |pod: &Pod| match (&pod.view, id) {
+            (Some(view), Some(id)) => view.me.primary.as_ref() == Some(id),
+            _ => pod.report.as_ref().is_some_and(|report| report.role == Role::Replica),
+        };
+        let can = |pod: &Pod| !pod.is_witness && PlanContext::is_healthy(pod) && follows(pod);
+        let candidates = self
+            .member_pods()
+            .filter(|(member, pod)| member.name != of && self.is_wanted(&member.name) && can(pod));
+        let is_new = |name: &String, pod: &Pod| {
+            self.templates().of.get(name).is_some_and(|template| *template == pod.template)
+        };
+        let best = candidates.min_by_key(|(member, pod)| {
+            let offset = pod.report.as_ref().map_or(0, |report| report.offset);
+            (pod.is_leaving_node, !is_new(&member.name, pod), Reverse(offset), &member.name)
+        });
+        best.map(|(member, _)| member.name.as_str())
+    }
+
+    /// Removes a pod that may be ready. It waits until all other pods are healthy, and switches over first if the pod
+    /// is a primary.
+    pub(super) fn remove_safely(&self, name: &str, why: &str) -> Option<Step> {
+        let pod = self.pod(name)?;
+        if let Some(unhealthy_reason) = self.unhealthy_reason(Some(name)) {
+            return Some(Step::Wait(format!(
+                "{name} must be removed ({why}), but {unhealthy_reason}"
+            )));
+        }
+        if !self.is_primary(name) || self.wanted.replicas == 0 && self.is_wanted(name) {
+            let (pod, uid) = (name.to_owned(), pod.uid.clone());
+            return Some(Step::Evict { pod, uid, why: why.to_owned() });
+        }
+        Some(self.switch_over(name, why))
+    }
+
+    pub(super) fn switch_over(&self, name: &str, why: &str) -> Step {
+        match self.failover_target(name) {
+            Some(to) => {
+                let (from, to) = (name.to_owned(), to.to_owned());
+                Step::Switchover { from, to, why: why.to_owned() }
+            }
+            None => Step::Wait(format!(
+                "{name} must be removed ({why}), but no replica can take over as the primary"
+            )),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Rolling updates. Pods are replaced one at a time after a change of the manifest or the settings, and the update is
+//! rolled back if the first new pod does not start.
+
+use super::pods::remove;
+use super::{PlanContext, PlannerState, Pod, Stage, Step};
+use crate::group::Member;
+use std::cmp::Reverse;
+
+/// Marks a new version as failed if its first pod does not start. No other pod is updated until the manifest changes.
+pub(super) fn refuse(cx: &PlanContext<'_>) -> Option<Step> {
+    let wanted = cx.wanted;
+    let former = wanted.former.as_ref()?;
+    if cx.is_refused() {
+        return None;
+    }
+    let mut pods = cx.member_pods();
+    pods.find(|(Member { name, .. }, pod)| {
+        let new = wanted.templates.of.get(name);
+        new == Some(&pod.template) && new != former.of.get(name) && cx.is_stuck(pod)
+    })?;
+    let refused = Some(wanted.templates.version.clone());
+    Some(Step::SaveState(PlannerState { refused, ..cx.seen.memory.clone() }))
+}
+
+/// Deletes a stuck pod with an outdated template without waiting for other pods, however many are stuck.
+pub(super) fn replace_stuck(cx: &PlanContext<'_>) -> Option<Step> {
+    let mut pods = cx.member_pods();
+    let (member, pod) =
+        pods.find(|(member, pod)| cx.is_stuck(pod) && is_outdated(cx, member, pod))?;
+    Some(remove(&member.name, pod, "it does not start, and its template has changed", false))
+}
+
+/// Replaces outdated pods in this order: unhealthy pods, witnesses, replicas from the highest ordinal down, and
+/// primaries.
+pub(super) fn roll(cx: &PlanContext<'_>) -> Option<Step> {
+    let outdated = cx.member_pods().filter_map(|(member, pod)| {
+        let why = reason(cx, member, pod)?;
+        let serves = PlanContext::is_healthy(pod);
+        let number = Reverse((member.place, member.shard));
+        Some(((cx.is_primary(&member.name), serves, !member.is_witness, number), member, why))
+    });
+    let (_, member, why) = outdated.min_by_key(|(order, ..)| *order)?;
+    let (name, pod) = (&member.name, cx.pod(&member.name)?);
+    // Unhealthy old pods would wait for each other forever. They are still replaced one at a time.
+    let is_spare = pod.stage != Stage::Ready && !cx.is_primary(name) && cx.is_replaced(name);
+    let is_under_way = |other: &Member| {
+        cx.pod(&other.name)
+            .is_none_or(|pod| !PlanContext::is_healthy(pod) && reason(cx, other, pod).is_none())
+    };
+    if is_spare && cx.unhealthy_reason(Some(name)).is_some() && !cx.serving().any(is_under_way) {
+        return Some(remove(name, pod, &why, false));
+    }
+    cx.remove_safely(name, &why)
+}
+
+/// Returns whether a server without replicas is outdated only because the operator has changed. Replacing it would
+/// interrupt its clients, and lose its data if it has no volume, so the user chooses the time.
+pub(super) fn awaits_restart(cx: &PlanContext<'_>, member: &Member, pod: &Pod) -> bool {
+    let wanted = cx.wanted;
+    let former = wanted.former.as_ref().and_then(|former| former.of.get(&member.name));
+    wanted.replicas == 0
+        && former == wanted.templates.of.get(&member.name)
+        && is_outdated(cx, member, pod)
+}
+
+/// Records the current version as the rollback target once all pods match the manifest and are healthy.
+pub(super) fn approve(cx: &PlanContext<'_>) -> Option<Step> {
+    let version = &cx.wanted.templates.version;
+    let memory = &cx.seen.memory;
+    let is_known = memory.good.as_ref() == Some(version) || cx.is_refused();
+    if is_known || cx.unhealthy_reason(None).is_some() || cx.members().next().is_none() {
+        return None;
+    }
+    Some(Step::SaveState(PlannerState {
+        good: Some(version.clone()),
+        refused: None,
+        ..memory.clone()
+    }))
+}
+
+fn is_outdated(cx: &PlanContext<'_>, member: &Member, pod: &Pod) -> bool {
+    cx.templates().of.get(&member.name).is_some_and(|template| *template != pod.template)
+}
+
+/// Returns the reason to replace a pod. A pod that was created with the current settings is not replaced for them even
+/// if it reports that it needs a restart, because its replacement would report the same.
+fn reason(cx: &PlanContext<'_>, member: &Member, pod: &Pod) -> Option<String> {
+    if pod.stage == Stage::Terminating {
+        return None;
+    }
+    if is_outdated(cx, member, pod) && !awaits_restart(cx, member, pod) {
+        return Some("its template has changed".to_owned());
+    }
+    if pod.is_old {
+        return Some("a restart was requested".to_owned());
+    }
+    let settings = pod.report.as_ref().map(|report| report.needs_restart.join(", "));
+    let settings = settings.filter(|settings| !settings.is_empty());
+    if let Some(settings) = settings.filter(|_| pod.settings != cx.wanted.settings) {
+        return Some(format!("changing {settings} requires a restart"));
+    }
+    let claim = cx.seen.claims.get(member.claim.as_ref()?)?;
+    claim.needs_restart.then(|| "expanding its volume requires a restart".to_owned())
+}

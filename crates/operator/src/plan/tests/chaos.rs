@@ -1,0 +1,185 @@
+//! Property tests in which any event can happen at any time, and the operator can crash after any step.
+
+use super::backups::{Backup, new};
+use super::world::World;
+use crate::group::Shape;
+use crate::plan::{Step, Timeouts, next};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Debug)]
+enum Event {
+    /// The pod at this index dies.
+    Kill(usize),
+    /// The node of the pod at this index dies.
+    LoseNode(usize),
+    Empty(usize),
+    Resize(u16, u16),
+    NewTemplate {
+        is_bad: bool,
+    },
+    NewSettings,
+    Grow,
+    Stop,
+    Start,
+    Fence(usize),
+    Unfence,
+    /// The restore pod dies.
+    KillRestorer,
+    /// The manifest changes to another backup, if it specifies one.
+    Backup,
+    /// The next step is executed twice, by a second operator or by the same one before a crash.
+    Twice,
+    /// Time passes while no operator is running.
+    Absence(u8),
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    prop_oneof![
+        (0..9usize).prop_map(Event::Kill),
+        (0..9usize).prop_map(Event::LoseNode),
+        (0..9usize).prop_map(Event::Empty),
+        (1..6u16, 0..3u16).prop_map(|(servers, others)| Event::Resize(servers, others)),
+        any::<bool>().prop_map(|is_bad| Event::NewTemplate { is_bad }),
+        Just(Event::NewSettings),
+        Just(Event::Grow),
+        Just(Event::Stop),
+        Just(Event::Start),
+        (0..9usize).prop_map(Event::Fence),
+        Just(Event::Unfence),
+        Just(Event::KillRestorer),
+        Just(Event::Backup),
+        Just(Event::Twice),
+        (1..12u8).prop_map(Event::Absence),
+    ]
+}
+
+fn happen(world: &mut World, event: &Event) {
+    let at = |world: &World, place: usize| world.pods.keys().nth(place).cloned();
+    match event {
+        Event::Kill(place) => {
+            if let Some(pod) = at(world, *place) {
+                world.kill(&pod);
+            }
+        }
+        Event::LoseNode(place) => {
+            let turn = world.turn;
+            // Only one node fails at a time, because an election needs a majority.
+            if world.pods.values().all(|pod| pod.silent.is_none())
+                && let Some(pod) = at(world, *place)
+            {
+                world.pods.get_mut(&pod).unwrap().silent = Some(turn);
+            }
+        }
+        Event::Empty(place) => {
+            if let Some(pod) = at(world, *place) {
+                world.pods.get_mut(&pod).unwrap().is_leaving_node = true;
+            }
+        }
+        Event::Resize(first, second) => {
+            world.shape = match world.shape {
+                Shape::Replicated { .. } => {
+                    Shape::Replicated { servers: *first, witnesses: *second }
+                }
+                Shape::Sharded { forwards, .. } => {
+                    Shape::Sharded { shards: (*first).min(4), replicas: *second, forwards }
+                }
+            }
+        }
+        Event::NewTemplate { is_bad } => {
+            world.version += 1;
+            if *is_bad {
+                world.broken.insert(world.version);
+            }
+        }
+        Event::NewSettings => world.settings += 1,
+        Event::Grow => world.bytes += 1,
+        Event::Stop => world.is_stopped = true,
+        Event::Start => world.is_stopped = false,
+        Event::Fence(place) => {
+            if let Some(pod) = at(world, *place).filter(|_| world.fenced.is_empty()) {
+                world.fenced.insert(pod);
+            }
+        }
+        Event::Unfence => world.fenced.clear(),
+        Event::KillRestorer => world.backup.iter_mut().for_each(Backup::kill),
+        Event::Backup => {
+            let wanted = world.backup.iter_mut().filter_map(|backup| backup.version.as_mut());
+            wanted.for_each(|version| *version += 1);
+        }
+        Event::Twice => {
+            let step = next(&world.wanted(), &world.seen(), &Timeouts::default());
+            world.take(&step);
+            world.take(&step);
+        }
+        Event::Absence(turns) => (0..*turns).for_each(|_| world.pass()),
+    }
+}
+
+/// Applies the events while the simulation checks its invariants. At the end, lost nodes return and the manifest is
+/// valid.
+fn run_events(mut world: World, events: &[(Event, u8)]) {
+    for (event, turns) in events {
+        happen(&mut world, event);
+        for _ in 0..*turns {
+            world.act();
+            world.pass();
+        }
+    }
+    world.pods.values_mut().for_each(|pod| pod.silent = None);
+    (world.is_stopped, world.fenced, world.broken) = (false, BTreeSet::new(), BTreeSet::new());
+    world.version += 1;
+    world.settle();
+    let version = world.version.to_string();
+    assert!(world.versions().iter().all(|found| *found == version));
+    assert_eq!(world.pods.len(), world.wanted().members.len());
+    assert_eq!(world.act(), Step::Idle);
+    assert!(world.backup.is_none_or(|backup| backup.is_there && backup.is_served));
+}
+
+/// Uses the same cases in every run. `PROPTEST_RNG_SEED` selects other cases, and `PROPTEST_CASES` sets their number.
+fn cases(count: u32) -> ProptestConfig {
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    let usual = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
+    let cases = if is_set("PROPTEST_CASES") { usual.cases } else { count };
+    let rng_seed = if is_set("PROPTEST_RNG_SEED") { usual.rng_seed } else { RngSeed::Fixed(1) };
+    // A case that does not converge takes about 1 s.
+    let max_shrink_iters = usual.max_shrink_iters.min(50);
+    ProptestConfig { cases, rng_seed, max_shrink_iters, ..usual }
+}
+
+proptest! {
+    #![proptest_config(cases(100))]
+
+    #[test]
+    fn group_survives_random_failures(events in prop::collection::vec((event(), 0..20u8), 0..12)) {
+        run_events(World::healthy(Shape::Replicated { servers: 3, witnesses: 0 }), &events);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(100))]
+
+    #[test]
+    fn cluster_survives_random_failures(events in prop::collection::vec((event(), 0..20u8), 0..12)) {
+        run_events(World::healthy(Shape::Sharded { shards: 3, replicas: 1, forwards: false }), &events);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(100))]
+
+    #[test]
+    fn restore_survives_random_failures(
+        turns in 0..30u8,
+        events in prop::collection::vec((event(), 0..20u8), 0..12),
+    ) {
+        let mut world = new();
+        for _ in 0..turns {
+            world.act();
+            world.pass();
+        }
+        run_events(world, &events);
+    }
+}

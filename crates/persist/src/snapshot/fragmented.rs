@@ -1,0 +1,181 @@
+//! The record of a large collection or string. Its fragments arrive one by one, from the scan thread and from writers
+//! that are about to modify them. Early fragments are buffered, and count toward the same limits as other pending
+//! records.
+//!
+//! Members can be in any order, but the chunks of a string cannot. The scan thread delivers chunks in order, and a
+//! chunk that a writer delivers early is buffered until its predecessors have arrived.
+
+use super::records::Records;
+use base::lock::{Mutex, Rank};
+use keyspace::{Entry, Record};
+use rdb::{Draft, Encoder, LongText};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, mem};
+use values::Kind;
+use values::fragment::{CollectionHeader, Fragment};
+
+/// A record that is assembled from fragments.
+pub(super) struct FragmentedRecord {
+    records: Arc<Records>,
+    db: u32,
+    outline: CollectionHeader,
+    parts: Mutex<Parts>,
+    /// The compression state of a string. Only the scan thread locks it.
+    text: Mutex<LongText>,
+}
+
+#[derive(Default)]
+struct Parts {
+    /// The encoder for members, which runs under a shard lock.
+    drafting: Encoder,
+    /// The record header, which precedes the members or the string.
+    head: Draft,
+    /// The members or string bytes that are ready to be written.
+    body: Draft,
+    /// The expiry times of set or sorted set members, which follow the last member.
+    expiries: Draft,
+    /// The number of members or string bytes received.
+    len: usize,
+    /// The index of the chunk that follows `body`.
+    next: usize,
+    /// Later chunks that arrived early.
+    early: BTreeMap<usize, Vec<u8>>,
+}
+
+impl Parts {
+    /// Adds a fragment and returns the number of bytes added.
+    fn push(&mut self, fragment: Fragment<'_>, outline: CollectionHeader) -> usize {
+        let Fragment::Chunk(at, chunk) = fragment else {
+            let before = self.body.len() + self.expiries.len();
+            self.body.add(&mut self.drafting, |encoder, out| {
+                encoder.push_fragment(out, fragment, outline);
+            });
+            if let Fragment::Member(member, Some(at)) | Fragment::Scored(member, _, Some(at)) =
+                fragment
+            {
+                self.expiries.add(&mut self.drafting, |encoder, out| {
+                    encoder.encode_member_expiry(out, member, at);
+                });
+            }
+            self.len += 1;
+            return self.body.len() + self.expiries.len() - before;
+        };
+        self.len += chunk.len();
+        if at != self.next {
+            self.early.insert(at, chunk.to_vec());
+            return chunk.len();
+        }
+        self.body.bytes.extend_from_slice(chunk);
+        self.next += 1;
+        while let Some(chunk) = self.early.remove(&self.next) {
+            self.body.bytes.extend_from_slice(&chunk);
+            self.next += 1;
+        }
+        chunk.len()
+    }
+
+    fn waiting_bytes(&self) -> usize {
+        let drafts = [&self.head, &self.body, &self.expiries].map(Draft::len);
+        drafts.into_iter().chain(self.early.values().map(Vec::len)).sum()
+    }
+}
+
+impl fmt::Debug for FragmentedRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Collected").field("outline", &self.outline).finish_non_exhaustive()
+    }
+}
+
+impl FragmentedRecord {
+    /// Starts the record of `entry` and encodes its header.
+    pub(super) fn new(
+        records: Arc<Records>,
+        db: u32,
+        entry: &Entry,
+        outline: CollectionHeader,
+    ) -> FragmentedRecord {
+        let attributes = records.attributes(entry);
+        let drafting = records.form.drafting();
+        let mut parts = Parts { drafting, ..Parts::default() };
+        parts.head.add(&mut parts.drafting, |encoder, out| {
+            encoder.begin_fragments(out, entry.key(), outline, &attributes);
+        });
+        records.spool.hold(parts.head.len());
+        let text = LongText::new(outline.len, records.form.compression);
+        let (parts, text) =
+            (Mutex::new(Rank::SnapshotScan, parts), Mutex::new(Rank::SnapshotScan, text));
+        FragmentedRecord { records, db, outline, parts, text }
+    }
+
+    /// Compresses `draft` and appends it to `out`.
+    fn compress(&self, draft: &Draft, out: &mut Vec<u8>) {
+        let mut compressor = self.records.compressor.lock();
+        let written = draft.write(&mut compressor, &mut |bytes| {
+            out.extend_from_slice(bytes);
+            Ok(())
+        });
+        debug_assert!(written.is_ok(), "writing to memory cannot fail");
+    }
+
+    /// Adds the next `bytes` of a string, and appends any finished output to `out`.
+    fn compress_text(&self, bytes: &[u8], out: &mut Vec<u8>) {
+        let mut text = self.text.lock();
+        let before = text.held();
+        text.push(bytes, out);
+        let (spool, held) = (&self.records.spool, text.held());
+        spool.keep(held.saturating_sub(before));
+        spool.release_retained(before.saturating_sub(held));
+    }
+}
+
+impl Record for FragmentedRecord {
+    fn push(&self, fragment: Fragment<'_>) {
+        let mut parts = self.parts.lock();
+        if !self.records.spool.has_overflowed() {
+            self.records.spool.hold(parts.push(fragment, self.outline));
+        }
+    }
+
+    fn retain(&self, bytes: usize) {
+        self.records.spool.keep(bytes);
+    }
+
+    fn release(&self, bytes: usize) {
+        self.records.spool.release_retained(bytes);
+    }
+
+    fn take(&self) -> Vec<u8> {
+        let mut parts = self.parts.lock();
+        let (head, body) = (mem::take(&mut parts.head), mem::take(&mut parts.body));
+        let is_whole = parts.len == self.outline.len;
+        let expiries = if is_whole { mem::take(&mut parts.expiries) } else { Draft::default() };
+        drop(parts);
+        let mut out = Vec::new();
+        self.compress(&head, &mut out);
+        if self.outline.kind == Kind::String {
+            self.compress_text(&body.bytes, &mut out);
+        } else {
+            self.compress(&body, &mut out);
+        }
+        self.compress(&expiries, &mut out);
+        self.records.spool.release(head.len() + body.len() + expiries.len());
+        out
+    }
+
+    fn db(&self) -> u32 {
+        self.db
+    }
+
+    fn is_complete(&self) -> bool {
+        let parts = self.parts.lock();
+        parts.len == self.outline.len && parts.early.is_empty()
+    }
+}
+
+impl Drop for FragmentedRecord {
+    fn drop(&mut self) {
+        self.records.spool.release(self.parts.get_mut().waiting_bytes());
+        self.records.spool.release_retained(self.text.get_mut().held());
+    }
+}

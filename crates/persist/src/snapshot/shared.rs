@@ -1,0 +1,117 @@
+//! Large lists, streams and module values, which are shared copy-on-write. The scan takes references to their parts
+//! under the shard lock, and the scan thread writes them without the lock. A writer copies each node or block that it
+//! modifies, once per scan. Overwritten or deleted data stays in memory until it has been written.
+
+use engine::image;
+use keyspace::Entry;
+use rdb::{Attributes, Encoder, ListNode, StreamImage};
+use std::io;
+use std::sync::Arc;
+use structures::ValueMut;
+use structures::listpack::ListpackBuf;
+use values::list::{Part, SharedNodes};
+use values::stream::StreamId;
+use values::{Object, Opaque};
+
+/// The number of encoded bytes that are buffered before they are written to the sink.
+const PART_BYTES: usize = 64 << 10;
+
+/// A pending record whose value is shared copy-on-write.
+#[derive(Debug)]
+pub(super) struct SharedRecord {
+    pub(super) db: u32,
+    key: Box<[u8]>,
+    attributes: Attributes,
+    value: Value,
+    /// The number of bytes that were copied for this record.
+    pub(super) copied_bytes: usize,
+    /// The number of existing bytes that only this record may be keeping alive.
+    pub(super) retained_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Value {
+    List(SharedNodes),
+    /// The shared blocks, and a copy of everything else, mainly the consumer groups.
+    Stream(Vec<(StreamId, Arc<ListpackBuf>)>, Box<StreamImage>),
+    Module(Arc<Opaque>),
+}
+
+impl SharedRecord {
+    /// Returns a reference to the value of `entry`, if it is large and its type supports sharing.
+    pub(super) fn of(db: u32, entry: &mut Entry, attributes: Attributes) -> Option<SharedRecord> {
+        let (value, copied_bytes, retained_bytes) = match entry.value_mut() {
+            ValueMut::Boxed(object) if object.is_large() => {
+                let bytes = object.heap_bytes();
+                let (value, copied_bytes) = match object {
+                    Object::List(list) => (Value::List(list.share()?), 0),
+                    Object::Stream(stream) => {
+                        let rest = Box::new(image::stream_rest(stream));
+                        (Value::Stream(stream.share(), rest), stream.groups_bytes())
+                    }
+                    Object::Module(value) => (Value::Module(Arc::clone(value)), 0),
+                    Object::Text(_) | Object::Set(_) | Object::Hash(_) | Object::SortedSet(_) => {
+                        return None;
+                    }
+                };
+                (value, copied_bytes, bytes - copied_bytes)
+            }
+            _ => return None,
+        };
+        Some(SharedRecord {
+            db,
+            key: entry.key().into(),
+            attributes,
+            value,
+            copied_bytes,
+            retained_bytes,
+        })
+    }
+
+    /// Writes the record part by part.
+    ///
+    /// # Errors
+    /// Returns any error from `write`.
+    pub(super) fn write(
+        &self,
+        encoder: &mut Encoder,
+        mut write: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut out = Vec::new();
+        let mut flush_from = |out: &mut Vec<u8>, least: usize| {
+            if out.len() >= least {
+                write(out)?;
+                out.clear();
+            }
+            io::Result::Ok(())
+        };
+        match &self.value {
+            Value::Module(value) => {
+                encoder.begin_opaque(&mut out, value.kind(), &self.key, &self.attributes);
+                flush_from(&mut out, 0)?;
+                return write(value.bytes());
+            }
+            Value::List(nodes) => {
+                let parts = nodes.parts();
+                encoder.begin_list(&mut out, &self.key, parts.len(), &self.attributes);
+                for part in parts {
+                    let node = match part {
+                        Part::Pack(bytes) => ListNode::Packed(bytes),
+                        Part::Long(bytes) => ListNode::Plain(bytes),
+                    };
+                    encoder.push_node(&mut out, &node);
+                    flush_from(&mut out, PART_BYTES)?;
+                }
+            }
+            Value::Stream(blocks, rest) => {
+                encoder.begin_stream(&mut out, &self.key, blocks.len(), &self.attributes);
+                for (id, block) in blocks {
+                    encoder.push_block(&mut out, (id.ms, id.seq), block.as_bytes());
+                    flush_from(&mut out, PART_BYTES)?;
+                }
+                encoder.end_stream(&mut out, rest);
+            }
+        }
+        flush_from(&mut out, 0)
+    }
+}

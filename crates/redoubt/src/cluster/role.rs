@@ -1,0 +1,125 @@
+//! Applies the role and routes that the cluster state machine requires, and reports the server's state to it.
+
+use super::Shared;
+use ::cluster::{Cluster, DesiredRole, Facts, Owner, Routes, SLOTS, SlotSet};
+use base::{HostPort, Millis, clock};
+use engine::Node;
+use keyspace::{Exclusive, Slot};
+
+/// Returns the slots that have keys visible to clients, and the slots that have keys in staging databases.
+pub(super) fn slots_with_keys(node: &Node) -> (SlotSet, SlotSet) {
+    let (mut found, mut staged) = (SlotSet::default(), SlotSet::default());
+    for slot in 0..SLOTS {
+        let keys = node.keys_of_slot(Slot(slot));
+        for (slots, count) in [(&mut found, keys.found), (&mut staged, keys.staged)] {
+            if count > 0 {
+                slots.insert(slot);
+            }
+        }
+    }
+    (found, staged)
+}
+
+impl Shared {
+    /// Passes the current time and the server's state to the state machine.
+    pub(super) fn learn(&self, machine: &mut Cluster) -> Millis {
+        let node = &self.node;
+        let (link, history, primary) = {
+            let state = node.replication.state();
+            (state.link.clone(), state.history.replid, state.primary.clone())
+        };
+        // The server may still be replicating from its previous primary.
+        let is_replica = primary.is_some() && primary == machine.followed();
+        // A link that went up and down since the last check has left the primary's replication history on this node.
+        let is_linked = node.replication.is_link_up();
+        let is_synced = is_linked || history != *self.history_before.lock();
+        let last_heard = link.down_since.or(link.last_io);
+        let facts = Facts {
+            unix: base::clock::unix(),
+            offset: node.log.end().0,
+            // A replica that failed to apply the stream must not be elected with its data.
+            silence: last_heard.filter(|_| link.ever_synced && !node.failure.has_failed()),
+            is_synced: is_replica && is_synced,
+            is_linked: is_replica && is_linked,
+            is_paused: node.pause.is_failing_over(),
+        };
+        let now = base::clock::monotonic();
+        machine.update_facts(now, facts);
+        now
+    }
+
+    /// Like [`Shared::apply_role`], but does nothing if this node would only gain slots. A gain must be saved first.
+    pub(super) fn apply_slot_losses(&self, exclusive: &Exclusive<'_>) {
+        let (before, after) = (self.node.slots.routes(), self.machine.lock().desired_role().routes);
+        let is_mine = |routes: &Routes, slot| routes.owner(slot) == Owner::Me;
+        let has_more = |one: &Routes, other: &Routes| {
+            (0..SLOTS).any(|slot| is_mine(one, slot) && !is_mine(other, slot))
+        };
+        if has_more(&before, &after) || !has_more(&after, &before) {
+            self.apply_role(exclusive);
+        }
+    }
+
+    /// Reports to the state machine which slots of a promoted node have keys. Some may have arrived in a slot
+    /// migration.
+    pub(super) fn report_keys(&self) {
+        if self.machine.lock().followed().is_none() {
+            let (found, staged) = slots_with_keys(&self.node);
+            self.machine.lock().handle_promoted(clock::monotonic(), &found, &staged);
+        }
+    }
+
+    /// Applies the desired role and routes as far as a long-running script allows. The bus thread applies the rest.
+    pub(super) fn try_apply_role(&self) {
+        if let Some(exclusive) = self.node.keyspace.global_lock.try_exclusive() {
+            self.apply_role(&exclusive);
+        } else {
+            self.apply_routes();
+        }
+        self.wake.wake();
+    }
+
+    /// Applies the role and routes that the state machine currently requires.
+    pub(super) fn apply_role(&self, exclusive: &Exclusive<'_>) {
+        let node = &self.node;
+        if node.replication.is_replica() {
+            self.report_keys();
+        }
+        let DesiredRole { primary, holds_writes, routes } = self.machine.lock().desired_role();
+        if holds_writes && !node.pause.is_failing_over() {
+            node.pause.begin_failover();
+            node.refresh();
+        }
+        // The order matters: a replica owns no slots, and only a primary may own any.
+        if primary.is_some() {
+            node.change_routes(exclusive, routes);
+            self.change_role(exclusive, primary);
+        } else {
+            self.change_role(exclusive, primary);
+            node.change_routes(exclusive, routes);
+        }
+        if !holds_writes && node.pause.is_failing_over() {
+            node.pause.end_failover();
+            node.refresh();
+            node.wake_loops();
+        }
+    }
+
+    fn change_role(&self, exclusive: &Exclusive<'_>, primary: Option<HostPort>) {
+        let (present, history) = {
+            let state = self.node.replication.state();
+            (state.primary.clone(), state.history.replid)
+        };
+        if present != primary {
+            *self.history_before.lock() = history;
+            self.node.change_role(exclusive, primary);
+        }
+    }
+
+    /// Like [`Shared::apply_role`], but applies only the routes. Used while a long-running script holds the keyspace
+    /// lock.
+    pub(super) fn apply_routes(&self) {
+        let routes = self.machine.lock().desired_role().routes;
+        self.node.set_routes(routes);
+    }
+}

@@ -1,0 +1,131 @@
+//! SENTINEL FAILOVER while the primary is up: a switchover that loses no writes.
+//!
+//! Redis promotes the replica immediately, and writes that the old primary accepts until it is reconfigured are lost.
+//! Redoubt sends the primary `FAILOVER TO` (Redis 6.2 and later), which pauses writes until the replica has caught up.
+//! If the primary rejects the command or the replica does not catch up in time, the failover proceeds as in Redis,
+//! because a user requested it.
+//!
+//! The old primary's clients are disconnected once every sentinel that they may query reports the new primary. Redis
+//! does this last, after all replicas are reconfigured.
+
+use crate::action::{Level, Reply};
+use crate::group::{Failover, Step};
+use crate::instance::{InstanceId, Purpose, Role};
+use crate::machine::Sentinel;
+use base::{Millis, RunId};
+
+/// How long the primary may pause writes.
+const WRITE_PAUSE_MAX_MS: u64 = 3_000;
+/// The additional time allowed for the replica to report its new role.
+const MARGIN_MS: u64 = 500;
+/// How long to wait for the other sentinels to confirm the new configuration.
+const PROPAGATION_MAX: Millis = Millis(200);
+/// The polling interval during a switchover. It is short because clients cannot find the new primary until it is
+/// announced to the other sentinels.
+const POLL_PERIOD: Millis = Millis(5);
+
+/// The status of a switchover before a server shuts down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SwitchoverStatus {
+    /// No replica can be promoted now. One that has just reconnected may become eligible soon.
+    NoEligibleReplica,
+    /// A failover is in progress.
+    InProgress,
+    /// The server is not the primary of any group.
+    Done,
+}
+
+impl Sentinel {
+    /// Starts a switchover away from the server with this run ID, as SENTINEL FAILOVER does. Call this repeatedly until
+    /// it is done.
+    pub fn switch_over(&mut self, server: RunId, now: Millis) -> SwitchoverStatus {
+        let led = self.groups.iter().find(|(_, g)| self.at(g.primary).run_id == Some(server));
+        let Some((name, group)) = led else { return SwitchoverStatus::Done };
+        let name = name.clone();
+        if group.failover.is_some() || self.start_manual_failover(name.as_bytes(), now).is_ok() {
+            SwitchoverStatus::InProgress
+        } else {
+            SwitchoverStatus::NoEligibleReplica
+        }
+    }
+
+    /// Sends `FAILOVER TO` with the address of `failover_target` to a group's primary. Returns false if it cannot be sent.
+    pub(crate) fn request_switchover(&mut self, name: &str, failover_target: InstanceId) -> bool {
+        let Some(group) = self.groups.get(name) else { return false };
+        let (id, primary) = (group.primary, self.at(group.primary));
+        if primary.down_since.is_some() || primary.role != Role::Primary {
+            return false;
+        }
+        let failover_target = self.announced_address_of(failover_target);
+        let command = vec![
+            self.command_name(id, "FAILOVER"),
+            b"TO".to_vec(),
+            failover_target.host.into_bytes(),
+            failover_target.port.to_string().into_bytes(),
+            b"TIMEOUT".to_vec(),
+            WRITE_PAUSE_MAX_MS.to_string().into_bytes(),
+        ];
+        self.send(id, Purpose::Switchover, command)
+    }
+
+    /// Handles the primary's reply to `FAILOVER TO`.
+    pub(crate) fn handle_switchover_reply(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
+        let Reply::Error(error) = reply else { return };
+        let name = self.at(id).group.clone();
+        if self.groups.get(&name).is_some_and(|group| group.step() == Some(Step::Switchover)) {
+            self.log(
+                Level::Warning,
+                format!("The primary of '{name}' rejected FAILOVER; promoting the replica directly: {error}"),
+            );
+            self.enter(&name, Step::SendPromotion, now);
+            self.advance_failover(&name, now);
+        }
+    }
+
+    /// Waits for the replica to report the primary role. After the timeout, promotes it directly.
+    pub(crate) fn await_switchover(&mut self, name: &str, failover: Failover, now: Millis) {
+        if now.since(failover.step_since) > Millis(WRITE_PAUSE_MAX_MS + MARGIN_MS) {
+            self.enter(name, Step::SendPromotion, now);
+        } else if let Some(failover_target) = failover.promoted {
+            self.request_info(failover_target, now);
+            self.next_tick = self.next_tick.min(now + POLL_PERIOD);
+        }
+    }
+
+    /// Reconfigures the old primary, if it is reachable, as a replica of the promoted one and disconnects its clients.
+    /// Returns true while this must wait for the other sentinels to adopt the new configuration.
+    pub(crate) fn release_clients(&mut self, name: &str, failover: Failover, now: Millis) -> bool {
+        let Some(group) = self.groups.get(name) else { return false };
+        let Some(promoted) = failover.promoted.filter(|_| !failover.is_old_reconfigured) else {
+            return false;
+        };
+        let old = group.primary;
+        if self.at(old).down_since.is_some() || !self.at(old).command.up {
+            return false;
+        }
+        let is_unaware = |&id: &InstanceId| {
+            let peer = self.at(id);
+            let epochs = peer.peer().and_then(|facts| facts.epochs);
+            peer.down_since.is_none() && epochs.is_none_or(|(known, _)| known < failover.epoch)
+        };
+        if group.sentinels.values().any(is_unaware)
+            && now.since(failover.step_since) < PROPAGATION_MAX
+        {
+            self.next_tick = self.next_tick.min(now + POLL_PERIOD);
+            return true;
+        }
+        let successor = self.at(promoted).address.clone();
+        let is_sent = self.send_follow(old, Some(&successor));
+        if let Some(failover) = self.groups.get_mut(name).and_then(|group| group.failover.as_mut())
+        {
+            failover.is_old_reconfigured = is_sent;
+        }
+        false
+    }
+
+    /// Sends CONFIG REWRITE to a server that was promoted by a switchover, as a regular promotion does.
+    pub(crate) fn persist_role(&mut self, id: InstanceId) {
+        let config = self.command_name(id, "CONFIG");
+        self.send(id, Purpose::Ignored, vec![config, b"REWRITE".to_vec()]);
+    }
+}

@@ -1,0 +1,267 @@
+//! Tests recovery after a power failure or restart: which replica has the data, and which ones a failover waits for.
+
+use super::net::Net;
+use super::settled;
+use crate::choose::{ABSENCE_MAX_MS, RETURN_MAX_MS};
+use crate::guard::UNREPLICATED_MAX_SECONDS;
+use base::{Millis, RunId};
+
+/// Returns a group after a power failure that the primary's host did not survive. The primary is on port 1, the
+/// replicas are on 2 and 3, and a replica that was replaced long ago is on 4.
+fn after_a_power_failure(seed: u64) -> Net {
+    let mut net = settled(seed, 3, 3);
+    for port in 1..=4 {
+        net.kill(port);
+    }
+    for index in 0..3 {
+        net.kill_sentinel(index);
+    }
+    net.run(1_000);
+    for index in 0..3 {
+        net.restart_sentinel(index);
+    }
+    for port in [2, 3] {
+        net.restart(port);
+        net.servers.get_mut(&port).unwrap().never_linked = true;
+    }
+    net
+}
+
+#[test]
+fn restarted_replicas_with_data_are_eligible_without_a_link() {
+    let mut net = after_a_power_failure(30);
+    net.servers.get_mut(&3).unwrap().offset = 150;
+    // The fourth server may also return, with more data.
+    net.run(RETURN_MAX_MS - 1_000);
+    assert_eq!(net.primary_seen_by(0), 1);
+    assert!(net.run_until(20_000, |net| net.moved_from(1)));
+    assert_eq!(net.primary_seen_by(0), 3);
+}
+
+#[test]
+fn empty_replica_waits_a_limited_time_for_replicas_with_data() {
+    let mut net = after_a_power_failure(31);
+    for port in [2, 3] {
+        net.servers.get_mut(&port).unwrap().offset = 1;
+    }
+    net.run(ABSENCE_MAX_MS - 1_000);
+    assert_eq!(net.primary_seen_by(0), 1);
+    assert!(net.count("-failover-abort-no-good-slave") > 0);
+    assert!(net.run_until(30_000, |net| net.moved_from(1)));
+}
+
+#[test]
+fn a_replica_whose_primary_wrote_nothing_since_their_sync_has_the_data() {
+    let mut net = settled(36, 3, 1);
+    net.servers.get_mut(&2).unwrap().offset = 0;
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.moved_from(1)));
+}
+
+#[test]
+fn empty_replicas_wait_for_a_primary_that_had_the_data() {
+    for (keys, waits) in [(10, true), (0, false)] {
+        let mut net = settled(37, 3, 2);
+        for port in [2, 3] {
+            let replica = net.servers.get_mut(&port).unwrap();
+            (replica.never_linked, replica.offset, replica.keys) = (true, 1, 0);
+        }
+        net.servers.get_mut(&1).unwrap().keys = keys;
+        net.run(2_000);
+        net.kill(1);
+        assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), !waits);
+        net.restart(1);
+        net.run(10_000);
+        assert_eq!(net.servers[&1].follows.is_none(), waits);
+    }
+}
+
+#[test]
+fn data_of_an_unrelated_history_is_ignored() {
+    let mut net = settled(32, 3, 3);
+    // Both were standalone primaries, and are in their initial sync.
+    for port in [2, 3] {
+        let server = net.servers.get_mut(&port).unwrap();
+        (server.never_linked, server.offset) = (true, 999);
+        server.replid = base::RunId::parse(&[b'f'; 40]).unwrap();
+    }
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.moved_from(1)));
+    assert_eq!(net.primary_seen_by(0), 4);
+}
+
+#[test]
+fn a_replica_that_another_leader_has_promoted_is_not_without_data() {
+    let mut net = settled(33, 3, 2);
+    // The leader promotes one replica and then stops. The other replica restarts empty, and its sentinel only ever sees
+    // the first one as a primary.
+    net.kill(1);
+    net.servers.get_mut(&2).unwrap().follows = None;
+    net.restart(3);
+    let empty = net.servers.get_mut(&3).unwrap();
+    (empty.never_linked, empty.offset, empty.keys) = (true, 1, 0);
+    for index in 0..3 {
+        net.kill_sentinel(index);
+    }
+    for index in 0..3 {
+        net.restart_sentinel(index);
+    }
+    net.run(30_000);
+    assert_ne!(net.primary_seen_by(0), 3);
+}
+
+#[test]
+fn replica_restarted_with_less_data_waits_for_one_that_may_be_ahead() {
+    for (returns, expected) in [(true, 2), (false, 3)] {
+        let mut net = settled(34, 3, 2);
+        // One replica hangs. The other is killed and restarts from its last snapshot.
+        net.servers.get_mut(&2).unwrap().paused = true;
+        net.kill(1);
+        net.restart(3);
+        let returned = net.servers.get_mut(&3).unwrap();
+        (returned.never_linked, returned.offset) = (true, 50);
+        net.run(20_000);
+        assert_eq!(net.primary_seen_by(0), 1);
+        net.servers.get_mut(&2).unwrap().paused = !returns;
+        assert!(net.run_until(RETURN_MAX_MS, |net| net.moved_from(1)));
+        assert_eq!(net.primary_seen_by(0), expected);
+    }
+}
+
+#[test]
+fn replicas_stay_eligible_while_a_demoted_primary_times_out() {
+    let mut net = settled(35, 3, 1);
+    // The two servers replicate from each other, and neither link is up.
+    net.servers.get_mut(&1).unwrap().follows = Some(2);
+    net.servers.get_mut(&2).unwrap().link_down_for = 14;
+    assert!(net.run_until(60_000, |net| net.moved_from(1)));
+    assert_eq!(net.count("-failover-abort-no-good-slave"), 0);
+}
+
+#[test]
+fn offset_of_a_replica_restarted_as_a_standalone_primary_is_ignored() {
+    for (seed, offset, keys) in (60..80).flat_map(|seed| [(seed, 0, 0), (seed + 100, 500, 7)]) {
+        let mut net = settled(seed, 3, 2);
+        net.kill(2);
+        net.kill(1);
+        net.restart(2);
+        let replid = RunId::generate(&mut net.random);
+        let other = net.servers.get_mut(&2).unwrap();
+        (other.follows, other.replid, other.offset, other.keys) = (None, replid, offset, keys);
+        // This is less than the other replica had before it failed.
+        net.servers.get_mut(&3).unwrap().offset = 99;
+        assert!(net.run_until(20_000, |net| net.moved_from(1)), "seed {seed}");
+        assert_eq!(net.primary_seen_by(0), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn replica_that_restarts_empty_during_its_promotion_is_not_selected_again() {
+    for seed in 80..100 {
+        let mut net = settled(seed, 3, 2);
+        net.kill(1);
+        let ordered = |net: &Net| net.count("+failover-state-wait-promotion") > 0;
+        assert!(net.run_until(20_000, ordered), "seed {seed}");
+        let events = net.nodes.iter().flat_map(|node| &node.events);
+        let mut ordered = events.filter(|(_, event)| event.starts_with("+selected-slave"));
+        let chosen = if ordered.any(|(_, event)| event.contains("127.0.0.1:2 ")) { 2 } else { 3 };
+        net.kill(chosen);
+        net.restart(chosen);
+        let replid = RunId::generate(&mut net.random);
+        let empty = net.servers.get_mut(&chosen).unwrap();
+        (empty.follows, empty.replid, empty.offset, empty.keys) = (None, replid, 0, 0);
+        net.run(30_000);
+        assert_eq!(net.primary_seen_by(0), 5 - chosen, "seed {seed}");
+    }
+}
+
+#[test]
+fn replicas_with_half_open_or_long_dead_links_can_replace_a_primary_that_lost_data() {
+    for (seed, sees_primary_down) in (120..130).flat_map(|seed| [(seed, false), (seed + 10, true)])
+    {
+        let mut net = settled(seed, 3, 2);
+        net.kill(1);
+        net.restart(1);
+        let replid = RunId::generate(&mut net.random);
+        let lost_data = net.servers.get_mut(&1).unwrap();
+        (lost_data.replid, lost_data.offset, lost_data.keys) = (replid, 5, 1);
+        for port in [2, 3] {
+            let replica = net.servers.get_mut(&port).unwrap();
+            if sees_primary_down {
+                (replica.synced_at, replica.link_down_for) = (Millis(u64::MAX), 600);
+            }
+        }
+        assert!(net.run_until(20_000, |net| net.moved_from(1)), "seed {seed}");
+    }
+}
+
+#[test]
+fn primary_that_started_empty_is_behind_at_any_epoch_and_offset() {
+    // A primary that continues a history was restored from a backup.
+    for (continues, is_replaced) in [(false, true), (true, false)] {
+        let mut net = settled(150, 3, 2);
+        let [group, replid, before] = [(); 3].map(|()| RunId::generate(&mut net.random));
+        net.servers.values_mut().for_each(|server| server.identity = Some((group, 1)));
+        net.run(2_000);
+        net.kill(1);
+        net.restart(1);
+        let back = net.servers.get_mut(&1).unwrap();
+        (back.identity, back.replid, back.offset) = (Some((group, 2)), replid, 9_999);
+        back.second = continues.then_some((before, 1));
+        assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), is_replaced);
+    }
+}
+
+/// The replicas have 500 keys and a long history.
+#[test]
+fn primary_that_started_empty_stays_with_enough_uptime_and_keys() {
+    for (uptime_seconds, keys, epoch, is_replaced) in [
+        (UNREPLICATED_MAX_SECONDS - 1, 900, 1, true),
+        (UNREPLICATED_MAX_SECONDS, 500, 1, false),
+        (UNREPLICATED_MAX_SECONDS, 499, 1, true),
+        (UNREPLICATED_MAX_SECONDS, 0, 2, true),
+    ] {
+        let mut net = settled(151, 3, 2);
+        let [group, replid] = [(); 2].map(|()| RunId::generate(&mut net.random));
+        for server in net.servers.values_mut() {
+            (server.identity, server.offset, server.keys) = (Some((group, 1)), 1_000_000, 500);
+        }
+        net.run(2_000);
+        net.kill(1);
+        net.restart(1);
+        let back = net.servers.get_mut(&1).unwrap();
+        (back.identity, back.replid, back.offset) = (Some((group, epoch)), replid, 9_999);
+        (back.uptime_seconds, back.keys) = (uptime_seconds, keys);
+        let moved = net.run_until(20_000, |net| net.moved_from(1));
+        assert_eq!(moved, is_replaced, "{uptime_seconds} {keys} {epoch}");
+    }
+}
+
+/// The replicas are at offsets 200 and 300. The primary started from a file at `loaded`, and reached 1,000 without
+/// replicas.
+#[test]
+fn unreplicated_writes_of_a_restarted_primary_count_only_after_a_delay() {
+    let id = |digit| RunId::parse(&[digit; 40]).unwrap();
+    for (loaded, uptime_seconds, epoch, primary) in [
+        (100, UNREPLICATED_MAX_SECONDS - 1, 1, 3),
+        (100, UNREPLICATED_MAX_SECONDS, 1, 1),
+        (300, 0, 1, 1),
+        // The primary was restored from a backup.
+        (100, 0, 2, 1),
+    ] {
+        let mut net = settled(41, 3, 2);
+        let (old, now) = (net.servers[&1].replid, net.now);
+        for (port, offset, priority) in [(2, 200, 1), (3, 300, 100)] {
+            let replica = net.servers.get_mut(&port).unwrap();
+            (replica.offset, replica.priority) = (offset, priority);
+            (replica.identity, replica.synced_at) = (Some((id(b'a'), 1)), now + Millis(60_000));
+        }
+        net.kill(1);
+        net.restart(1);
+        let server = net.servers.get_mut(&1).unwrap();
+        (server.replid, server.second, server.offset) = (id(b'f'), Some((old, loaded + 1)), 1_000);
+        (server.identity, server.uptime_seconds) = (Some((id(b'a'), epoch)), uptime_seconds);
+        net.run(15_000);
+        assert_eq!(net.primary_seen_by(0), primary, "{loaded} {uptime_seconds} {epoch}");
+    }
+}

@@ -1,0 +1,212 @@
+//! Connects to the servers of a group with shared credentials and TLS settings.
+
+use crate::{Address, Client, ClientError, TlsOptions, uri};
+use base::HostPort;
+use resp::Value;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+use transport::tls::Connector;
+
+/// The timeout for a single query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Connection options from the command line: a URI, `--user`, `--password`, `--password-file` and the options of
+/// [`TlsOptions`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Login {
+    user: Option<String>,
+    password: Option<String>,
+    password_file: Option<PathBuf>,
+    secure: TlsOptions,
+}
+
+impl Login {
+    /// The `--help` text for these options.
+    pub const HELP: &str = "  \
+  --user USER, --password PASSWORD
+                         Credentials for all servers [password default: $REDISCLI_AUTH]
+  --password-file FILE   Read the password from FILE for each connection, to allow rotation
+  --tls, --cacert FILE, --cert FILE, --key FILE, --sni NAME, --insecure
+                         TLS options, as in redoubt cli; the certificate must match NAME
+";
+
+    /// Applies an option without a value. Returns false if `name` is not such a connection option.
+    pub fn set_flag(&mut self, name: &str) -> bool {
+        self.secure.set_flag(name)
+    }
+
+    /// Applies an option with a value. Returns false if `name` is not such a connection option.
+    pub fn set_value(&mut self, name: &str, value: &str) -> bool {
+        match name {
+            "--user" => self.user = Some(value.to_owned()),
+            "--password" => self.password = Some(value.to_owned()),
+            "--password-file" => self.password_file = Some(value.into()),
+            _ => return self.secure.set_value(name, value),
+        }
+        true
+    }
+
+    /// Parses `HOST:PORT` or `redis://...`, and stores any credentials and TLS scheme of a URI.
+    ///
+    /// # Errors
+    /// Returns a one-line message if the address has neither form.
+    pub fn take_address(&mut self, word: &str) -> Result<HostPort, String> {
+        if word.contains("://") {
+            let uri = uri::parse(word).map_err(|error| format!("{word}: {error}"))?;
+            self.secure.is_on |= uri.is_encrypted;
+            self.user = uri.user.or(self.user.take());
+            self.password = uri.password.or(self.password.take());
+            let host = uri.host.unwrap_or_else(|| "127.0.0.1".to_owned());
+            return Ok(HostPort::new(host, uri.port.unwrap_or(6379)));
+        }
+        let address = word.rsplit_once(':').and_then(|(host, port)| {
+            let host = host.trim_start_matches('[').trim_end_matches(']');
+            (!host.is_empty()).then_some(HostPort::new(host, port.parse().ok()?))
+        });
+        address.ok_or_else(|| format!("invalid address '{word}': expected HOST:PORT"))
+    }
+}
+
+/// Opens authenticated connections to servers.
+#[derive(Clone)]
+pub struct ConnectionConfig {
+    user: Option<String>,
+    password: Option<String>,
+    /// A file that contains the password. It takes precedence over `password`.
+    password_file: Option<PathBuf>,
+    /// The TLS connector and the expected server name.
+    tls: Option<(Connector, Option<String>)>,
+    /// The equivalent command-line options for `redoubt cli`.
+    options: String,
+}
+
+impl ConnectionConfig {
+    /// Creates the connection settings from `login` and the environment.
+    ///
+    /// # Errors
+    /// Returns a message that describes the invalid option.
+    pub fn new(login: &Login) -> Result<ConnectionConfig, String> {
+        let Login { user, password, password_file, mut secure } = login.clone();
+        // Only the equivalents of Redis's own tools leave the `--sni` name unverified.
+        secure.verify_name();
+        let password = password.or_else(|| std::env::var("REDISCLI_AUTH").ok());
+        let connector = secure.connector()?;
+        let mut options = secure.arguments();
+        if let Some(user) = &user {
+            options = format!(" --user {}{options}", shell_word(user));
+        }
+        Ok(ConnectionConfig {
+            user,
+            password: password.filter(|password| !password.is_empty()),
+            password_file,
+            tls: connector.map(|connector| (connector, secure.name)),
+            options,
+        })
+    }
+
+    /// Returns the TLS configuration, or `None` for plaintext connections.
+    pub fn connector(&self) -> Option<&Connector> {
+        self.tls.as_ref().map(|(connector, _)| connector)
+    }
+
+    /// Returns the current password, rereading the password file if there is one.
+    fn password(&self) -> Result<Option<String>, ClientError> {
+        let Some(file) = &self.password_file else { return Ok(self.password.clone()) };
+        let text = fs::read_to_string(file).map_err(|error| {
+            ClientError::Refused(format!("cannot read {}: {error}", file.display()))
+        })?;
+        Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
+    }
+
+    /// Opens an authenticated connection.
+    ///
+    /// # Errors
+    /// Returns an error if connecting or authenticating fails.
+    pub fn connect(&self, to: &HostPort, timeout: Duration) -> Result<Client, ClientError> {
+        let tls = self.tls.as_ref().map(|(connector, name)| (connector, name.as_deref()));
+        let mut client = Client::connect_over(&Address::Tcp(to.clone()), timeout, tls)?;
+        if let Some(password) = self.password()? {
+            // Sentinels often have no password even if the servers do.
+            client.log_in(self.user.as_deref(), &password)?;
+        }
+        Ok(client)
+    }
+
+    /// Sends one command on a new connection and returns the reply.
+    ///
+    /// # Errors
+    /// Returns a one-line message if the connection fails or the server replies with an error.
+    pub fn ask(&self, of: &HostPort, arguments: &[&str]) -> Result<Value, String> {
+        let reply = self.connect(of, QUERY_TIMEOUT).and_then(|mut client| client.call(arguments));
+        let reply = reply.map_err(|error| match error {
+            ClientError::Connect { .. } => error.to_string(),
+            _ => format!("{of}: {error}"),
+        })?;
+        match reply.as_error() {
+            Some(error) => Err(format!("{of}: {error}")),
+            None => Ok(reply),
+        }
+    }
+
+    /// Returns the `redoubt cli` command line that sends `arguments` to the server at `to`. The command takes the
+    /// password from the environment.
+    pub fn command(&self, to: &HostPort, arguments: &str) -> String {
+        format!("redoubt cli -h {} -p {}{} {arguments}", to.host, to.port, self.options)
+    }
+
+    /// Returns the `redoubt cli --cluster` command line with the given arguments.
+    pub fn manage(&self, arguments: &str) -> String {
+        format!("redoubt cli{} --cluster {arguments}", self.options)
+    }
+}
+
+/// Quotes `text`, if necessary, as a single shell argument.
+pub fn shell_word(text: &str) -> String {
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,=".contains(character);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_a_host_with_its_port_or_a_uri() {
+        let at = |host: &str, port| HostPort::new(host, port);
+        for (word, expected) in [
+            ("db:7", at("db", 7)),
+            ("[::1]:7", at("::1", 7)),
+            ("::1:7", at("::1", 7)),
+            ("redis://db:7", at("db", 7)),
+            ("rediss://u:p@db", at("db", 6379)),
+        ] {
+            let mut login = Login::default();
+            assert_eq!(login.take_address(word), Ok(expected), "{word}");
+            assert_eq!(login.secure.is_on, word.starts_with("rediss"));
+            assert_eq!(login.password.as_deref(), word.contains("u:p").then_some("p"));
+        }
+        for word in ["db", "db:x", ":7", "http://db"] {
+            let message = Login::default().take_address(word).unwrap_err();
+            assert!(message.contains(word) && !message.contains('\n'), "{message}");
+        }
+    }
+
+    #[test]
+    fn suggested_command_repeats_the_connection_options() {
+        let mut login = Login::default();
+        for (name, value) in [("--user", "the ops"), ("--password", "secret"), ("--sni", "db")] {
+            assert!(login.set_value(name, value));
+        }
+        assert!(login.set_flag("--tls") && login.set_flag("--insecure"));
+        let way = ConnectionConfig::new(&login).unwrap();
+        let command = way.command(&HostPort::new("::1", 7), "PING");
+        let expected = "redoubt cli -h ::1 -p 7 --user 'the ops' --tls --insecure --sni db PING";
+        assert_eq!(command, expected);
+    }
+}
