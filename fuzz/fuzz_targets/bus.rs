@@ -2,7 +2,7 @@
 //! dialect of the peer. Each input is tried as a message, and as the extensions of a valid ping.
 #![no_main]
 
-#[path = "../../crates/cluster/src/tests/bus_input.rs"]
+#[path = "../../crates/protocols/cluster/src/tests/bus_input.rs"]
 mod bus_input;
 
 use cluster::{Action, Announced, Client, Cluster, KeyCounts, LinkId, SavedConfig, Settings, wire};

@@ -2,7 +2,7 @@
 //! or in chunks.
 #![no_main]
 
-#[path = "../../crates/rdb/tests/reading/mod.rs"]
+#[path = "../../crates/storage/rdb/tests/reading/mod.rs"]
 mod reading;
 
 use libfuzzer_sys::fuzz_target;

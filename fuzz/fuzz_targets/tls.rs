@@ -2,7 +2,7 @@
 //! wrote before `close_notify`. The input is a script for the peer; see `read_loop.rs`.
 #![no_main]
 
-#[path = "../../crates/transport/src/tls/tests/read_loop.rs"]
+#[path = "../../crates/foundation/transport/src/tls/tests/read_loop.rs"]
 mod read_loop;
 
 use libfuzzer_sys::fuzz_target;

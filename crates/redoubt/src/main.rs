@@ -3,32 +3,14 @@
 //! When invoked as `redis-server`, `redis-sentinel`, `redis-cli` or `redis-benchmark` (or their `valkey-` equivalents),
 //! it behaves like that program. When invoked as `redoubt`, the first argument selects the command.
 
-mod check;
-mod cluster;
 mod companion;
-mod daemon;
-mod debugger;
-mod descriptors;
-mod file_locks;
-mod forwarder;
-mod identity;
-mod logging;
-mod migrate;
-mod replication;
-mod resolver;
-mod secrets;
-mod sentinel;
-mod server;
-mod supervisor;
-mod syslog;
-mod title;
-mod tls;
-mod up;
 mod usage;
-mod wake;
 
+use admin::{doctor, drill, plan, up};
+use base::output::{print_error, print_output};
+use persist::check;
+use server::title;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -183,16 +165,6 @@ fn print_docs(which: Option<&str>) -> i32 {
         Some("redoubt.conf") => print_output(&conf::sample()),
         _ => print_error("redoubt: internal-docs takes 'settings', 'commands' or 'redoubt.conf'\n"),
     }
-}
-
-fn print_output(text: &str) -> i32 {
-    i32::from(std::io::stdout().write_all(text.as_bytes()).is_err())
-}
-
-fn print_error(text: &str) -> i32 {
-    // A failure to write to standard error cannot be reported.
-    let _ = std::io::stderr().write_all(text.as_bytes());
-    1
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 #[path = "../programs/asked.rs"]
 mod asked;
-#[path = "../../../scripting/tests/programs/table.rs"]
+#[path = "../../../server/scripting/tests/programs/table.rs"]
 mod table;
 
 use crate::server::Server;
@@ -13,7 +13,7 @@ use std::path::Path;
 use table::{Case, Table};
 
 /// The directories that contain the tables.
-const DIRECTORIES: [&str; 2] = ["tests/programs", "../scripting/tests/programs"];
+const DIRECTORIES: [&str; 2] = ["tests/programs", "../server/scripting/tests/programs"];
 /// Identifies the cases that read the server version, which differs from the version in the tables.
 const VERSION: &str = "REDIS_VERSION,";
 

@@ -1,0 +1,14 @@
+//! Persistence: saves a node's data as snapshots and append-only files, and loads it again.
+//!
+//! Both start from a *snapshot point* ([`snapshot::Cut`]), which is taken with exclusive access to the keyspace. The
+//! AOF continues from there with the replication log. The node reads the state that it needs for admission checks and
+//! INFO from plain values that this crate sets: [`engine::saves`], [`engine::append_only`] and [`engine::snapshot_queues`].
+
+pub mod append_only;
+pub mod check;
+pub mod file_locks;
+pub mod inventory;
+pub mod snapshot;
+mod tick;
+
+pub use tick::tick;

@@ -1,0 +1,530 @@
+//! The link thread, which replicates from the primary.
+//!
+//! It owns the replica state machine, the socket to the primary, and the worker that applies the stream. Each iteration
+//! handles messages and timeouts, performs the state machine's actions, publishes the link status, and waits for
+//! events. Otherwise the thread blocks only briefly on the global keyspace lock and shard locks, and on DNS lookups, as
+//! Redis does.
+
+mod connection;
+mod loading;
+mod stream;
+
+use super::{Shared, checksums, log_line, settings};
+use base::{HostPort, Millis, Offset, RunId};
+use connection::{Connection, EventResult};
+use engine::Node;
+use engine::pipeline::Worker;
+use engine::placement::place;
+use engine::replication::{ApplyErrors, Link, LinkState};
+use loading::Load;
+use net::wake::{self, Ready};
+use persist::snapshot::Dataset;
+use psync::Replica;
+use psync::history::History;
+use psync::replica::{Action, Resume};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use stream::{FeedResult, Stream};
+
+/// Maximum sleep time, in milliseconds.
+const SLEEP_MS_MAX: Millis = Millis(1000);
+/// Maximum sleep time while the replication log is full.
+const FULL_SLEEP_MS: Millis = Millis(10);
+/// Maximum reads per applied chunk of the buffered stream. With only one read, a replica that applies more slowly than
+/// its primary writes would leave the stream in the primary's memory, although its own buffer has free space.
+const READS_AHEAD_MAX: usize = 16;
+
+/// A message to the link thread.
+pub(super) enum Message {
+    /// Replicate from this primary, or stop replicating, starting with this role generation.
+    Follow(Option<HostPort>, u64),
+    /// Close the link and reconnect.
+    Kill,
+    /// Reload the settings.
+    Settings,
+    /// The result of loading the snapshot with this number.
+    Loaded(u64, Result<Box<Dataset>, String>),
+}
+
+struct Inbound<'n> {
+    shared: &'n Arc<Shared>,
+    node: &'n Node,
+    machine: Replica,
+    /// When to retry saving the identity, after a failure.
+    save_identity_at: Option<Millis>,
+    /// The role generation in which the state machine's primary was set.
+    role_generation: u64,
+    connection: Option<Connection>,
+    /// The snapshot connection of a dual-channel sync.
+    snapshot_connection: Option<Connection>,
+    /// The number of the attempt that opened the current connection.
+    attempt: usize,
+    /// Connection attempts since the last success.
+    attempts: usize,
+    stream: Stream<'n>,
+    load: Option<Load>,
+    loads: u64,
+    /// The replication ID and offset of the snapshot in progress.
+    announced: Option<(RunId, Offset)>,
+    was_up: bool,
+    sync_last_io: Option<Millis>,
+    apply_errors: Option<ApplyErrors>,
+}
+
+/// Runs the thread.
+pub(super) fn run(shared: &Arc<Shared>) {
+    let node = &*shared.node;
+    let Some(worker) = Worker::new(node) else {
+        tracing::error!(
+            "Cannot start replication: all worker slots are in use. This is a bug; please report it."
+        );
+        return;
+    };
+    let mut inbound = Inbound {
+        shared,
+        node,
+        machine: Replica::new(settings::of_replica(node)),
+        save_identity_at: None,
+        role_generation: 0,
+        connection: None,
+        snapshot_connection: None,
+        attempt: 0,
+        attempts: 0,
+        stream: Stream::new(worker),
+        load: None,
+        loads: 0,
+        announced: None,
+        was_up: false,
+        sync_last_io: None,
+        apply_errors: None,
+    };
+    while !shared.stopping.load(Ordering::Acquire) {
+        shared.begin_iteration();
+        inbound.take_messages();
+        let now = base::clock::monotonic();
+        if inbound.machine.poll_timeout().is_some_and(|at| at <= now) {
+            inbound.machine.handle_timeout(now);
+        }
+        if inbound.save_identity_at.is_some_and(|at| at <= now) {
+            inbound.persist_identity();
+        }
+        inbound.report_durable(now);
+        if !node.is_full() {
+            inbound.machine.apply_pending(now);
+        }
+        if node.failure.has_failed() {
+            // The failure may have been set by another thread, or while this node was the primary.
+            inbound.machine.handle_apply_failed(now, &node.failure.reason().unwrap_or_default());
+        }
+        inbound.perform();
+        inbound.publish();
+        inbound.wait();
+    }
+    inbound.disconnect();
+    inbound.end_snapshot_connection();
+}
+
+impl Inbound<'_> {
+    /// Reports the durable offset of the append-only file to the state machine.
+    fn report_durable(&mut self, now: Millis) {
+        if let Some(offset) = self.machine.pending_durable_ack() {
+            // The AOF writer wakes this thread at that offset, unless it has already reached it.
+            self.node.append_only.wake_when_durable(offset);
+        }
+        self.machine.handle_durable(now, self.node.append_only.durable());
+    }
+
+    fn take_messages(&mut self) {
+        for message in self.shared.inbound.take() {
+            let now = base::clock::monotonic();
+            match message {
+                Message::Follow(primary, role_generation) => {
+                    self.follow(now, primary, role_generation);
+                }
+                Message::Kill => {
+                    if self.connection.is_some() {
+                        self.machine.handle_closed(now, "killed");
+                    }
+                }
+                Message::Settings => {
+                    self.machine.set_settings(settings::of_replica(self.node));
+                    self.node.log.resize(settings::backlog_bytes(self.node));
+                }
+                Message::Loaded(number, loaded) => self.take_loaded(now, number, loaded),
+            }
+            self.perform();
+        }
+    }
+
+    fn follow(&mut self, now: Millis, primary: Option<HostPort>, role_generation: u64) {
+        if self.shared.role_generation.load(Ordering::Acquire) != role_generation {
+            // The role has changed again, and a newer message is pending.
+            return;
+        }
+        // Data from the old primary is recognized as stale only under the old role generation.
+        self.perform();
+        self.role_generation = role_generation;
+        let (history, ever_synced, is_meant) = {
+            let state = self.node.replication.state();
+            (state.history, state.link.ever_synced, state.is_meant)
+        };
+        self.persist_identity();
+        self.machine.set_settings(settings::of_replica(self.node));
+        let Some(primary) = primary else {
+            self.machine.unfollow();
+            return;
+        };
+        let end = self.node.log.end();
+        if self.node.replication.state().failover.is_in_progress() {
+            // The failover target has the replication history under this node's replication ID.
+            let resume = Resume { replid: history.replid, applied: end };
+            self.machine.start_switchover(now, primary, resume);
+            return;
+        }
+        let holds = !self.node.failure.has_failed() && (end > Offset(0) || ever_synced);
+        let resume = holds.then(|| Resume { replid: history.resumable(end), applied: end });
+        self.machine.set_holds_data(self.holds_keys());
+        self.machine.follow(now, primary, resume);
+        if is_meant {
+            self.machine.mark_user_request();
+        }
+    }
+
+    fn holds_keys(&self) -> bool {
+        let mut keys = 0;
+        self.node.keyspace.each_shard(|_, shard| {
+            keys += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
+        });
+        keys > 0
+    }
+
+    fn is_current(&self) -> bool {
+        self.shared.role_generation.load(Ordering::Acquire) == self.role_generation
+    }
+
+    fn perform(&mut self) {
+        while let Some(action) = self.machine.poll_action() {
+            let now = base::clock::monotonic();
+            match action {
+                Action::Log(level, text) => log_line(level, &text),
+                Action::Connect(primary) => self.connect(now, &primary),
+                Action::Send(bytes) => {
+                    if let Some(connection) = &mut self.connection
+                        && let Err(error) = connection.send(&bytes)
+                    {
+                        self.machine.handle_closed(now, &base::reason(&error));
+                    }
+                }
+                Action::ConnectForSnapshot(primary) => {
+                    match Connection::open(self.node, &primary, self.attempt) {
+                        Ok(connection) => self.snapshot_connection = Some(connection),
+                        Err(error) => {
+                            self.machine.handle_snapshot_closed(now, &base::reason(&error));
+                        }
+                    }
+                }
+                Action::SendForSnapshot(bytes) => {
+                    if let Some(connection) = &mut self.snapshot_connection
+                        && let Err(error) = connection.send(&bytes)
+                    {
+                        self.lose_snapshot_connection(now, &error);
+                    }
+                }
+                Action::DisconnectForSnapshot => self.end_snapshot_connection(),
+                Action::Persist { epoch } => {
+                    let mut state = self.node.replication.state();
+                    // A promotion may have raised it since.
+                    state.epoch = state.epoch.max(epoch);
+                    drop(state);
+                    self.persist_identity();
+                }
+                Action::StartSnapshot { replid, offset, .. } => {
+                    self.announced = Some((replid, offset));
+                    self.loads += 1;
+                    self.load = Load::start(self.shared, self.loads);
+                    self.shared.stop_at_sync();
+                }
+                Action::SnapshotBytes(bytes) => {
+                    self.sync_last_io = Some(now);
+                    if let Some(load) = &self.load {
+                        load.push(bytes);
+                    }
+                }
+                Action::EndSnapshot => match &mut self.load {
+                    Some(load) => load.end(),
+                    None => self.fail_load(now),
+                },
+                Action::AbortSnapshot => {
+                    self.load = None;
+                    self.announced = None;
+                }
+                Action::Continue { replid } => self.continue_history(replid),
+                Action::Stream(bytes) => self.feed(now, &bytes),
+                Action::Switchover(step) => {
+                    if self.is_current() {
+                        engine::failover::note(self.node, now, step);
+                    }
+                }
+                Action::Disconnect { .. } => self.disconnect(),
+            }
+        }
+    }
+
+    fn connect(&mut self, now: Millis, primary: &HostPort) {
+        self.disconnect();
+        self.machine.set_checksums(checksums::of_all(&self.node.log));
+        self.attempt = self.attempts;
+        self.attempts += 1;
+        match Connection::open(self.node, primary, self.attempt) {
+            Ok(connection) => {
+                let client = connection.info().id;
+                self.stream.begin(connection.info());
+                self.connection = Some(connection);
+                self.shared.link_client.store(client, Ordering::Release);
+            }
+            Err(error) => self.machine.handle_closed(now, &base::reason(&error)),
+        }
+    }
+
+    fn disconnect(&mut self) {
+        self.stream.end();
+        if let Some(connection) = self.connection.take() {
+            self.shared.link_client.store(0, Ordering::Release);
+            self.node.clients.remove(connection.info().id);
+        }
+    }
+
+    fn end_snapshot_connection(&mut self) {
+        if let Some(connection) = self.snapshot_connection.take() {
+            self.node.clients.remove(connection.info().id);
+        }
+    }
+
+    fn lose_snapshot_connection(&mut self, now: Millis, error: &io::Error) {
+        self.end_snapshot_connection();
+        self.machine.handle_snapshot_closed(now, &base::reason(error));
+    }
+
+    fn feed(&mut self, now: Millis, bytes: &[u8]) {
+        self.node.stats.repl_bytes_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        let (shared, role_generation) = (self.shared, self.role_generation);
+        let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
+        match self.stream.feed(now, bytes, &mut self.machine, &current) {
+            FeedResult::ApplyResult => {}
+            // The role change message comes next. Until then, the bytes are discarded.
+            FeedResult::Overtaken => self.stream.end(),
+            FeedResult::Failed(error) => {
+                self.stream.end();
+                self.node.fail(&error);
+                self.machine.handle_apply_failed(now, &error);
+                let count = self.apply_errors.as_ref().map_or(0, |errors| errors.count) + 1;
+                self.apply_errors = Some(ApplyErrors { count, last: error, last_at: now });
+            }
+        }
+        self.node.hand_over();
+    }
+
+    /// Continues the replication history after a partial resync, possibly under a new replication ID.
+    fn continue_history(&mut self, replid: RunId) {
+        self.node.long_scripts.kill_harmless();
+        let exclusive = self.node.keyspace.global_lock.exclusive();
+        if !self.is_current() {
+            return;
+        }
+        let mut state = self.node.replication.state();
+        state.history.continue_as(self.node.log.end(), replid);
+        state.link.ever_synced = true;
+        self.node.log.retain(settings::backlog_bytes(self.node));
+        drop(state);
+        drop(exclusive);
+        self.shared.outbound.wake.wake();
+    }
+
+    fn fail_load(&mut self, now: Millis) {
+        self.machine.handle_loaded(now, Err("cannot start the loader".to_owned()));
+    }
+
+    fn take_loaded(&mut self, now: Millis, number: u64, loaded: Result<Box<Dataset>, String>) {
+        if self.load.as_ref().is_none_or(|load| load.number != number) {
+            // The load was aborted in the meantime.
+            return;
+        }
+        let is_ended = self.load.as_ref().is_some_and(Load::is_ended);
+        self.load = None;
+        match loaded {
+            Ok(dataset) if is_ended => self.install(now, *dataset),
+            // The snapshot ended before the transfer did, so the remaining bytes are invalid.
+            Ok(_) => {
+                let error = "the snapshot is shorter than announced".to_owned();
+                self.machine.handle_loaded(now, Err(error));
+            }
+            Err(error) => self.machine.handle_loaded(now, Err(error)),
+        }
+    }
+
+    /// Replaces the data set with the loaded one.
+    fn install(&mut self, now: Millis, dataset: Dataset) {
+        let Some((replid, offset)) = self.announced.take() else { return };
+        dataset.log_loaded();
+        let (keys, stream_db) = (dataset.keys, dataset.stream_db);
+        let joined = self.node.identity().joined(self.machine.syncing_with());
+        self.node.saves.abort();
+        self.node.long_scripts.kill_harmless();
+        let exclusive = self.node.keyspace.global_lock.exclusive();
+        if !self.is_current() {
+            return;
+        }
+        let old = dataset.install(self.node, &exclusive);
+        self.node.end_failure(&exclusive);
+        self.node.tracking.flush(&self.node.clients, &self.node.loops);
+        {
+            let mut state = self.node.replication.state();
+            state.history = History::new(replid);
+            state.link.ever_synced = true;
+            self.node.log.reset(offset);
+            self.node.append_only.history_replaced(&self.node.barrier);
+            self.node.replication.set_stream_db(stream_db);
+            self.node.log.retain(settings::backlog_bytes(self.node));
+            (state.group, state.epoch) = (joined.group, joined.epoch);
+        }
+        self.node.changes.fetch_add(keys.max(1), Ordering::AcqRel);
+        drop(exclusive);
+        // Freeing the old data would stall the link, so it is done on this thread only if no other can be started.
+        let shared = Arc::clone(self.shared);
+        let free = move || {
+            place(&[&shared.node.settings.bio_cpulist]);
+            drop(old);
+        };
+        let _ = std::thread::Builder::new().name("freer".into()).spawn(free);
+        self.persist_identity();
+        self.machine.set_settings(settings::of_replica(self.node));
+        self.stream.select_database(stream_db);
+        self.shared.outbound.send(super::outbound::Message::Settings);
+        self.machine.handle_loaded(now, Ok(()));
+    }
+
+    fn persist_identity(&mut self) {
+        let failure = self.shared.save_identity(self.node.identity()).err();
+        if let Some(error) = failure.as_ref().filter(|_| self.save_identity_at.is_none()) {
+            tracing::error!("{error}. Retrying every second");
+        }
+        self.save_identity_at = failure.map(|_| base::clock::monotonic() + SLEEP_MS_MAX);
+    }
+
+    /// Publishes the link status to the node.
+    fn publish(&mut self) {
+        if !self.is_current() {
+            return;
+        }
+        let now = base::clock::monotonic();
+        let facts = self.machine.facts(now);
+        let state = match facts.state {
+            psync::replica::LinkState::None | psync::replica::LinkState::Connect => {
+                LinkState::Connect
+            }
+            psync::replica::LinkState::Connecting => LinkState::Connecting,
+            psync::replica::LinkState::Handshake => LinkState::Handshake,
+            psync::replica::LinkState::Sync => LinkState::Sync,
+            psync::replica::LinkState::Connected => LinkState::Connected,
+        };
+        let ever_synced = self.node.replication.state().link.ever_synced;
+        let bytes = |number: i64| u64::try_from(number).unwrap_or(0);
+        self.node.replication.publish_link(Link {
+            state,
+            last_io: Some(self.machine.last_io()),
+            down_since: self.machine.down_since(),
+            read_offset: facts.read_offset,
+            sync_bytes: (bytes(facts.sync_total_bytes), bytes(facts.sync_read_bytes)),
+            sync_last_io: self.sync_last_io,
+            ever_synced,
+            kept_bytes: facts.buffer_bytes,
+            is_loading: self.load.is_some(),
+            fault: facts.last_fault,
+            retry_at: facts.retry_at,
+            recent_full_syncs: self.machine.recent_full_syncs(now),
+            apply_errors: self.apply_errors.clone(),
+        });
+        let up = state == LinkState::Connected;
+        if up != self.was_up {
+            self.was_up = up;
+            self.node.refresh();
+            self.node.wake_loops();
+            self.shared.outbound.wake.wake();
+        }
+    }
+
+    fn wait(&mut self) {
+        let now = base::clock::monotonic();
+        let due = self.machine.poll_timeout().map_or(SLEEP_MS_MAX, |at| at.since(now));
+        // If a local file lags too far behind the log, the primary's data is left in the socket.
+        let is_full = self.node.is_full();
+        let due = if self.machine.has_pending() && !is_full { Millis(0) } else { due };
+        let timeout = due.min(if is_full { FULL_SLEEP_MS } else { SLEEP_MS_MAX });
+        let loader_has_room = self.load.as_ref().is_none_or(Load::has_room);
+        let has_room = !is_full && (loader_has_room || self.snapshot_connection.is_some());
+        let read = self.machine.wants_bytes() && has_room;
+        let main = self.connection.as_ref().map(|connection| connection.watch(read));
+        let snapshot =
+            self.snapshot_connection.as_ref().map(|connection| connection.watch(loader_has_room));
+        let (has_main, has_snapshot) = (main.is_some(), snapshot.is_some());
+        let watches: Vec<_> = main.into_iter().chain(snapshot).collect();
+        let mut ready = wake::wait(Some(&self.shared.inbound.wake), &watches, timeout).into_iter();
+        let main = has_main.then(|| ready.next()).flatten();
+        let snapshot = has_snapshot.then(|| ready.next()).flatten();
+        if let Some(ready) = main
+            && self.serve_main(ready)
+        {
+            self.read_ahead();
+        }
+        if let Some(ready) = snapshot {
+            self.serve_snapshot(ready);
+        }
+    }
+
+    /// Reads more of the stream while data is available and the buffer has free space.
+    fn read_ahead(&mut self) {
+        for _ in 1..READS_AHEAD_MAX {
+            let has_room = self.machine.has_pending() && self.machine.wants_bytes();
+            if !has_room || !self.serve_main(Ready { readable: true, writable: false }) {
+                break;
+            }
+        }
+    }
+
+    /// Handles an event on the main connection. Returns whether data was received.
+    fn serve_main(&mut self, ready: Ready) -> bool {
+        let Some(connection) = &mut self.connection else { return false };
+        let now = base::clock::monotonic();
+        match connection.serve(ready) {
+            Ok(EventResult { connected, bytes }) => {
+                if connected {
+                    self.attempts = 0;
+                    self.machine.handle_connected(now);
+                }
+                if let Some(bytes) = bytes {
+                    self.machine.handle_bytes(now, &bytes);
+                    return true;
+                }
+            }
+            Err(error) => self.machine.handle_closed(now, &base::reason(&error)),
+        }
+        false
+    }
+
+    fn serve_snapshot(&mut self, ready: Ready) {
+        let Some(connection) = &mut self.snapshot_connection else { return };
+        let now = base::clock::monotonic();
+        match connection.serve(ready) {
+            Ok(EventResult { connected, bytes }) => {
+                if connected {
+                    self.machine.handle_snapshot_connected(now);
+                }
+                if let Some(bytes) = bytes {
+                    self.machine.handle_snapshot_bytes(now, &bytes);
+                }
+            }
+            Err(error) => self.lose_snapshot_connection(now, &error),
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! The replication driver: connects the state machines of `psync` to a node's sockets.
+//!
+//! There are two threads, and each owns one state machine. The *link* thread replicates from the primary: it connects,
+//! starts snapshot loads, and applies the stream. The *replicas* thread serves this node's replicas: it receives
+//! acknowledgements, creates the snapshot points of full syncs, and streams the log unless the writing thread has
+//! already sent it ([`Handle::hand_over`]). Snapshot loads and snapshot scans run on separate threads, which report
+//! their results. All other threads reach the two through mailboxes ([`Shared`]), which never block the caller.
+//!
+//! Invariants:
+//! - The link thread changes data only within a request batch or under the exclusive keyspace lock, and only after
+//!   checking there that its *role generation* is current. [`Handle::follow`] is called under the exclusive keyspace
+//!   lock and starts the next generation, so no data from an old primary is applied after a promotion.
+//! - On a replica, the end of the log is the applied offset; both advance together.
+//! - The log and the replication history are replaced together under the lock of `node.replication`. Log data is sent
+//!   to a replica only after checking that the history is still the one announced to that replica.
+//! - No thread waits for a replica unless `repl-throttle-writes` is enabled. Data that a replica has not read stays in
+//!   the log, up to the output limit of the class `replica`.
+
+mod checksums;
+mod disk_backlog;
+mod identity;
+mod inbound;
+mod outbound;
+mod settings;
+mod spill;
+#[cfg(test)]
+mod tests;
+
+use base::lock::{Mutex, Rank};
+use base::{HostPort, Millis};
+use disk_backlog::DiskBacklog;
+use engine::Node;
+use engine::placement::{Slices, place};
+use engine::session::ReplicaHandshake;
+pub use identity::Identity;
+use net::wake::Wake;
+use psync::Level;
+use rustix::process::{Signal, getpid, kill_process};
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use std::{fmt, io, thread};
+use transport::Socket;
+
+/// A thread's mailbox. Its size is bounded by the sources of its messages: connections, role changes and snapshots in
+/// progress.
+struct Inbox<T> {
+    messages: Mutex<VecDeque<T>>,
+    wake: Wake,
+}
+
+impl<T> Inbox<T> {
+    fn new() -> io::Result<Inbox<T>> {
+        Ok(Inbox { messages: Mutex::new(Rank::Mailbox, VecDeque::new()), wake: Wake::new()? })
+    }
+
+    fn send(&self, message: T) {
+        self.messages.lock().push_back(message);
+        self.wake.wake();
+    }
+
+    fn take(&self) -> VecDeque<T> {
+        std::mem::take(&mut *self.messages.lock())
+    }
+}
+
+/// State shared by the driver's threads.
+struct Shared {
+    node: Arc<Node>,
+    /// The group and epoch that are on disk.
+    identity: Mutex<Identity>,
+    /// The role generation, which counts role changes. See the module documentation.
+    role_generation: AtomicU64,
+    stopping: AtomicBool,
+    /// The time until which both threads are paused, in milliseconds, or 0 if they are not paused.
+    paused_until: AtomicU64,
+    inbound: Inbox<inbound::Message>,
+    outbound: Inbox<outbound::Message>,
+    replicas: outbound::Replicas,
+    disk_backlog: Arc<DiskBacklog>,
+    /// The client ID of the link to the primary, or 0 if there is no link.
+    link_client: AtomicU64,
+}
+
+impl Shared {
+    fn new(node: Arc<Node>, identity: Identity) -> io::Result<Shared> {
+        let announced = node.replication.state().history;
+        let disk_backlog = Arc::new(DiskBacklog::new(Arc::clone(&node)));
+        Ok(Shared {
+            node,
+            identity: Mutex::new(Rank::Leaf, identity),
+            role_generation: AtomicU64::new(0),
+            stopping: AtomicBool::new(false),
+            paused_until: AtomicU64::new(0),
+            inbound: Inbox::new()?,
+            outbound: Inbox::new()?,
+            replicas: outbound::Replicas::new(announced, Arc::clone(&disk_backlog)),
+            disk_backlog,
+            link_client: AtomicU64::new(0),
+        })
+    }
+
+    fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+        self.identity.lock().advance(identity.group, identity.epoch)
+    }
+
+    /// Stops the process until SIGCONT if a test has enabled DEBUG PAUSE-AFTER-FORK.
+    fn stop_at_sync(&self) {
+        if self.node.replication.stops_at_syncs.load(Ordering::Relaxed) {
+            // A process is always permitted to signal itself.
+            let _ = kill_process(getpid(), Signal::STOP);
+        }
+    }
+
+    /// Starts an iteration of a thread, after sleeping if the server is paused.
+    fn begin_iteration(&self) {
+        let until = self.paused_until.load(Ordering::Acquire);
+        if until > 0 {
+            let left = Millis(until).since(base::clock::monotonic());
+            thread::sleep(Duration::from_millis(left.0));
+            let _ =
+                self.paused_until.compare_exchange(until, 0, Ordering::AcqRel, Ordering::Acquire);
+        }
+    }
+}
+
+/// The server's handle to the replication driver.
+pub struct Handle {
+    shared: Arc<Shared>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").finish_non_exhaustive()
+    }
+}
+
+/// Starts the driver of `node`, which has loaded its data and has no primary yet.
+///
+/// # Errors
+/// Returns an error if a thread cannot be started.
+pub fn start(node: Arc<Node>, identity: Identity) -> io::Result<Handle> {
+    prepare_history(&node, &identity);
+    let shared = Arc::new(Shared::new(node, identity)?);
+    let by_wait = Arc::clone(&shared);
+    shared.node.replication.set_waker(Box::new(move || by_wait.outbound.wake.wake()));
+    let by_file = Arc::clone(&shared);
+    shared.node.append_only.set_waker(Box::new(move || by_file.inbound.wake.wake()));
+    let link = spawn("repl-link", &shared, inbound::run)?;
+    let replicas = spawn("repl-replicas", &shared, outbound::run)?;
+    let threads = Mutex::new(Rank::Leaf, vec![link, replicas]);
+    Ok(Handle { shared, threads })
+}
+
+/// Ends the replication history of the data loaded at startup, and starts a new one at its offset.
+fn prepare_history(node: &Node, identity: &Identity) {
+    let mut state = node.replication.state();
+    state.epoch = state.epoch.max(identity.epoch);
+    state.group = identity.group;
+    if state.link.ever_synced {
+        let mut random = base::random::Random::from_system();
+        state.history.reload(node.log.end(), base::RunId::generate(&mut random));
+        node.log.retain(settings::backlog_bytes(node));
+    }
+}
+
+fn spawn(
+    name: &'static str,
+    shared: &Arc<Shared>,
+    body: impl FnOnce(&Arc<Shared>) + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
+    let shared = Arc::clone(shared);
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        net::take_slices(Slices::Short);
+        place(&[&shared.node.settings.server_cpulist]);
+        // Otherwise a replica would serve stale data forever, and a primary's clients would wait for replicas that
+        // receive nothing.
+        if catch_unwind(AssertUnwindSafe(|| body(&shared))).is_err()
+            && let Some(services) = shared.node.services()
+        {
+            services.thread_failed(name);
+        }
+    })
+}
+
+impl Handle {
+    /// Replicates from `primary`, or stops replicating. Called under the exclusive keyspace lock; never blocks.
+    pub fn follow(&self, primary: Option<HostPort>) {
+        let role_generation = self.shared.role_generation.fetch_add(1, Ordering::AcqRel) + 1;
+        self.shared.inbound.send(inbound::Message::Follow(primary, role_generation));
+        self.shared.outbound.wake.wake();
+    }
+
+    /// Makes the node's group and epoch durable.
+    ///
+    /// # Errors
+    /// Returns a message if the identity file cannot be written.
+    pub fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+        self.shared.save_identity(identity)
+    }
+
+    /// Sends new writes to the replicas.
+    pub fn hand_over(&self) {
+        self.shared.hand_over();
+    }
+
+    /// Takes over a connection that has requested replication.
+    pub fn adopt_replica(
+        &self,
+        client: u64,
+        facts: ReplicaHandshake,
+        socket: Socket,
+        unread: Vec<u8>,
+    ) {
+        self.shared.outbound.send(outbound::Message::Adopt { client, facts, socket, unread });
+    }
+
+    /// Closes the link with this client ID.
+    pub fn kill_link(&self, client: u64) {
+        if self.shared.link_client.load(Ordering::Acquire) == client {
+            self.shared.inbound.send(inbound::Message::Kill);
+        } else {
+            self.shared.outbound.send(outbound::Message::Kill(client));
+        }
+    }
+
+    /// Pauses both threads for `how_long` (DEBUG SLEEP). They send nothing and do not reconnect in that time.
+    pub fn pause(&self, how_long: Duration) {
+        let how_long = Millis(u64::try_from(how_long.as_millis()).unwrap_or(u64::MAX));
+        let until = base::clock::monotonic() + how_long;
+        self.shared.paused_until.store(until.0, Ordering::Release);
+    }
+
+    /// Reloads the settings.
+    pub fn settings_changed(&self) {
+        self.shared.inbound.send(inbound::Message::Settings);
+        self.shared.outbound.send(outbound::Message::Settings);
+    }
+
+    /// Stops the driver's threads after the current contents of the log have been sent to the replicas.
+    pub fn stop(&self) {
+        self.shared.stopping.store(true, Ordering::Release);
+        self.shared.disk_backlog.stop();
+        self.shared.inbound.wake.wake();
+        self.shared.outbound.wake.wake();
+        let threads = std::mem::take(&mut *self.threads.lock());
+        for thread in threads {
+            // A panic has already been reported.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn log_line(level: Level, text: &str) {
+    match level {
+        Level::Notice => tracing::info!("{text}"),
+        Level::Warning => tracing::warn!("{text}"),
+    }
+}

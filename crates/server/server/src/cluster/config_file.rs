@@ -1,0 +1,133 @@
+//! The cluster configuration file (`cluster-config-file`), which only one running server may use.
+
+use super::Shared;
+use ::cluster::SavedConfig;
+use base::NodeId;
+use conf::Settings;
+use conf::rewrite::file;
+use persist::file_locks;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+const DATABASES: &str = " has databases";
+
+/// The configuration file and its lock. Each write replaces the file, and a lock would stay with the replaced file, so
+/// a separate lock file is used.
+///
+/// The lock file contains the node ID, which distinguishes a truncated configuration file from one that was never
+/// written. Otherwise the node would start with a new ID, unknown to the cluster, and accept writes to the slots for
+/// which it has keys. The ID is followed by [`DATABASES`] if the node has several databases, which cannot change during
+/// the node's lifetime.
+#[derive(Debug)]
+pub(super) struct ConfigFile {
+    path: PathBuf,
+    file_lock: File,
+    /// The node ID in the lock file.
+    noted: Option<NodeId>,
+    has_databases: bool,
+    /// The configuration file did not exist at startup.
+    is_new: bool,
+    /// The last write failed, and the failure has been logged.
+    has_failed: bool,
+}
+
+impl ConfigFile {
+    /// Locks and reads the configuration file.
+    pub(super) fn open(settings: &Settings) -> Result<(ConfigFile, Option<SavedConfig>), String> {
+        let name = settings.cluster_config_file.string();
+        // The path must be absolute, because CONFIG SET dir changes the working directory.
+        let path = std::path::absolute(Path::new(&name));
+        let path = path.map_err(|error| format!("{name}: {}", base::reason(&error)))?;
+        let odd = |error: std::io::Error| {
+            format!("Can't open {name} in order to acquire a lock: {}", base::reason(&error))
+        };
+        let mut lock = path.clone().into_os_string();
+        lock.push(".lock");
+        let taken = file_locks::take(Path::new(&lock)).map_err(odd)?;
+        // Redis locks the configuration file itself.
+        let is_free = File::open(&path).map_or(true, |file| file_locks::lock(&file));
+        let file_lock = taken.filter(|_| is_free).ok_or_else(|| {
+            format!(
+                "Sorry, the cluster configuration file {name} is already used by a different Redis Cluster \
+                 node. Please make sure that different nodes use different cluster configuration files."
+            )
+        })?;
+        let text = file::read(&path).map_err(odd)?;
+        let note = fs::read_to_string(&lock).unwrap_or_default();
+        let noted = NodeId::parse(note.trim_end_matches(DATABASES).as_bytes());
+        if let Some(id) = noted.filter(|_| text.is_empty() && path.exists()) {
+            return Err(format!(
+                "{name} is empty, but was previously written by this node ({id}), which other cluster nodes may \
+                 still list. Restore the file from a copy, or remove it to start as a new node.\n\
+                 Unrecoverable error: corrupted cluster config file."
+            ));
+        }
+        let text = String::from_utf8_lossy(&text);
+        let remembered = SavedConfig::parse(&text, base::clock::monotonic()).map_err(|error| {
+            format!("{name}, {error}\nUnrecoverable error: corrupted cluster config file.")
+        })?;
+        let (has_databases, is_new) = (settings.cluster_databases.get() > 1, remembered.is_none());
+        if noted.is_some() && !is_new && note.ends_with(DATABASES) != has_databases {
+            let had = if has_databases { "one database" } else { "several databases" };
+            return Err(format!(
+                "{name} belongs to a node with {had}, and cluster-databases cannot change between 1 and a higher \
+                 value. Revert the setting; to change it, restore a backup into a new cluster."
+            ));
+        }
+        Ok((
+            ConfigFile { path, file_lock, noted, has_databases, is_new, has_failed: false },
+            remembered,
+        ))
+    }
+
+    /// Returns whether the node had no configuration file before this start.
+    pub(super) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Records the node ID in the lock file.
+    fn note(&mut self, id: NodeId) {
+        if self.noted != Some(id) {
+            // Errors are ignored, because the configuration file is valid without this record.
+            let note = format!("{id}{}", if self.has_databases { DATABASES } else { "" });
+            let written = self.file_lock.write_all_at(note.as_bytes(), 0);
+            let _ = written.and_then(|()| self.file_lock.set_len(note.len() as u64));
+            self.noted = Some(id);
+        }
+    }
+}
+
+impl Shared {
+    /// Saves the cluster state if it has changed.
+    ///
+    /// # Errors
+    /// Returns the cause if the file cannot be written. The failure is also reported to the state machine.
+    pub(super) fn save(&self) -> Result<(), String> {
+        // The lock is held for the entire write, so that an earlier state never overwrites a later one.
+        let mut config_file = self.config_file.lock();
+        let Some(text) = self.machine.lock().file() else { return Ok(()) };
+        let written = file::replace(&config_file.path, text.as_bytes());
+        let mut machine = self.machine.lock();
+        match written {
+            Ok(()) => {
+                machine.handle_saved();
+                config_file.has_failed = false;
+                config_file.note(machine.id());
+                Ok(())
+            }
+            Err(error) => {
+                machine.handle_save_failed(base::clock::monotonic());
+                let reason = base::reason(&error);
+                if !std::mem::replace(&mut config_file.has_failed, true) {
+                    tracing::error!(
+                        "Cannot save the cluster state in {}: {reason}. This node will not vote or make other \
+                         commitments until the state is saved",
+                        config_file.path.display()
+                    );
+                }
+                Err(reason)
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The cluster bus thread: passes events to the state machine and performs its actions in order.
+
+use super::links::Links;
+use super::movers::Movers;
+use super::slot_keys::SlotKeys;
+use super::{Counts, Shared, unsaved};
+use ::cluster::{Action, Level};
+use base::{Millis, Offset, clock};
+use engine::blocking::Waiter;
+use engine::mailbox::Answer;
+use net::Listener;
+use net::wake::{self, Watch};
+use resp::Value;
+use resp::reply::Writer;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Maximum sleep time.
+const SLEEP_MAX: Millis = Millis(100);
+/// Maximum sleep time while a change of role or routes is pending.
+const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
+
+/// Runs the thread.
+pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>) {
+    let (links, keys) = (Links::new(shared), SlotKeys::new(shared));
+    let movers = Movers::new(shared);
+    let mut driver = Driver { shared, listeners, links, keys, movers, has_pending_role: false };
+    while !shared.stopping.load(Ordering::Acquire) {
+        driver.run_once();
+    }
+}
+
+struct Driver<'s> {
+    shared: &'s Shared,
+    listeners: Vec<Listener>,
+    links: Links<'s>,
+    keys: SlotKeys,
+    movers: Movers,
+    /// The server has not yet applied the role and routes that the state machine requires.
+    has_pending_role: bool,
+}
+
+impl Driver<'_> {
+    fn run_once(&mut self) {
+        let unanswered = std::mem::take(&mut *self.shared.unanswered.lock());
+        let mut machine = self.shared.machine.lock();
+        let now = self.shared.learn(&mut machine);
+        if machine.poll_timeout() <= now {
+            machine.handle_timeout(now);
+        }
+        let knows = machine.has_lease(now);
+        drop(machine);
+        if knows {
+            // After a process pause, the event loops wait until this thread has received messages from the other nodes.
+            self.shared.node.primary_guard.confirm(now);
+        }
+        self.publish();
+        self.try_apply_role();
+        self.perform();
+        if !unanswered.is_empty() {
+            self.answer(unanswered);
+        }
+        self.movers.tend();
+        self.wait();
+    }
+
+    /// Replies to clients whose commands changed the cluster state. The resulting actions have been performed.
+    fn answer(&self, unanswered: Vec<(Arc<Waiter>, Value)>) {
+        let saved = self.shared.save();
+        for (waiting, reply) in unanswered.into_iter().filter(|(waiting, _)| waiting.claim()) {
+            let mut bytes = Vec::new();
+            let mut writer = Writer::new(&mut bytes, waiting.protocol);
+            match &saved {
+                Ok(()) => writer.value(&reply),
+                Err(reason) => writer.error(unsaved(reason)),
+            }
+            self.shared.node.answer(waiting, Answer::Served(bytes), Offset(0));
+        }
+    }
+
+    fn publish(&self) {
+        let waiting = std::mem::take(&mut *self.shared.publications.lock());
+        if !waiting.is_empty() {
+            let mut machine = self.shared.machine.lock();
+            for publication in waiting {
+                machine.publish(publication);
+            }
+        }
+    }
+
+    /// Performs all pending actions of the state machine.
+    fn perform(&mut self) {
+        loop {
+            let Some(action) = self.shared.machine.lock().poll_action() else { break };
+            match action {
+                // `save` reports a failure to the state machine.
+                Action::Save => drop(self.shared.save()),
+                Action::DesiredRole => {
+                    self.has_pending_role = true;
+                    self.try_apply_role();
+                }
+                Action::Connect(link, to) => self.links.connect(link, &to),
+                Action::Send(link, bytes) => self.links.queue(link, &bytes),
+                Action::Disconnect(link) => self.links.forget(link),
+                Action::Publish(publication) => {
+                    let (channel, message) = (&publication.channel, &publication.message);
+                    let node = &self.shared.node;
+                    if publication.is_sharded {
+                        node.publish_to_shard(channel, message);
+                    } else {
+                        node.pubsub.publish(&node.loops, channel, message);
+                    }
+                }
+                Action::Log(level, text) => log(level, &text),
+            }
+        }
+        self.links.flush();
+    }
+
+    /// Applies the desired role and routes. While a long-running script holds the keyspace lock, applies only the
+    /// routes: this thread must not wait, because other nodes expect its messages.
+    fn try_apply_role(&mut self) {
+        if !self.has_pending_role {
+            return;
+        }
+        if let Some(exclusive) = self.shared.node.keyspace.global_lock.try_exclusive() {
+            self.shared.apply_role(&exclusive);
+            self.has_pending_role = false;
+        } else {
+            self.shared.apply_routes();
+        }
+        let keys = Counts(&self.shared.node);
+        self.shared.machine.lock().settle_stranded(clock::monotonic(), &keys);
+        self.keys.tend();
+    }
+
+    fn wait(&mut self) {
+        let now = clock::monotonic();
+        let due = self.shared.machine.lock().poll_timeout();
+        let longest = if self.has_pending_role { PENDING_ROLE_SLEEP_MAX } else { SLEEP_MAX };
+        let sleep = due.since(now).min(longest);
+        let (links, sockets): (Vec<_>, Vec<_>) = self.links.sockets().into_iter().unzip();
+        let of_links = sockets.iter().map(|(socket, wants_write)| Watch {
+            fd: socket.as_fd(),
+            read: true,
+            write: *wants_write,
+        });
+        let of_listeners = self.listeners.iter().map(|listener| Watch {
+            fd: listener.as_fd(),
+            read: true,
+            write: false,
+        });
+        let watches: Vec<Watch<'_>> = of_listeners.chain(of_links).collect();
+        let ready = wake::wait(Some(&self.shared.wake), &watches, sleep);
+        let (of_listeners, of_links) = ready.split_at(self.listeners.len());
+        for (listener, ready) in self.listeners.iter().zip(of_listeners) {
+            if ready.readable {
+                self.links.accept(listener);
+            }
+        }
+        for (link, ready) in links.into_iter().zip(of_links) {
+            if ready.readable || ready.writable {
+                self.links.tend(link, *ready);
+            }
+        }
+        self.links.connect_resolved();
+        self.links.close_late();
+    }
+}
+
+fn log(level: Level, text: &str) {
+    match level {
+        Level::Warning => tracing::warn!("{text}"),
+        Level::Notice => tracing::info!("{text}"),
+        Level::Verbose => tracing::debug!("{text}"),
+        Level::Debug => tracing::trace!("{text}"),
+    }
+}

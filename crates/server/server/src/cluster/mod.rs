@@ -1,0 +1,299 @@
+//! The driver of the `cluster` state machine: the cluster bus thread and the entry points for commands.
+//!
+//! The thread owns the bus port and its connections, and performs the state machine's actions in order. Event loops
+//! also call the state machine when a client sends CLUSTER. If the command changes the state, the thread sends the
+//! reply after performing the actions, so no other client waits for the disk. A change that removes slots from this
+//! node takes effect immediately, because a key written to them in the meantime would be lost. A change that adds slots
+//! is saved first.
+//!
+//! Invariants:
+//! - Locks are acquired in this order: the global keyspace lock, the configuration file, the state machine. A thread
+//!   that holds the state machine's lock never blocks.
+//! - The file and the server's role are always updated to the *current* state of the state machine, by any thread and
+//!   however late, so an outdated action is harmless.
+
+mod config_file;
+mod driver;
+mod links;
+mod mover;
+mod movers;
+mod pace;
+mod role;
+mod settings;
+mod slot_keys;
+
+use ::cluster::wire::Publication;
+use ::cluster::{Client, Cluster, KeyCounts, SlotSet};
+use base::lock::{Mutex, Rank};
+use base::{HostPort, RunId};
+use conf::Settings;
+use config_file::ConfigFile;
+use engine::Node;
+use engine::blocking::Waiter;
+use engine::placement::Slices;
+use keyspace::Exclusive;
+use keyspace::Slot;
+use net::Listener;
+use net::wake::Wake;
+use resp::Value;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+/// Listen backlog of the bus port.
+const BACKLOG: i32 = 511;
+/// Maximum number of queued Pub/Sub messages. Each one wakes the thread, so a longer queue means that the thread is
+/// stuck.
+const PUBLICATIONS_MAX: usize = 100_000;
+
+/// The resources acquired at startup before data is loaded: the bus port and the configuration file.
+#[derive(Debug)]
+pub(crate) struct StartupResources {
+    listeners: Vec<Listener>,
+    config_file: ConfigFile,
+    machine: Cluster,
+}
+
+impl StartupResources {
+    /// Returns whether this server is a replica.
+    pub(crate) fn follows(&self) -> bool {
+        self.machine.followed().is_some()
+    }
+}
+
+/// State shared by the bus thread and the event loops.
+struct Shared {
+    node: Arc<Node>,
+    config_file: Mutex<ConfigFile>,
+    machine: Mutex<Cluster>,
+    publications: Mutex<VecDeque<Publication>>,
+    /// Clients whose commands changed the cluster state, with their pending replies.
+    unanswered: Mutex<Vec<(Arc<Waiter>, Value)>>,
+    /// The replication ID at the last role change.
+    history_before: Mutex<RunId>,
+    wake: Wake,
+    stopping: AtomicBool,
+}
+
+/// The server's handle to the cluster driver.
+pub(crate) struct Handle {
+    shared: Arc<Shared>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").finish_non_exhaustive()
+    }
+}
+
+/// Reads or creates the configuration file, and listens on the bus port.
+///
+/// # Errors
+/// Returns a message if this server cannot run in cluster mode.
+pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, String> {
+    if settings.replicaof.get().is_some() {
+        return Err("replicaof directive not allowed in cluster mode".to_owned());
+    }
+    let port = settings::bus_port(settings).ok_or(
+        "Redis port number too high for cluster mode. The cluster bus port number is calculated by \
+         adding 10000 to the Redis port number. Port 55535 is the highest, or set cluster-port.",
+    )?;
+    let (config_file, remembered) = ConfigFile::open(settings)?;
+    let listeners = net::listen(
+        &crate::lifecycle::addresses(settings),
+        port,
+        settings.tls_cluster.get(),
+        BACKLOG,
+    )
+    .map_err(|error| format!("{error}\nFailed listening on port {port} (cluster), aborting."))?;
+    let now = base::clock::monotonic();
+    let random = base::random::Random::from_system();
+    let machine = Cluster::new(settings::of_machine(settings), remembered, random, now);
+    Ok(StartupResources { listeners, config_file, machine })
+}
+
+/// Starts the bus thread of `node`, whose data is loaded.
+///
+/// # Errors
+/// Returns an error if a database is out of range, the state cannot be saved, or a system call fails.
+pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<Handle> {
+    let StartupResources { listeners, config_file, machine } = prepared;
+    check_databases(&node, config_file.is_new())?;
+    let history = node.replication.state().history.replid;
+    let shared = Arc::new(Shared {
+        node,
+        config_file: Mutex::new(Rank::ClusterFile, config_file),
+        machine: Mutex::new(Rank::Cluster, machine),
+        publications: Mutex::new(Rank::Mailbox, VecDeque::new()),
+        unanswered: Mutex::new(Rank::Mailbox, Vec::new()),
+        history_before: Mutex::new(Rank::Leaf, history),
+        wake: Wake::new()?,
+        stopping: AtomicBool::new(false),
+    });
+    // This must happen before any client is served.
+    let (with_keys, _) = role::slots_with_keys(&shared.node);
+    shared.machine.lock().handle_loaded(&with_keys);
+    shared.report_keys();
+    shared.save().map_err(io::Error::other)?;
+    shared.apply_role(&shared.node.keyspace.global_lock.exclusive());
+    let of_thread = Arc::clone(&shared);
+    let thread = thread::Builder::new().name("cluster".to_owned()).spawn(move || {
+        net::take_slices(Slices::Short);
+        engine::placement::place(&[&of_thread.node.settings.server_cpulist]);
+        let body = AssertUnwindSafe(|| driver::run(&of_thread, listeners));
+        // Otherwise the other nodes would consider this node failed while clients still use it.
+        if catch_unwind(body).is_err()
+            && let Some(services) = of_thread.node.services()
+        {
+            services.thread_failed("cluster");
+        }
+    })?;
+    Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)) })
+}
+
+/// Rejects keys in databases that clients cannot select. A new node has no staged keys from a slot migration.
+fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
+    let (count, mut beyond) = (node.databases(), None);
+    node.keyspace.each_shard(|_, shard| {
+        let is_beyond = |db: &u32| *db >= count && (is_new || !node.is_stage(*db));
+        beyond = beyond.or(shard.dbs().map(|(db, _)| db).find(is_beyond));
+    });
+    beyond.map_or(Ok(()), |db| {
+        Err(io::Error::other(format!("database {db} has keys, but cluster-databases is {count}")))
+    })
+}
+
+impl Handle {
+    /// Handles `CLUSTER` with the arguments `arguments`. Commands that change the state hold the exclusive keyspace lock
+    /// (`exclusive`).
+    pub(crate) fn answer(
+        &self,
+        arguments: &[&[u8]],
+        asker: &Client,
+        exclusive: Option<&Exclusive<'_>>,
+    ) -> ::cluster::CommandOutput {
+        let shared = &self.shared;
+        let keys = Counts(&shared.node);
+        let mut machine = shared.machine.lock();
+        let now = shared.learn(&mut machine);
+        let answer = machine.handle_command(now, arguments, &keys, asker);
+        drop(machine);
+        if let Some(exclusive) = exclusive {
+            shared.apply_slot_losses(exclusive);
+        }
+        shared.wake.wake();
+        answer
+    }
+
+    /// Sends `reply` once the change has been saved and applied.
+    pub(crate) fn answer_when_saved(&self, waiting: Arc<Waiter>, reply: Value) {
+        self.shared.unanswered.lock().push((waiting, reply));
+        self.shared.wake.wake();
+    }
+
+    /// Saves and applies the change immediately.
+    pub(crate) fn finish(&self, exclusive: &Exclusive<'_>) -> Result<(), String> {
+        self.shared.save().map_err(|reason| unsaved(&reason))?;
+        self.shared.apply_role(exclusive);
+        Ok(())
+    }
+
+    /// Sleeps, and pauses the bus thread for the same time.
+    pub(crate) fn sleep(&self, how_long: Duration) {
+        let _machine = self.shared.machine.lock();
+        thread::sleep(how_long);
+    }
+
+    /// Queues a message published on this node for the other nodes.
+    pub(crate) fn publish(&self, publication: Publication) {
+        let mut waiting = self.shared.publications.lock();
+        if waiting.len() < PUBLICATIONS_MAX {
+            waiting.push_back(publication);
+        }
+        drop(waiting);
+        self.shared.wake.wake();
+    }
+
+    /// Returns the address of the node that owns `slot`.
+    pub(crate) fn server_of(&self, slot: u16) -> Option<HostPort> {
+        self.shared.machine.lock().server_of(slot)
+    }
+
+    /// Returns the address of the cluster member that a redirection names.
+    pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
+        self.shared.machine.lock().server_announced_as(announced)
+    }
+
+    /// Records a grant of slots to this node's primary, received in the replication stream.
+    pub(crate) fn granted_to_primary(&self, slots: SlotSet, above: u64) {
+        self.shared.machine.lock().note_grant(slots, above);
+    }
+
+    /// Reports that the connection of a slot import has closed.
+    pub(crate) fn import_ended(&self, name: RunId) {
+        self.shared.machine.lock().handle_import_ended(name);
+        self.shared.wake.wake();
+    }
+
+    /// Reloads the settings. With the exclusive keyspace lock (`exclusive`), also applies them to redirections immediately.
+    pub(crate) fn settings_changed(&self, exclusive: Option<&Exclusive<'_>>) {
+        let settings = settings::of_machine(&self.shared.node.settings);
+        self.shared.machine.lock().set_settings(settings);
+        if let Some(exclusive) = exclusive {
+            self.shared.apply_slot_losses(exclusive);
+        }
+        self.shared.wake.wake();
+    }
+
+    /// Returns the number of bus connections and their memory usage in bytes.
+    pub(crate) fn links(&self) -> (usize, usize) {
+        let bytes = |one: &Publication| size_of_val(one) + one.channel.len() + one.message.len();
+        let waiting: usize = self.shared.publications.lock().iter().map(bytes).sum();
+        let (count, held) = self.shared.machine.lock().links();
+        (count, held + waiting)
+    }
+
+    /// Stops the bus thread.
+    pub(crate) fn stop(&self) {
+        self.shared.stopping.store(true, Ordering::Release);
+        self.shared.wake.wake();
+        if let Some(thread) = self.thread.lock().take() {
+            // A panic has already been reported.
+            let _ = thread.join();
+        }
+        // Saves the final state. `save` logs a failure.
+        let _ = self.shared.save();
+    }
+}
+
+/// Returns the error reply for a change that cannot be saved.
+fn unsaved(reason: &str) -> String {
+    format!("ERR error saving the cluster node config: {reason}")
+}
+
+/// Provides the node's key counts to the state machine.
+struct Counts<'n>(&'n Node);
+
+impl KeyCounts for Counts<'_> {
+    fn count(&self, slot: u16) -> usize {
+        self.0.keys_of_slot(Slot(slot)).found
+    }
+
+    fn count_all(&self, slot: u16) -> usize {
+        let keys = self.0.keys_of_slot(Slot(slot));
+        keys.found + keys.staged
+    }
+
+    fn is_empty(&self) -> bool {
+        let mut keys = 0;
+        self.0.keyspace.each_shard(|_, shard| {
+            keys += shard.dbs().map(|(_, db)| db.len()).sum::<usize>();
+        });
+        keys == 0
+    }
+}

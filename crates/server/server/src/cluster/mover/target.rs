@@ -1,0 +1,146 @@
+//! The pipelined connection to the other node of a slot migration.
+
+use super::Shared;
+use base::RunId;
+use client::{Address, Client, ClientError};
+use engine::slots::SerializedKey;
+use resp::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Maximum number of requests in flight.
+const AHEAD_MAX: usize = 1_024;
+/// Maximum number of requests in flight while keys are copied. Copying is not urgent, and a large batch delays the
+/// target's clients.
+const COPIED_AHEAD_MAX: usize = 128;
+
+/// The target's reply to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    /// The request succeeded.
+    Done,
+    /// The request failed with this error.
+    Refused(String),
+}
+
+pub(super) struct Target {
+    client: Client,
+    /// The number of requests in flight.
+    awaited: usize,
+    /// The selected database, and all databases used so far.
+    db: u32,
+    dbs: BTreeSet<u32>,
+}
+
+impl Target {
+    /// Connects to the other node of a migration.
+    pub(super) fn connect(shared: &Shared, name: RunId) -> Result<Target, String> {
+        let (settings, tls) = (&shared.node.settings, &shared.node.tls);
+        let at = shared.machine.lock().other_end(name);
+        let at = at.ok_or("The address of the target node is unknown")?;
+        let failed = |error: ClientError| format!("Target node {at}: {error}");
+        let connector = settings.tls_cluster.get().then(|| tls.connector()).transpose();
+        let connector = connector.map_err(|error| base::reason(&error))?;
+        let timeout = Duration::from_secs(settings.repl_timeout.get().unsigned_abs());
+        let address = Address::tcp(&*at.host, at.port);
+        let encryption = connector.as_ref().map(|connector| (connector, None));
+        let mut client = Client::connect_over(&address, timeout, encryption).map_err(failed)?;
+        let (user, password) = (settings.masteruser.string(), settings.masterauth.string());
+        if !password.is_empty() {
+            let user = (!user.is_empty()).then_some(user.as_str());
+            client.log_in(user, &password).map_err(failed)?;
+        }
+        Ok(Target { client, awaited: 0, db: 0, dbs: BTreeSet::new() })
+    }
+
+    /// Sends a request for database `db`. Its reply is only checked for an error.
+    pub(super) fn send<A: AsRef<[u8]>>(&mut self, db: u32, arguments: &[A]) -> Result<(), String> {
+        self.dbs.insert(db);
+        if std::mem::replace(&mut self.db, db) != db {
+            // If the target has no such database, the migration fails with that error and the target discards the
+            // imported keys.
+            self.client.send(&["SELECT", &db.to_string()]).map_err(lost)?;
+            self.awaited += 1;
+        }
+        self.client.send(arguments).map_err(lost)?;
+        self.awaited += 1;
+        self.stay_within(AHEAD_MAX)
+    }
+
+    /// Waits between two chunks of keys until the target has processed most of them.
+    pub(super) fn let_catch_up(&mut self) -> Result<(), String> {
+        self.stay_within(COPIED_AHEAD_MAX)
+    }
+
+    fn stay_within(&mut self, ahead: usize) -> Result<(), String> {
+        if self.awaited >= ahead { self.await_until(ahead / 2) } else { Ok(()) }
+    }
+
+    /// Sends a key.
+    pub(super) fn restore(&mut self, parcel: &SerializedKey) -> Result<(), String> {
+        let at = parcel.expire_at.map_or(0, |at| at.0).to_string();
+        let (key, payload) = (&*parcel.key, parcel.payload.as_slice());
+        self.send(parcel.db, &[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"])
+    }
+
+    /// Replaces `key` in all databases of the target with `parcels`.
+    pub(super) fn replace(&mut self, key: &[u8], parcels: &[SerializedKey]) -> Result<(), String> {
+        let is_gone = |db: &u32| parcels.iter().all(|parcel| parcel.db != *db);
+        for db in self.dbs.iter().copied().filter(is_gone).collect::<Vec<_>>() {
+            self.send(db, &[&b"UNLINK"[..], key])?;
+        }
+        parcels.iter().try_for_each(|parcel| self.restore(parcel))
+    }
+
+    /// Waits until all requests in flight have succeeded.
+    pub(super) fn settle(&mut self) -> Result<(), String> {
+        self.await_until(0)
+    }
+
+    fn await_until(&mut self, rest: usize) -> Result<(), String> {
+        while self.awaited > rest {
+            let reply = self.client.receive().map_err(lost)?;
+            self.awaited -= 1;
+            if let Some(text) = reply.as_error() {
+                return Err(format!("Target node refused: {text}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a request and returns its reply, after all earlier requests have succeeded.
+    pub(super) fn call(&mut self, arguments: &[String]) -> Result<Reply, String> {
+        self.settle()?;
+        let reply = self.client.call(arguments).map_err(lost)?;
+        let refusal = reply.as_error().map(|text| Reply::Refused(text.into_owned()));
+        Ok(refusal.unwrap_or(Reply::Done))
+    }
+
+    /// Waits until the target's replicas have acknowledged all writes.
+    pub(super) fn wait_for_replicas(&mut self, longest: Duration) -> Result<(), String> {
+        let info = self.client.call(&["INFO", "replication"]).map_err(lost)?;
+        if let Some(text) = info.as_error() {
+            return Err(format!("Cannot list the target node's replicas: {text}"));
+        }
+        let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
+        // Replicas in a full sync will also receive these writes. A replica without a listening port, such as a backup,
+        // is never promoted.
+        let is_successor =
+            |line: &&str| line.contains(",state=online,") && !line.contains(",port=0,");
+        let replicas = text.lines().filter(is_successor);
+        let count = i64::try_from(replicas.count()).unwrap_or(0);
+        if count == 0 {
+            return Ok(());
+        }
+        let arguments = ["WAIT".to_owned(), count.to_string(), longest.as_millis().to_string()];
+        match self.client.call(&arguments).map_err(lost)? {
+            Value::Integer(held) if held >= count => Ok(()),
+            _ => Err("The target node's replicas lag behind".to_owned()),
+        }
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
+fn lost(error: ClientError) -> String {
+    format!("Connection lost to target: {error}")
+}

@@ -1,0 +1,23 @@
+//! The Redoubt server and sentinel as a library.
+//!
+//! This crate connects the engine, the event loops, persistence and replication to a process: it reads the
+//! configuration, starts and stops the threads, and drives the `cluster` and `sentinel` state machines. The behavior
+//! of commands belongs to `commands`. See `README.md` for the threads and the order of startup.
+
+mod cluster;
+mod daemon;
+mod debugger;
+mod descriptors;
+mod forwarder;
+mod lifecycle;
+mod logging;
+mod migrate;
+mod resolver;
+mod secrets;
+pub mod sentinel;
+pub mod supervisor;
+mod syslog;
+pub mod title;
+mod tls;
+
+pub use lifecycle::{interfaces, main};

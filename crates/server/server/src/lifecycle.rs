@@ -1,0 +1,208 @@
+//! `redoubt server`: the server's lifecycle, from the command line to the final save.
+//!
+//! Startup order: load the configuration, enter the directory, open the log, bind the ports without listening, lock the
+//! data files, start the embedded sentinel if any, and query the sentinels for this node's role ([`guard`]). Then
+//! listen, start the event loops (which reply with LOADING), load the data, start replication and serve clients.
+//! Shutdown reverses these steps, and saves the data in between.
+
+mod banner;
+mod data;
+mod guard;
+mod leftovers;
+mod metrics;
+mod oom;
+mod sentinel_mode;
+mod services;
+mod shutdown;
+mod signals;
+mod start;
+mod users;
+
+use crate::supervisor::Supervisor;
+use crate::title::Title;
+use crate::{daemon, logging, sentinel};
+use base::output::{print_error, print_output};
+use conf::{LoadRequest, Loaded, Settings};
+use data::StartOptions;
+use engine::accounts::UserLine;
+pub use guard::interfaces;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Runs the server, and returns its exit code.
+///
+/// `name` is the name under which the binary was invoked.
+pub fn main(name: &str, arguments: &[String], sentinel: bool) -> i32 {
+    match arguments.first().map(String::as_str) {
+        Some("-v" | "--version") => return print_output(&banner::version_line()),
+        Some("--check-config") => return check_config(&arguments[1..], sentinel),
+        _ => {}
+    }
+    let mut arguments = arguments.to_vec();
+    let prepared = StartOptions::take(&mut arguments).and_then(|start| {
+        let loaded = load(&arguments, sentinel)?;
+        prepare(name, loaded, start)
+    });
+    match prepared {
+        Ok(Some(ready)) if ready.loaded.sentinel_mode => sentinel_mode::run(&ready),
+        Ok(Some(ready)) => start::run(&ready),
+        Ok(None) => 0,
+        Err(text) => print_error(&format!("{text}\n")),
+    }
+}
+
+/// A configuration whose process is set up: working directory, session and log.
+pub(crate) struct PreparedConfig {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) loaded: ConfigExtras,
+    pub(crate) title: Arc<Title>,
+    pub(crate) start: StartOptions,
+    pub(crate) supervisor: Supervisor,
+}
+
+/// The parts of a configuration other than its settings.
+pub(crate) struct ConfigExtras {
+    pub(crate) path: Option<PathBuf>,
+    pub(crate) sentinel_mode: bool,
+    pub(crate) sentinel: sentinel::Config,
+    pub(crate) users: Vec<UserLine>,
+    pub(crate) renamed: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) has_io_threads: bool,
+}
+
+/// Changes to `dir`, and replaces the setting with the absolute path, as Redis does.
+///
+/// # Errors
+/// Returns an error if the working directory cannot be changed or read.
+fn enter_directory(settings: &Settings) -> io::Result<()> {
+    let dir = settings.dir.string();
+    if !dir.is_empty() {
+        std::env::set_current_dir(&dir)?;
+    }
+    let absolute = std::env::current_dir()?;
+    settings.dir.set(absolute.into_os_string().into_encoded_bytes().into());
+    Ok(())
+}
+
+/// A loaded configuration with its parsed `sentinel` and `user` lines.
+struct ParsedConfig {
+    loaded: Loaded,
+    sentinel: sentinel::Config,
+    users: Vec<UserLine>,
+    /// The configuration read from standard input, if requested.
+    stdin: Option<String>,
+}
+
+fn load(arguments: &[String], sentinel: bool) -> Result<ParsedConfig, String> {
+    let (mut request, wants_stdin) = LoadRequest::from_command_line(arguments);
+    request.sentinel_mode |= sentinel;
+    if wants_stdin {
+        request.stdin = Some(
+            read_stdin()
+                .map_err(|error| format!("cannot read the configuration from stdin: {error}"))?,
+        );
+    }
+    let loaded = Settings::load(&request).map_err(|error| error.to_string())?;
+    let sentinel = sentinel::configured(&loaded).map_err(|error| error.to_string())?;
+    let users = users::lines(&loaded).map_err(|error| error.to_string())?;
+    Ok(ParsedConfig { loaded, sentinel, users, stdin: request.stdin })
+}
+
+fn read_stdin() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    let text = base::text::plain(&bytes).map_err(io::Error::other)?;
+    String::from_utf8(text).map_err(|_| io::Error::other("the input is not valid UTF-8"))
+}
+
+fn check_config(arguments: &[String], sentinel: bool) -> i32 {
+    match load(arguments, sentinel) {
+        Ok(found) => {
+            let warnings: Vec<String> = found
+                .loaded
+                .warnings
+                .iter()
+                .map(|warning| format!("WARNING: {warning}\n"))
+                .collect();
+            let warnings = warnings.concat();
+            print_output(&format!("{warnings}configuration is valid\n"))
+        }
+        Err(text) => print_error(&format!("{text}\n")),
+    }
+}
+
+/// Daemonizes if configured, enters the data directory and starts logging. Returns `None` if this process has started
+/// the daemon and should exit.
+fn prepare(
+    name: &str,
+    configured: ParsedConfig,
+    start: StartOptions,
+) -> Result<Option<PreparedConfig>, String> {
+    let ParsedConfig { loaded, sentinel, users, stdin } = configured;
+    let path = loaded.path.clone();
+    let has_io_threads = loaded.is_set("io-threads");
+    let settings = Arc::new(loaded.settings);
+    let supervisor = Supervisor::find(settings.supervised.get(), |name| std::env::var_os(name));
+    if settings.daemonize.get() && !supervisor.is_there() && !daemon::is_daemon() {
+        // The daemon reads the configuration again.
+        if path.as_ref().is_some_and(|path| !path.is_file()) {
+            return Err("Cannot daemonize: the configuration is not a regular file".to_owned());
+        }
+        let spawned = daemon::spawn(stdin.as_deref());
+        return spawned.map(|()| None).map_err(|error| format!("Cannot daemonize: {error}"));
+    }
+    enter_directory(&settings).map_err(|error| {
+        format!("Can't chdir to '{}': {}", settings.dir.string(), base::reason(&error))
+    })?;
+    logging::start(&settings)
+        .map_err(|error| format!("Can't open the log file: {}", base::reason(&error)))?;
+    signals::ignore_hangups().map_err(|error| format!("cannot ignore SIGHUP: {error}"))?;
+    logging::set_role(if loaded.sentinel_mode { b'X' } else { b'M' });
+    supervisor.announce();
+    banner::announce(&settings, path.as_deref(), loaded.sentinel_mode);
+    for warning in &loaded.warnings {
+        tracing::warn!("WARNING: {warning}");
+    }
+    let mode = if loaded.sentinel_mode { "[sentinel]" } else { "" };
+    let title = Title { name: name.to_owned(), config: path.clone(), mode };
+    title.show(&settings);
+    let rest = ConfigExtras {
+        path,
+        sentinel_mode: loaded.sentinel_mode,
+        sentinel,
+        users,
+        renamed: loaded.renamed,
+        has_io_threads,
+    };
+    Ok(Some(PreparedConfig { settings, loaded: rest, title: Arc::new(title), start, supervisor }))
+}
+
+/// Returns the path of the PID file, if there is one.
+fn pid_path(settings: &Settings) -> Option<String> {
+    match settings.pidfile.string() {
+        path if !path.is_empty() => Some(path),
+        _ => settings.daemonize.get().then(|| "/var/run/redis.pid".to_owned()),
+    }
+}
+
+/// Writes the PID file. Call it only after checking that no other server uses the same port or files.
+fn write_pid_file(settings: &Settings) -> Option<daemon::PidFile> {
+    let path = pid_path(settings)?;
+    daemon::PidFile::create(Path::new(&path))
+        .inspect_err(|error| tracing::warn!("Failed to write PID file {path}: {error}"))
+        .ok()
+}
+
+/// Returns the addresses in `bind`.
+pub(crate) fn addresses(settings: &Settings) -> Vec<String> {
+    let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
+    settings.bind.get().iter().map(text).collect()
+}
+
+/// Reports a fatal error in the log, and on standard error in case there is no log yet. A write failure cannot be
+/// reported.
+pub(crate) fn report_fatal(text: &str) {
+    tracing::error!("{text}");
+    let _ = writeln!(std::io::stderr(), "{text}");
+}

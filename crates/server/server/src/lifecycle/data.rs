@@ -1,0 +1,412 @@
+//! Selects and loads the data files at startup.
+//!
+//! The append-only file is loaded with `appendonly yes`, and never with `appendonly no`. A snapshot is loaded despite
+//! `appendonly yes` in two cases: there is no append-only file, or a user has restored the snapshot since the server
+//! last ran ([`restored`]). In the second case, the old append-only file is preserved. A server never starts empty if
+//! the directory contains data that it cannot read, unless `--allow-empty-start` is given.
+
+mod restored;
+
+use ::sentinel::start::DatasetHeader;
+use aof::Directory;
+use base::disk::{Disk, SystemDisk};
+use conf::Settings;
+use engine::Node;
+use persist::append_only::{self, AofTail, load};
+use persist::inventory;
+use persist::snapshot::{Dataset, LoadOptions};
+use rdb::{Fields, LoadError};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Command-line options that control loading for this start only.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StartOptions {
+    /// Start without data even if the directory contains unreadable data.
+    pub(crate) allow_empty: bool,
+    /// Load the append-only file up to the end of this Unix second.
+    pub(crate) restore_to: Option<u64>,
+}
+
+impl StartOptions {
+    /// Removes these options from `arguments` and parses them.
+    ///
+    /// # Errors
+    /// Returns a message if an option is invalid.
+    pub(crate) fn take(arguments: &mut Vec<String>) -> Result<StartOptions, String> {
+        let mut options = StartOptions::default();
+        if let Some(at) = arguments.iter().position(|word| word == "--allow-empty-start") {
+            arguments.remove(at);
+            options.allow_empty = true;
+        }
+        if let Some(at) = arguments.iter().position(|word| word == "--restore-to") {
+            arguments.remove(at);
+            let time = if at < arguments.len() { arguments.remove(at) } else { String::new() };
+            let seconds = time.parse().ok();
+            if seconds.is_none() {
+                return Err(format!("--restore-to requires a Unix time in seconds, not '{time}'"));
+            }
+            options.restore_to = seconds;
+        }
+        Ok(options)
+    }
+}
+
+/// The data in the directory that is to be loaded.
+#[derive(Debug)]
+pub(crate) enum StartupData {
+    /// There is no data to load.
+    Nothing,
+    /// A snapshot.
+    Snapshot {
+        /// The snapshot's metadata.
+        head: DatasetHeader,
+        /// The snapshot is loaded instead of the append-only file, which is renamed and preserved.
+        replaces_file: bool,
+    },
+    /// An append-only file.
+    AppendOnly {
+        /// The result of scanning the file.
+        file: Box<load::ScannedAof>,
+        /// The Unix second up to which the file is loaded, if one is given.
+        until: Option<u64>,
+        /// The snapshot has newer data, and is preserved because the next save would replace it.
+        spares_snapshot: bool,
+    },
+}
+
+impl StartupData {
+    /// Inspects the data directory.
+    ///
+    /// # Errors
+    /// Returns a message if the server cannot start.
+    pub(crate) fn inspect(
+        settings: &Settings,
+        start: &StartOptions,
+    ) -> Result<StartupData, String> {
+        let snapshot = Snapshot::inspect(settings)?;
+        let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+        let directory = append_only::directory(settings, &disk);
+        let until = start.restore_to;
+        let unclear =
+            |error: io::Error| format!("Cannot determine the origin of the snapshot: {error}");
+        let is_restored = match &snapshot {
+            Some(snapshot) if until.is_none() => {
+                restored::is_restored(settings, &directory, &snapshot.fields).map_err(unclear)?
+            }
+            _ => false,
+        };
+        let found = |replaces_file| match &snapshot {
+            Some(snapshot) => {
+                let head = DatasetHeader { is_restored, ..snapshot.head() };
+                StartupData::Snapshot { head, replaces_file }
+            }
+            None => StartupData::Nothing,
+        };
+        if until.is_none() && !settings.appendonly.get() {
+            if snapshot.is_none() && directory.manifest_metadata().is_some() {
+                let path = directory.path().display();
+                tracing::warn!("'appendonly no': the append-only file in {path} is not loaded.");
+            }
+            return Ok(found(false));
+        }
+        if is_restored && directory.last_written().map_err(unclear)?.is_some() {
+            return Ok(found(true));
+        }
+        let Some(file) = find_file(&directory, start)? else {
+            return match until {
+                Some(_) => Err("there is no append-only file to restore from".to_owned()),
+                None => Ok(found(false)),
+            };
+        };
+        let spares_snapshot = match snapshot.and_then(|snapshot| snapshot.head().history) {
+            Some((replid, offset)) if file.histories.contains(&replid) => {
+                file.place.is_some_and(|(_, end)| offset > end)
+            }
+            // The snapshot may have been saved while the append-only file was disabled.
+            Some(_) => restored::is_saved_since(settings, &directory).map_err(unclear)?,
+            None => false,
+        };
+        Ok(StartupData::AppendOnly { file: Box::new(file), until, spares_snapshot })
+    }
+
+    /// Returns the metadata of the data to load.
+    pub(crate) fn head(&self) -> DatasetHeader {
+        match self {
+            StartupData::Nothing => DatasetHeader::default(),
+            StartupData::Snapshot { head, .. } => head.clone(),
+            StartupData::AppendOnly { file, until, .. } => DatasetHeader {
+                history: file.place,
+                has_keys: file.has_data,
+                // With `--restore-to`, later data is discarded on purpose.
+                is_restored: until.is_some(),
+            },
+        }
+    }
+
+    /// Loads the data into `node`. Returns the position at which the append-only file continues, if it can be
+    /// continued.
+    ///
+    /// # Errors
+    /// Returns a message if the server cannot start.
+    pub(crate) fn load(
+        self,
+        node: &Arc<Node>,
+        will_follow: bool,
+    ) -> Result<Option<AofTail>, String> {
+        let settings = &node.settings;
+        let directory = append_only::directory(settings, &node.disk);
+        let began = base::clock::monotonic();
+        let options = LoadOptions::of(node, (!will_follow).then(base::clock::unix));
+        let took = || {
+            let took = base::clock::monotonic().since(began).0;
+            format!("{}.{:03} seconds", took / 1000, took % 1000)
+        };
+        match self {
+            StartupData::Nothing => Ok(None),
+            StartupData::Snapshot { head, replaces_file } => {
+                if replaces_file {
+                    tracing::warn!(
+                        "{} was replaced after the append-only file was last written; loading it instead of \
+                         the append-only file.",
+                        settings.dbfilename.string()
+                    );
+                }
+                let keeps_expired = head.history.is_some();
+                load_snapshot(node, LoadOptions { keeps_expired, ..options })?;
+                tracing::info!("DB loaded from disk: {}", took());
+                if replaces_file {
+                    set_aside(&directory)?;
+                }
+                Ok(None)
+            }
+            StartupData::AppendOnly { file, until, spares_snapshot } => {
+                // Load the expired keys of the base file too, because later commands may refer to them.
+                let options = LoadOptions { expired_before: None, ..options };
+                node.load.begin(file.bytes);
+                let loaded = load::load(node, &directory, *file, options);
+                let loaded = loaded.map_err(|error| error.to_string())?;
+                let lost = loaded.dataset.lost + loaded.dataset.left_out;
+                adopt(node, loaded.dataset);
+                tracing::info!("DB loaded from append only file: {}", took());
+                if until.is_some() {
+                    // Until the append-only file is rewritten, only the old file contains the data.
+                    save_preserving_old(node)?;
+                    set_aside(&directory)?;
+                    return Ok(None);
+                }
+                if spares_snapshot {
+                    spare_snapshot(settings)?;
+                }
+                if let Some(base) = &loaded.tail.manifest.base {
+                    spare_lost(&directory.file(&base.name), lost);
+                }
+                Ok(Some(loaded.tail))
+            }
+        }
+    }
+}
+
+/// Returns whether the files to load are smaller than `loading-process-events-interval-bytes`. Redis loads that much
+/// before it replies to any client, so its clients never see LOADING for such a data set.
+pub(crate) fn is_small(settings: &Settings) -> bool {
+    let mut paths = vec![inventory::snapshot(settings)];
+    if settings.appendonly.get() {
+        let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+        let directory = append_only::directory(settings, &disk);
+        // Files that cannot be read fail the load, which reports the cause.
+        let entries = fs::read_dir(directory.path()).into_iter().flatten().flatten();
+        paths.extend(entries.map(|entry| entry.path()));
+        paths.push(Path::new(&settings.dir.string()).join(directory.name()));
+    }
+    let sizes = paths.iter().filter_map(|path| fs::metadata(path).ok()).map(|file| file.len());
+    settings.key_load_delay.get() == 0
+        && sizes.sum::<u64>() < settings.loading_process_events_interval_bytes.count()
+}
+
+/// Returns the append-only file in `directory`, if there is one.
+fn find_file(
+    directory: &Directory,
+    start: &StartOptions,
+) -> Result<Option<load::ScannedAof>, String> {
+    match load::find(directory, start.restore_to) {
+        Err(load::AofError::Directory(error @ aof::DirectoryError::NoManifest { .. }))
+            if start.allow_empty =>
+        {
+            let preserved = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
+            tracing::warn!("{error}. The directory is preserved as {}.", preserved.display());
+            Ok(None)
+        }
+        found => found.map_err(|error| error.to_string()),
+    }
+}
+
+fn now_s() -> u64 {
+    base::clock::unix().0 / 1000
+}
+
+fn set_aside(directory: &Directory) -> Result<(), String> {
+    let preserved = directory.set_aside(now_s()).map_err(|error| error.to_string())?;
+    tracing::warn!("The old append-only file is preserved as {}.", preserved.display());
+    Ok(())
+}
+
+/// Creates a hard link to the file at `path`, so that its contents survive when it is replaced. Returns the new path,
+/// or `None` if the file does not exist.
+fn keep(path: &Path) -> Result<Option<PathBuf>, String> {
+    let mut number = now_s();
+    loop {
+        let mut preserved = path.as_os_str().to_owned();
+        preserved.push(format!(".kept-{number}"));
+        let preserved = PathBuf::from(preserved);
+        let named = fs::hard_link(path, &preserved).or_else(|error| match error.kind() {
+            ErrorKind::AlreadyExists | ErrorKind::NotFound => Err(error),
+            // The file system does not support hard links.
+            _ => copy(path, &preserved),
+        });
+        match named {
+            Ok(()) => return Ok(Some(preserved)),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => {
+                let (path, preserved) = (path.display(), preserved.display());
+                return Err(format!("Cannot preserve {path} as {preserved}: {error}"));
+            }
+        }
+    }
+}
+
+/// Copies a file to a path that must not exist. An existing path might be the same file, which copying would truncate.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    File::create_new(to)?;
+    fs::copy(from, to).map(drop).inspect_err(|_| {
+        // A partial copy is useless.
+        let _ = fs::remove_file(to);
+    })
+}
+
+/// Like [`keep`], but does nothing if the file already has another hard link, for example from the previous start.
+fn keep_once(path: &Path) -> Result<Option<PathBuf>, String> {
+    let has_other_names = fs::metadata(path).is_ok_and(|facts| facts.nlink() > 1);
+    if has_other_names { Ok(None) } else { keep(path) }
+}
+
+/// Preserves a snapshot that is newer than the loaded data.
+fn spare_snapshot(settings: &Settings) -> Result<(), String> {
+    let name = settings.dbfilename.string();
+    if let Some(preserved) = keep_once(&inventory::snapshot(settings))? {
+        tracing::warn!(
+            "{name} has newer data than the append-only file, which 'appendonly yes' loads. It is preserved \
+             as {}; to load it, stop the server and copy that file to {name}.",
+            preserved.display()
+        );
+    }
+    Ok(())
+}
+
+/// Preserves the file at `path` if `count` of its keys could not be loaded, because the next save or rewrite replaces
+/// it.
+fn spare_lost(path: &Path, count: u64) {
+    if count == 0 {
+        return;
+    }
+    match keep_once(path) {
+        Ok(Some(preserved)) => tracing::warn!(
+            "{count} keys of {} could not be loaded. The file will be replaced, so it is preserved as {}.",
+            path.display(),
+            preserved.display()
+        ),
+        Ok(None) => {}
+        // If no file can be created, this one cannot be replaced either.
+        Err(error) => tracing::warn!("{error}"),
+    }
+}
+
+/// Saves the data, and preserves the existing snapshot.
+fn save_preserving_old(node: &Node) -> Result<(), String> {
+    if let Some(preserved) = keep(&inventory::snapshot(&node.settings))? {
+        tracing::warn!("The old snapshot is preserved as {}.", preserved.display());
+    }
+    let exclusive = node.keyspace.global_lock.exclusive();
+    let saved = persist::snapshot::save_now(node, &exclusive);
+    saved.map_err(|error| format!("Cannot save the restored data: {error}"))
+}
+
+fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), String> {
+    let name = node.settings.dbfilename.string();
+    node.load.begin(node.disk.metadata(Path::new(&name)).map_or(0, |facts| facts.bytes));
+    let loaded = persist::snapshot::load_file(&*node.disk, Path::new(&name), options, |bytes| {
+        node.load.note(bytes);
+    });
+    let loaded = loaded.map_err(|error| {
+        // The checker's report contains key names.
+        if !options.hides_keys {
+            log_corruption(&name, &error);
+        }
+        tracing::error!("Terminating server after rdb file reading failure.");
+        format!("Fatal error loading the DB, check server logs. {name}: {error}")
+    })?;
+    let Some(dataset) = loaded else { return Ok(()) };
+    dataset.log_loaded();
+    spare_lost(&inventory::snapshot(&node.settings), dataset.lost + dataset.left_out);
+    adopt(node, dataset);
+    Ok(())
+}
+
+/// Logs the `check-rdb` report for a snapshot that could not be loaded.
+fn log_corruption(name: &str, error: &LoadError) {
+    if matches!(error, LoadError::Io { .. }) {
+        return;
+    }
+    let mut output = Vec::new();
+    persist::check::check_rdb("", &[name.to_owned()], &mut output, &persist::check::Bar::default());
+    for line in String::from_utf8_lossy(&output).lines() {
+        tracing::warn!("{line}");
+    }
+}
+
+fn adopt(node: &Arc<Node>, dataset: Dataset) {
+    node.saves.state().loaded = (dataset.keys, dataset.expired);
+    dataset.adopt(node);
+}
+
+/// The metadata of a snapshot, which precedes its first key.
+struct Snapshot {
+    fields: Fields,
+    has_keys: bool,
+}
+
+impl Snapshot {
+    /// Reads the metadata of the snapshot, if there is one. A damaged snapshot gives no error at this point, and fails
+    /// later when it is loaded.
+    ///
+    /// # Errors
+    /// Returns a message if the snapshot exists but cannot be read.
+    fn inspect(settings: &Settings) -> Result<Option<Snapshot>, String> {
+        let name = settings.dbfilename.string();
+        let mut input = match File::open(Path::new(&settings.dir.string()).join(&name)) {
+            Ok(file) => BufReader::new(file),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => {
+                return Err(format!(
+                    "Fatal error: can't open the RDB file {name} for reading: {error}"
+                ));
+            }
+        };
+        let begun = input.fill_buf();
+        begun.map_err(|error| format!("Fatal error: can't read the RDB file {name}: {error}"))?;
+        let (fields, has_keys) = Fields::of_head(input);
+        Ok(Some(Snapshot { fields, has_keys }))
+    }
+
+    fn head(&self) -> DatasetHeader {
+        let history = self.fields.replication().map(|place| (place.id, place.offset));
+        DatasetHeader { history, has_keys: self.has_keys, is_restored: false }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,183 @@
+//! The driver of the startup check (`sentinel::start`). That state machine decides the node's role, and this module
+//! sends its queries.
+//!
+//! The server is not listening yet and has nothing else to do, so the queries are sent sequentially.
+
+mod own;
+
+use crate::sentinel::from_value;
+use ::sentinel::Reply;
+use ::sentinel::start::{DatasetHeader, Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
+use base::{HostPort, RunId};
+use client::tls::Connector;
+use client::{Client, ClientError};
+use conf::Settings;
+use own::OwnAddresses;
+pub use own::interfaces;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+/// The information needed to connect to the embedded sentinel.
+#[derive(Clone, Debug)]
+pub(crate) struct EmbeddedSentinel {
+    /// The listening addresses of the embedded sentinel.
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// The settings of the server, which determine the credentials.
+    pub(crate) settings: Arc<Settings>,
+    /// The TLS connector, if links between nodes are encrypted.
+    pub(crate) encryption: Option<Connector>,
+}
+
+impl EmbeddedSentinel {
+    /// Connects to the embedded sentinel. Returns `None` if it does not respond.
+    pub(crate) fn connect(&self) -> Option<Client> {
+        let mut addresses = self.addresses.iter().map(|&address| reachable(address));
+        addresses.find_map(|address| self.connect_to(&address))
+    }
+
+    /// Connects to a sentinel of the group.
+    fn connect_to(&self, address: &HostPort) -> Option<Client> {
+        let settings = &self.settings;
+        let (user, password) = match settings.sentinel_requirepass.string() {
+            // The sentinels require a user of their servers.
+            own if own.is_empty()
+                && settings.sentinel_open_discovery.get() == conf::OpenDiscovery::No =>
+            {
+                (settings.masteruser.string(), settings.masterauth.string())
+            }
+            own => (String::new(), own),
+        };
+        connect(address, self.encryption.as_ref(), (&user, &password))
+    }
+}
+
+/// Sends queries until this node's role is determined. `head` is the metadata of its data, and `group` is its
+/// replication group with that group's latest epoch.
+pub(crate) fn ask(
+    settings: &Settings,
+    embedded: &EmbeddedSentinel,
+    head: DatasetHeader,
+    group: (RunId, u64),
+) -> Verdict {
+    let configured = settings.replicaof.get().as_deref().cloned();
+    let mut start = Start::new(head, group, configured);
+    loop {
+        let now = base::clock::monotonic();
+        match start.next(now) {
+            Step::SendQuery(question) => {
+                let answer = answer(settings, embedded, &question);
+                start.handle_reply(question, answer);
+            }
+            Step::LookUp(address) => {
+                let is_own = OwnAddresses::current(settings).is(&address);
+                start.handle_own(address, is_own);
+            }
+            Step::Warn(text) => tracing::warn!("{text}"),
+            // There are no events to wait for, only the deadline.
+            Step::Wait(until) => thread::sleep(Duration::from_millis(until.since(now).0)),
+            Step::Begin(verdict) => return verdict,
+        }
+    }
+}
+
+fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) -> Option<Reply> {
+    let connect = |address: &HostPort, user: &str, password: &str| {
+        connect(address, embedded.encryption.as_ref(), (user, password))
+    };
+    let mut client = match &question.to {
+        Peer::OwnSentinel => embedded.connect(),
+        Peer::Sentinel(address) => embedded.connect_to(address),
+        Peer::Server(address) => {
+            connect(address, &settings.masteruser.string(), &settings.masterauth.string())
+        }
+    }?;
+    client.call(&question.command).ok().map(from_value)
+}
+
+/// Returns the address for connecting to a listener that is bound to `address`.
+fn reachable(address: SocketAddr) -> HostPort {
+    let host = match address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        ip => ip,
+    };
+    HostPort::new(host.to_string(), address.port())
+}
+
+fn connect(
+    address: &HostPort,
+    encryption: Option<&Connector>,
+    (user, password): (&str, &str),
+) -> Option<Client> {
+    let target = client::Address::Tcp(address.clone());
+    let encryption = encryption.map(|connector| (connector, None));
+    let timeout = Duration::from_millis(REPLY_TIMEOUT.0);
+    let mut client = Client::connect_over(&target, timeout, encryption).ok()?;
+    if !password.is_empty() {
+        match client.log_in((!user.is_empty()).then_some(user), password) {
+            // A sentinel that rejects the password may still serve discovery; otherwise the query fails.
+            Ok(()) | Err(ClientError::Refused(_)) => {}
+            Err(_) => return None,
+        }
+    }
+    Some(client)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::{self, Options};
+    use conf::LoadRequest;
+    use std::net::TcpListener;
+
+    /// Reserves ports for the duration of the test. Nothing replies on them.
+    fn ports<const N: usize>() -> ([TcpListener; N], [u16; N]) {
+        let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let ports = held.each_ref().map(|listener| listener.local_addr().unwrap().port());
+        (held, ports)
+    }
+
+    /// Returns the verdict for a node with these settings and these sentinel lines.
+    fn verdict(settings: &str, lines: &[&str]) -> Verdict {
+        let request = LoadRequest { stdin: Some(settings.to_owned()), ..LoadRequest::default() };
+        let settings = Settings::load(&request).unwrap().settings;
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::embedded(dir.path(), 0, sentinel::tests::config(lines));
+        let options = Options { bind: vec!["127.0.0.1".into()], ..options };
+        let handle = sentinel::start(options).unwrap();
+        let embedded = EmbeddedSentinel {
+            addresses: handle.addresses().to_vec(),
+            settings: Arc::default(),
+            encryption: None,
+        };
+        let verdict = ask(&settings, &embedded, DatasetHeader::default(), (RunId::zero(), 0));
+        handle.stop();
+        verdict
+    }
+
+    #[test]
+    fn a_node_does_not_follow_itself_by_any_of_its_names() {
+        let (_held, [own, other]) = ports();
+        // Local addresses on which the node does not listen.
+        let (here, there) = ("127.0.0.8", "127.0.0.9");
+        let told = format!("replica-announce-port {other}");
+        for (announced, told, host, port, expected) in [
+            ("", "", "127.0.0.1", own, true),
+            ("", "", "localhost", own, true),
+            ("", "", "localhost", other, false),
+            ("node1.invalid", "", "node1.invalid", own, true),
+            (here, "", here, own, true),
+            (here, "", there, own, false),
+            (here, told.as_str(), here, other, true),
+            (here, told.as_str(), here, own, false),
+        ] {
+            let announced = format!("replica-announce-ip \"{announced}\"\n{told}");
+            let settings = format!("bind 127.0.0.1\nport {own}\n{announced}");
+            let monitor = format!("monitor m {host} {port} 1");
+            let found = verdict(&settings, &["resolve-hostnames yes", &monitor]);
+            assert_eq!(found == Verdict::Primary, expected, "{settings} {monitor}: {found:?}");
+        }
+    }
+}

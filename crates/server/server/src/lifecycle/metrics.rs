@@ -1,0 +1,222 @@
+//! The HTTP pages on `metrics-port`: the server's metrics and the live status page of its group.
+//!
+//! Each request runs as a client of the server, with the credentials that the browser or Prometheus sends, so a page
+//! shows only what that user may query. The pages are served by their own threads. To the event loops, a request is an
+//! ordinary client that connects from within the process.
+//!
+//! If the port cannot be opened, the server still starts, because serving data matters more than the pages.
+
+use super::guard::EmbeddedSentinel;
+use super::{addresses, sentinel_mode};
+use crate::sentinel;
+use crate::tls::Tls;
+use base::HostPort;
+use client::{Address, Client};
+use engine::Node;
+use exporter::live::timeline::Timeline;
+use exporter::live::{self, PAGE, POLICY};
+use exporter::{CONTENT_TYPE, Connection};
+use net::{Listener, LoopHandle};
+use std::net::{IpAddr, TcpListener};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+use web::{Encrypt, Request, Response};
+
+const REALM: &str = "redoubt";
+/// Listen backlog of the metrics port.
+const BACKLOG: i32 = 511;
+/// The timeout for queries to this server.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for queries to other nodes. It is short so that the page shows a failed node quickly.
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The state needed to render the pages.
+struct Pages {
+    node: Arc<Node>,
+    entrance: Arc<LoopHandle>,
+    tls: Arc<Tls>,
+    sentinel: Option<EmbeddedSentinel>,
+    timeline: Arc<Timeline>,
+    /// Dropping a listener shuts its socket down, including the duplicate that the HTTP server uses.
+    listeners: Vec<Listener>,
+}
+
+/// Starts serving the pages if `metrics-port` is set.
+pub(super) fn start(
+    node: &Arc<Node>,
+    entrance: Option<&Arc<LoopHandle>>,
+    sentinel: Option<&sentinel::Handle>,
+    tls: &Arc<Tls>,
+) {
+    let settings = &node.settings;
+    let port = u16::try_from(settings.metrics_port.get()).unwrap_or(0);
+    let Some(entrance) = entrance.filter(|_| port > 0) else { return };
+    let listeners = match net::listen(&addresses(settings), port, false, BACKLOG) {
+        Ok(listeners) => listeners,
+        Err(error) => {
+            tracing::warn!("Cannot serve metrics on port {port}: {error}");
+            return;
+        }
+    };
+    let pages = Pages {
+        node: Arc::clone(node),
+        entrance: Arc::clone(entrance),
+        tls: Arc::clone(tls),
+        sentinel: sentinel.map(|sentinel| sentinel_mode::embedded(settings, sentinel, tls)),
+        timeline: Arc::default(),
+        listeners,
+    };
+    pages.follow_sentinel();
+    // A TLS-only server also uses TLS on this port.
+    let encrypt = (settings.port.get() == 0 && settings.tls_port.get() > 0).then(|| {
+        let keeper = Arc::clone(tls.keeper());
+        Arc::new(move |socket| keeper.accept(socket)) as Arc<Encrypt>
+    });
+    let pages = Arc::new(pages);
+    for listener in &pages.listeners {
+        let pages = Arc::clone(&pages);
+        let started = listener.as_fd().try_clone_to_owned().and_then(|socket| {
+            web::serve(TcpListener::from(socket), encrypt.clone(), move |request| {
+                pages.answer(request)
+            })
+        });
+        if let Err(error) = started {
+            tracing::warn!("Cannot serve metrics on port {port}: {error}");
+        }
+    }
+}
+
+fn spawn(name: &str, body: impl FnOnce() + Send + 'static) {
+    if let Err(error) = thread::Builder::new().name(name.to_owned()).spawn(body) {
+        tracing::warn!("Cannot start a metrics thread: {error}");
+    }
+}
+
+impl Pages {
+    /// Records the events of the embedded sentinel.
+    fn follow_sentinel(&self) {
+        let Some(embedded) = self.sentinel.clone() else { return };
+        let timeline = Arc::clone(&self.timeline);
+        let connect = move || {
+            embedded.connect().ok_or_else(|| "cannot connect to the embedded sentinel".to_owned())
+        };
+        spawn("metrics-events", move || timeline.follow(&connect));
+    }
+
+    fn answer(&self, request: &Request) -> Response {
+        if let Some(response) = self.protects(request) {
+            return response;
+        }
+        let page = match request.path.as_str() {
+            "/" | "/metrics" | "/state" => self.enter(request).map_err(|text| refusal(&text)),
+            _ => return Response::text(404, "404 page not found"),
+        };
+        let mut own = match page {
+            Ok(own) => own,
+            Err(response) => return response,
+        };
+        let made = match request.path.as_str() {
+            "/metrics" => live::metrics(&mut own, self.ask_sentinel(), &self.timeline)
+                .map(|page| Response::page(CONTENT_TYPE, page)),
+            "/state" => {
+                let reach = |node: &HostPort| self.reach(node, request);
+                live::state(&mut own, self.ask_sentinel(), &reach, &self.timeline)
+                    .map(|state| Response::page("application/json", state))
+            }
+            _ => Ok(Response::page("text/html; charset=utf-8", PAGE)
+                .with_header("Content-Security-Policy", POLICY)),
+        };
+        made.unwrap_or_else(|text| refusal(&text))
+    }
+
+    /// Applies protected mode. Rejects requests from other hosts, and requests from a local browser under a foreign
+    /// host name (DNS rebinding).
+    fn protects(&self, request: &Request) -> Option<Response> {
+        let is_open = || {
+            let user = self.node.accounts.user(b"default");
+            user.is_some_and(|user| user.needs_no_password())
+        };
+        let is_local =
+            request.peer.ip().to_canonical().is_loopback() && is_local_host(&request.host);
+        let refuses = self.node.settings.protected_mode.get() && !is_local && is_open();
+        let text = "DENIED Redis is running in protected mode: these pages are only served locally until the default \
+                    user has a password";
+        refuses.then(|| Response::text(403, text))
+    }
+
+    /// Connects to this server with the credentials of the request.
+    fn enter(&self, request: &Request) -> Result<Connection, String> {
+        let socket = self.entrance.connect().and_then(|socket| {
+            socket.set_read_timeout(Some(TIMEOUT))?;
+            socket.set_write_timeout(Some(TIMEOUT))?;
+            Ok(socket)
+        });
+        let client = Client::over(socket.map_err(|error| error.to_string())?);
+        let mut asker = log_in(client, request)?;
+        match asker.query(&["PING"]) {
+            Err(text) if text.starts_with("NOAUTH") => Err(text),
+            _ => Ok(asker),
+        }
+    }
+
+    /// Connects to another node with the credentials of the request.
+    fn reach(&self, node: &HostPort, request: &Request) -> Result<Connection, String> {
+        let encrypts = self.node.settings.tls_replication.get();
+        let connector = encrypts.then(|| self.tls.keeper().connector()).transpose();
+        let connector = connector.map_err(|error| error.to_string())?;
+        let tls = connector.as_ref().map(|connector| (connector, None));
+        let address = Address::Tcp(node.clone());
+        let client = Client::connect_over(&address, PEER_TIMEOUT, tls);
+        log_in(client.map_err(|error| exporter::reason(&error))?, request)
+    }
+
+    fn ask_sentinel(&self) -> Option<Connection> {
+        self.sentinel.as_ref()?.connect().map(Connection::new)
+    }
+}
+
+fn log_in(mut client: Client, request: &Request) -> Result<Connection, String> {
+    if let Some((user, password)) = &request.login {
+        let user = Some(user.as_str()).filter(|user| !user.is_empty());
+        client.auth(user, password).map_err(|error| error.to_string())?;
+    }
+    Ok(Connection::new(client))
+}
+
+/// Returns whether the Host header is empty, an IP address or `localhost`.
+fn is_local_host(host: &str) -> bool {
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        _ => host,
+    };
+    let name = name.trim_matches(['[', ']']);
+    name.is_empty() || name == "localhost" || name.parse::<IpAddr>().is_ok()
+}
+
+/// Converts an error reply of the server to an HTTP response.
+fn refusal(text: &str) -> Response {
+    match text.split(' ').next() {
+        Some("NOAUTH" | "WRONGPASS") => Response::unauthorized(REALM, text),
+        Some("NOPERM") => Response::text(403, text),
+        _ => Response::text(503, text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_local_host_header_is_an_address_or_localhost() {
+        for host in ["", "localhost", "localhost:16379", "127.0.0.1:1", "[::1]", "[::1]:7"] {
+            assert!(is_local_host(host), "{host}");
+        }
+        for host in
+            ["example.com", "example.com:16379", "localhost.example.com", "127.0.0.1.nip.io"]
+        {
+            assert!(!is_local_host(host), "{host}");
+        }
+    }
+}

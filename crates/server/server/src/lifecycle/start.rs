@@ -1,0 +1,437 @@
+//! Starts, runs and stops a server.
+
+use super::data::{StartupData, is_small};
+use super::guard;
+use super::oom::OomScore;
+use super::services::{ControlMessage, ServerServices};
+use super::shutdown::{self, ShutdownRequests};
+use super::{
+    PreparedConfig, leftovers, metrics, report_fatal, sentinel_mode, signals, write_pid_file,
+};
+use crate::cluster;
+use crate::daemon::PidFile;
+use crate::debugger::DebugSessions;
+use crate::descriptors;
+use crate::forwarder::Forwarder;
+use crate::migrate::Migrator;
+use crate::sentinel;
+use crate::supervisor::Supervisor;
+use crate::tls::Tls;
+use ::sentinel::start::Verdict;
+use base::{CpuList, HostPort};
+use conf::Settings;
+use engine::Node;
+use engine::accounts::Accounts;
+use engine::placement::{Slices, place};
+use engine::stale_primary::StalePrimaryGuard;
+use net::{LoopHandle, Loops};
+use persist::append_only;
+use persist::file_locks::FileLocks;
+use replication::Identity;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, JoinHandle};
+
+/// Maximum number of event loops.
+const LOOPS_MAX: usize = 128;
+
+/// A running server.
+struct RunningServer {
+    node: Arc<Node>,
+    orders: Receiver<ControlMessage>,
+    loops: Vec<Arc<LoopHandle>>,
+    threads: Vec<JoinHandle<()>>,
+    replication: Arc<OnceLock<replication::Handle>>,
+    cluster: Arc<OnceLock<cluster::Handle>>,
+    stops: Arc<ShutdownRequests>,
+    sentinel: Option<sentinel::Handle>,
+    supervisor: Supervisor,
+    _pid_file: Option<PidFile>,
+}
+
+/// Runs a server until it is stopped, and returns the exit code.
+pub(crate) fn run(ready: &PreparedConfig) -> i32 {
+    let busy = ready.supervisor.busy("Redoubt is loading...");
+    let started = start(ready);
+    drop(busy);
+    match started {
+        Ok(mut running) => {
+            ready.supervisor.ready(&status(&running.node));
+            let code = serve(&mut running);
+            end(running);
+            code
+        }
+        Err(text) => {
+            report_fatal(&text);
+            1
+        }
+    }
+}
+
+fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
+    let settings = &ready.settings;
+    let tls = encrypt(settings)?;
+    // The ports are reserved now, but clients cannot connect until this node's role is determined.
+    let listeners = bind(settings)?;
+    let (file_locks, identity) = lock_directory(settings)?;
+    let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
+    let pid_file = write_pid_file(settings);
+    let primary_guard = Arc::default();
+    let accounts = super::users::load(settings, ready.loaded.users.clone())?;
+    let sentinel = sentinel_mode::start_embedded(ready, &tls, &primary_guard, &accounts)?;
+    tracing::info!("Server initialized");
+    let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
+    lower_maxclients(settings, descriptors::of_server(settings).clients);
+    check_syscall_filter(settings);
+    purge_in_background(settings);
+    let count = loop_count(settings, ready.loaded.has_io_threads);
+    let node = make_node(ready, count, &identity, &tls, primary_guard, accounts);
+    if cluster.is_some() {
+        node.enter_cluster();
+    }
+    let (sender, orders) = channel();
+    let stops = Arc::new(ShutdownRequests::default());
+    // Install the handlers before listening, so that a server that accepts connections can also be stopped cleanly.
+    signals::watch(&node, &stops, sender.clone())?;
+    listeners.listen(settings).map_err(|error| not_listening(settings, &error))?;
+    let Loops { loops, mailboxes, handles } = net::make_loops(count, listeners)
+        .map_err(|error| format!("Cannot create the event loops: {error}"))?;
+    let mut running = RunningServer {
+        node: Arc::clone(&node),
+        orders,
+        loops: handles,
+        threads: Vec::new(),
+        replication: Arc::new(OnceLock::new()),
+        cluster: Arc::new(OnceLock::new()),
+        stops,
+        sentinel,
+        supervisor: ready.supervisor.clone(),
+        _pid_file: pid_file,
+    };
+    node.set_mailboxes(mailboxes);
+    node.set_services(Box::new(ServerServices {
+        node: Arc::downgrade(&node),
+        migrator: Migrator::new(&node),
+        debug_sessions: DebugSessions::new(&node),
+        forwarder: Forwarder::new(&node, &running.cluster),
+        oom: oom_score(settings),
+        title: Arc::clone(&ready.title),
+        supervisor: ready.supervisor.clone(),
+        file_locks,
+        tls: Arc::clone(&tls),
+        orders: sender.clone(),
+        replication: Arc::clone(&running.replication),
+        cluster: Arc::clone(&running.cluster),
+        stops: Arc::clone(&running.stops),
+        listening: Arc::clone(settings),
+        first_loop: running.loops.first().cloned(),
+    }));
+    // With little or nothing to load, clients wait in the accept queue instead of getting LOADING.
+    let (early, late) = if is_small(settings) { (Vec::new(), loops) } else { (loops, Vec::new()) };
+    running.threads = run_loops(&node, early, &sender)?;
+    metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
+    let primary = primary_to_follow(settings, &verdict);
+    let found = inspected.map_or_else(|| StartupData::inspect(settings, &ready.start), Ok)?;
+    load_and_activate(&running, found, identity, primary, cluster)?;
+    running.threads.extend(run_loops(&node, late, &sender)?);
+    tracing::info!("Ready to accept connections");
+    Ok(running)
+}
+
+/// Binds the client sockets, without listening on them yet.
+fn bind(settings: &Settings) -> Result<net::Listeners, String> {
+    let listeners =
+        net::Listeners::bind(settings).map_err(|error| not_listening(settings, &error))?;
+    if listeners.is_empty() {
+        return Err("Configured to not listen anywhere, exiting.".to_owned());
+    }
+    Ok(listeners)
+}
+
+/// Creates the node with its users, in the loading state.
+fn make_node(
+    ready: &PreparedConfig,
+    loops: usize,
+    identity: &Identity,
+    tls: &Tls,
+    primary_guard: Arc<StalePrimaryGuard>,
+    accounts: Arc<Accounts>,
+) -> Arc<Node> {
+    let mut node = Node::new(
+        Arc::clone(&ready.settings),
+        ready.loaded.path.clone(),
+        &commands::all(),
+        &ready.loaded.renamed,
+        loops,
+        Some(identity.node),
+    );
+    node.tls = Arc::clone(tls.keeper());
+    node.primary_guard = primary_guard;
+    node.accounts = accounts;
+    let node = Arc::new(node);
+    node.attach_primary_guard();
+    node.loading.store(true, Ordering::Release);
+    node.refresh();
+    node
+}
+
+/// Queries the sentinels for this node's role, if there is an embedded sentinel. That requires inspecting the data
+/// first. Without a sentinel, the data is inspected later, while clients receive LOADING.
+fn ask_sentinels(
+    ready: &PreparedConfig,
+    sentinel: Option<&sentinel::Handle>,
+    identity: &Identity,
+    tls: &Tls,
+) -> Result<(Option<StartupData>, Verdict), String> {
+    let Some(sentinel) = sentinel else { return Ok((None, Verdict::AsConfigured)) };
+    let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
+    let found = StartupData::inspect(&ready.settings, &ready.start)?;
+    let verdict =
+        guard::ask(&ready.settings, &embedded, found.head(), (identity.group, identity.epoch));
+    Ok((Some(found), verdict))
+}
+
+/// Locks the data directory before touching any file that may belong to another server.
+fn lock_directory(settings: &Settings) -> Result<(FileLocks, Identity), String> {
+    let file_locks = FileLocks::default();
+    file_locks.update(settings)?;
+    leftovers::remove(settings);
+    // The path must be absolute, because CONFIG SET dir changes the working directory.
+    let identity = std::env::current_dir()
+        .and_then(|dir| Identity::load_or_create(&dir, settings.own_port().into()))
+        .map_err(|error| format!("Cannot read the node ID: {error}"))?;
+    Ok((file_locks, identity))
+}
+
+/// Loads the data, starts persistence and replication, and starts serving clients.
+fn load_and_activate(
+    running: &RunningServer,
+    found: StartupData,
+    mut identity: Identity,
+    primary: Option<HostPort>,
+    cluster: Option<cluster::StartupResources>,
+) -> Result<(), String> {
+    let node = &running.node;
+    let follows =
+        primary.is_some() || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
+    let is_restored = !follows && found.head().is_restored;
+    if is_restored {
+        // The higher epoch makes replicas and sentinels accept the restored data, even if theirs has a higher offset.
+        identity.advance(identity.group, identity.epoch + 1)?;
+    }
+    let tail = found.load(node, follows)?;
+    if is_restored {
+        // Restored data counts as having a replication history even if its file names none. A node without one is
+        // assumed to have lost its data.
+        node.replication.state().link.ever_synced = true;
+    }
+    // Start the append-only file first, so that it misses nothing in the log.
+    append_only::start(node, tail)?;
+    let handle = replication::start(Arc::clone(node), identity);
+    let handle = handle.map_err(|error| format!("Cannot start replication: {error}"))?;
+    let _only_here = running.replication.set(handle);
+    if primary.is_some() {
+        let exclusive = node.keyspace.global_lock.exclusive();
+        node.change_role(&exclusive, primary);
+    }
+    if let Some(cluster) = cluster {
+        let handle = cluster::start(Arc::clone(node), cluster);
+        let handle = handle.map_err(|error| format!("Cannot join the cluster: {error}"))?;
+        let _only_here = running.cluster.set(handle);
+    }
+    if !follows && running.sentinel.is_some() && !node.settings.cluster_enabled.get() {
+        node.primary_guard.request_recheck(base::clock::monotonic());
+    }
+    node.loading.store(false, Ordering::Release);
+    node.refresh();
+    // The event loops may not be accepting connections yet.
+    node.wake_loops();
+    Ok(())
+}
+
+/// Returns the status text of a running server for the service manager.
+fn status(node: &Node) -> String {
+    let primary = node.replication.state().primary.clone();
+    status_as(primary.as_ref())
+}
+
+/// Returns the status text of a replica of `primary`, or of a primary if that is `None`.
+pub(super) fn status_as(primary: Option<&HostPort>) -> String {
+    match primary {
+        Some(HostPort { host, port }) => {
+            // A newline would start another message to the service manager.
+            let host = host.replace(char::is_control, "?");
+            format!("Ready to accept connections, as a replica of {host}:{port}")
+        }
+        None => "Ready to accept connections".to_owned(),
+    }
+}
+
+/// Sets the initial OOM score of the process, and returns its state.
+fn oom_score(settings: &Settings) -> OomScore {
+    let oom = OomScore::default();
+    if let Err(error) = oom.apply(settings) {
+        tracing::warn!("Unable to write the OOM score: {error}");
+    }
+    oom
+}
+
+/// Disables CPU pinning if a system call filter would kill the process for attempting it.
+fn check_syscall_filter(settings: &Settings) {
+    let lists = [
+        &settings.server_cpulist,
+        &settings.bio_cpulist,
+        &settings.aof_rewrite_cpulist,
+        &settings.bgsave_cpulist,
+    ];
+    if lists.iter().any(|list| !list.get().is_empty()) && !net::may_bind_threads() {
+        tracing::warn!(
+            "Ignoring server-cpulist and related settings: a system call filter forbids CPU pinning. Under systemd, \
+             use CPUAffinity= instead"
+        );
+        CpuList::forbid_binding();
+    }
+}
+
+/// Applies `jemalloc-bg-thread`.
+pub(super) fn purge_in_background(settings: &Settings) {
+    if !engine::memory::purge_in_background(settings.jemalloc_bg_thread.get()) {
+        tracing::warn!(
+            "Cannot apply jemalloc-bg-thread: the allocator's background threads are unavailable"
+        );
+    }
+}
+
+/// Lowers `maxclients` to the number that the open file limit allows.
+pub(super) fn lower_maxclients(settings: &Settings, clients: u64) {
+    if clients < settings.maxclients.count() {
+        tracing::warn!(
+            "maxclients has been reduced to {clients} to compensate for low ulimit. If you need \
+             higher maxclients increase 'ulimit -n'."
+        );
+        settings.maxclients.set(i64::try_from(clients).unwrap_or(i64::MAX));
+    }
+}
+
+fn loop_count(settings: &Settings, is_configured: bool) -> usize {
+    let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let named = CpuList::parse(&settings.server_cpulist.get()).map(|named| named.count());
+    let cores = named.map_or(cores, |named| named.min(cores));
+    let requested = usize::try_from(settings.io_threads.get()).unwrap_or(1);
+    if is_configured { requested.clamp(1, LOOPS_MAX) } else { cores.clamp(1, LOOPS_MAX) }
+}
+
+fn run_loops(
+    node: &Arc<Node>,
+    loops: Vec<net::EventLoop>,
+    orders: &Sender<ControlMessage>,
+) -> Result<Vec<JoinHandle<()>>, String> {
+    let mut threads = Vec::new();
+    for (index, event_loop) in loops.into_iter().enumerate() {
+        let (node, orders) = (Arc::clone(node), orders.clone());
+        let body = move || {
+            net::take_slices(Slices::Short);
+            place(&[&node.settings.server_cpulist]);
+            let ran = catch_unwind(AssertUnwindSafe(|| event_loop.run(&node)));
+            let failed = match ran {
+                Ok(ended) => ended.err().map(|error| error.to_string()),
+                Err(_) => Some("the thread panicked".to_owned()),
+            };
+            if let Some(text) = failed {
+                // The send fails only if the main thread is gone and the process is exiting anyway.
+                let _ = orders.send(ControlMessage::ThreadFailed(format!("loop-{index}: {text}")));
+            }
+        };
+        let thread = thread::Builder::new().name(format!("loop-{index}")).spawn(body);
+        threads
+            .push(thread.map_err(|error| format!("Cannot start an event loop thread: {error}"))?);
+    }
+    Ok(threads)
+}
+
+fn primary_to_follow(settings: &Settings, verdict: &Verdict) -> Option<HostPort> {
+    match verdict {
+        // The cluster driver sets the role later.
+        _ if settings.cluster_enabled.get() => None,
+        Verdict::Primary => None,
+        Verdict::Follow(primary) => Some(primary.clone()),
+        Verdict::AsConfigured => settings.replicaof.get().as_deref().cloned(),
+    }
+}
+
+fn not_listening(settings: &Settings, error: &net::BindError) -> String {
+    if error.is_unix {
+        return error.to_string();
+    }
+    let tls_port = settings.tls_port.get();
+    let is_tls = error.address.ends_with(&format!(":{tls_port}"));
+    let (port, kind) = if is_tls { (tls_port, "tls") } else { (settings.port.get(), "tcp") };
+    format!("{error}\nFailed listening on port {port} ({kind}), aborting.")
+}
+
+/// Returns the message for a failed TLS setup.
+pub(super) fn not_encrypting(text: &str) -> String {
+    format!("{text}\nFailed to configure TLS. Check logs for more info.")
+}
+
+/// Loads the certificates if TLS is enabled.
+fn encrypt(settings: &Arc<Settings>) -> Result<Arc<Tls>, String> {
+    Tls::start(settings).map_err(|text| not_encrypting(&text))
+}
+
+/// Waits for a shutdown, and returns the exit code.
+fn serve(running: &mut RunningServer) -> i32 {
+    while let Ok(order) = running.orders.recv() {
+        match order {
+            ControlMessage::ThreadFailed(text) => {
+                tracing::error!("Exiting because a thread has failed: {text}");
+                return 1;
+            }
+            ControlMessage::Stop(number, request) => {
+                let is_aborted = || running.stops.is_aborted(number);
+                let busy = running.supervisor.busy("Saving data before shutdown");
+                let may_end = shutdown::prepare(
+                    &running.node,
+                    running.sentinel.as_ref(),
+                    &request,
+                    &is_aborted,
+                );
+                drop(busy);
+                if may_end {
+                    running.supervisor.stopping();
+                    // Stop the sentinel before the sockets close, so that this shutdown does not make it report
+                    // instances as down.
+                    if let Some(sentinel) = running.sentinel.take() {
+                        sentinel.stop();
+                    }
+                    tracing::warn!("Redoubt is now ready to exit, bye bye...");
+                    return 0;
+                }
+                running.supervisor.status(&status(&running.node));
+                running.stops.end(number);
+                running.node.long_scripts.resume();
+                shutdown::report_failure(&running.node, &request);
+            }
+        }
+    }
+    0
+}
+
+fn end(running: RunningServer) {
+    if let Err(error) = append_only::stop(&running.node) {
+        tracing::error!("Error writing the AOF file: {error}");
+    }
+    running.loops.iter().for_each(|handle| handle.stop());
+    for thread in running.threads {
+        // A panic has already been reported.
+        let _ = thread.join();
+    }
+    if let Some(cluster) = running.cluster.get() {
+        cluster.stop();
+    }
+    if let Some(replication) = running.replication.get() {
+        replication.stop();
+    }
+}

@@ -1,0 +1,308 @@
+//! Sends keys to other servers for MIGRATE, on dedicated threads.
+//!
+//! Up to [`LANES_MAX`] threads (lanes) are started on demand. Each has its own connection cache, and a worker for the
+//! second half of MIGRATE. A migration goes to the lane with the shortest queue, so an unresponsive target delays only
+//! the migrations in the same lane, until its timeout.
+//!
+//! The replies to AUTH and SELECT are awaited before any key is sent, so that a key never ends up in the wrong
+//! database. The same applies to INFO, if a key needs a different encoding for Valkey 9.
+
+use base::lock::{Mutex, Rank};
+use base::{HostPort, Millis};
+use client::tls::Connector;
+use client::{Address, Client, ClientError};
+use engine::Node;
+use engine::migration::{Delivery, Migration, SerializedKey};
+use engine::pipeline::Worker;
+use rdb::payload;
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Maximum number of sender threads.
+const LANES_MAX: usize = 4;
+/// How long an idle connection is cached.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const CONNECTING: &str = "IOERR error or timeout connecting to the client";
+const WRITING: &str = "IOERR error or timeout writing to target instance";
+const READING: &str = "IOERR error or timeout reading to target instance";
+
+/// The MIGRATE threads of a server.
+#[derive(Debug)]
+pub(crate) struct Migrator {
+    node: Weak<Node>,
+    lanes: Mutex<Vec<Lane>>,
+}
+
+#[derive(Debug)]
+struct Lane {
+    sender: Sender<Box<Migration>>,
+    queued: Arc<AtomicUsize>,
+}
+
+impl Migrator {
+    /// Creates the migrator without starting any threads.
+    pub(crate) fn new(node: &Arc<Node>) -> Migrator {
+        Migrator { node: Arc::downgrade(node), lanes: Mutex::new(Rank::Leaf, Vec::new()) }
+    }
+
+    /// Queues a migration.
+    ///
+    /// # Errors
+    /// Returns the migration if no thread is available.
+    pub(crate) fn begin(&self, migration: Box<Migration>) -> Result<(), Box<Migration>> {
+        let mut lanes = self.lanes.lock();
+        let is_idle = |lane: &Lane| lane.queued.load(Ordering::Acquire) == 0;
+        if lanes.len() < LANES_MAX
+            && !lanes.iter().any(is_idle)
+            && let Some(node) = self.node.upgrade()
+        {
+            let index = lanes.len();
+            lanes.extend(start(node, index));
+        }
+        let free = lanes.iter().min_by_key(|lane| lane.queued.load(Ordering::Acquire));
+        let Some(lane) = free else { return Err(migration) };
+        lane.queued.fetch_add(1, Ordering::AcqRel);
+        lane.sender.send(migration).map_err(|refused| refused.0)
+    }
+}
+
+fn start(node: Arc<Node>, index: usize) -> Option<Lane> {
+    let (sender, jobs) = channel();
+    let queued = Arc::new(AtomicUsize::new(0));
+    let lane = Lane { sender, queued: Arc::clone(&queued) };
+    let body = move || {
+        let Some(mut worker) = Worker::new(&node) else {
+            return tracing::error!(
+                "Cannot start a MIGRATE thread: all worker slots are in use. \
+                 This is a bug; please report it."
+            );
+        };
+        serve(&mut worker, &jobs, &queued);
+    };
+    let started = std::thread::Builder::new().name(format!("migrate-{index}")).spawn(body);
+    if let Err(error) = &started {
+        tracing::warn!("Cannot start a MIGRATE thread: {error}");
+    }
+    started.is_ok().then_some(lane)
+}
+
+/// Runs migrations until the channel is closed.
+fn serve(worker: &mut Worker<'_>, jobs: &Receiver<Box<Migration>>, queued: &AtomicUsize) {
+    let mut cached = Connections::default();
+    loop {
+        match jobs.recv_timeout(IDLE_TIMEOUT) {
+            Ok(migration) => {
+                let delivered =
+                    catch_unwind(AssertUnwindSafe(|| cached.deliver(worker.node(), &migration)));
+                let delivery = delivered.unwrap_or_else(|_| Delivery::failed(READING));
+                cached.publish(worker.node());
+                worker.enter();
+                worker.finish_migration(&migration, delivery);
+                worker.leave();
+                queued.fetch_sub(1, Ordering::AcqRel);
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        cached.forget_idle();
+        cached.publish(worker.node());
+    }
+}
+
+/// The host, port and credentials of a connection.
+type Peer = (String, u16, Option<(Option<Vec<u8>>, Vec<u8>)>);
+
+#[derive(Debug)]
+struct CachedConnection {
+    client: Client,
+    db: i64,
+    /// Whether the target is Valkey 9 or later; `None` until this is needed.
+    is_valkey: Option<bool>,
+    used_at: Millis,
+}
+
+/// The connections of a lane.
+#[derive(Debug, Default)]
+struct Connections {
+    open: HashMap<Peer, CachedConnection>,
+    /// The number of connections last reported to the node.
+    published: usize,
+}
+
+/// An error that stops a delivery.
+#[derive(Debug, PartialEq, Eq)]
+enum Failure {
+    /// The connection failed for this reason; a new connection may succeed.
+    Lost(&'static str),
+    /// A retry would fail in the same way.
+    Final(String),
+}
+
+fn target_error(text: &str) -> String {
+    format!("ERR Target instance replied with error: {text}")
+}
+
+fn writing(error: &ClientError) -> Failure {
+    lost(error, WRITING)
+}
+
+fn reading(error: &ClientError) -> Failure {
+    lost(error, READING)
+}
+
+fn lost(error: &ClientError, text: &'static str) -> Failure {
+    match error {
+        ClientError::TimedOut => Failure::Final(text.to_owned()),
+        _ => Failure::Lost(text),
+    }
+}
+
+impl Connections {
+    /// Updates the node's count of cached connections.
+    fn publish(&mut self, node: &Node) {
+        let before = std::mem::replace(&mut self.published, self.open.len());
+        node.migrate_sockets.fetch_add(self.published, Ordering::Relaxed);
+        node.migrate_sockets.fetch_sub(before, Ordering::Relaxed);
+    }
+
+    fn forget_idle(&mut self) {
+        let now = base::clock::monotonic();
+        let idle_timeout_ms = u64::try_from(IDLE_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
+        self.open.retain(|_, cached| now.since(cached.used_at).0 < idle_timeout_ms);
+    }
+
+    /// Sends the keys, and returns which of them the target accepted.
+    fn deliver(&mut self, node: &Node, migration: &Migration) -> Delivery {
+        let mut delivery = Delivery::default();
+        let encryption = node.settings.tls_cluster.get().then(|| node.tls.connector()).transpose();
+        let Ok(encryption) = encryption else { return Delivery::failed(CONNECTING) };
+        let target = &migration.target;
+        let named = HostPort::new(target.host.clone(), target.port);
+        let port = node.slots.routes().migrate_ports.get(&named).copied().unwrap_or(target.port);
+        let peer = (named.host, port, target.login.clone());
+        // In a cluster, the target does not own the slot yet.
+        let verb: &[u8] = if node.slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
+        let known = self.open.remove(&peer);
+        let was_cached = known.is_some();
+        let mut result =
+            self.attempt(encryption.as_ref(), &peer, known, (migration, verb), &mut delivery);
+        // The target may have closed a cached connection. Retry if nothing was delivered.
+        if was_cached && matches!(result, Err(Failure::Lost(_))) && delivery == Delivery::default()
+        {
+            result =
+                self.attempt(encryption.as_ref(), &peer, None, (migration, verb), &mut delivery);
+        }
+        if let Err(failure) = result {
+            delivery.error = Some(match failure {
+                Failure::Lost(text) => text.to_owned(),
+                Failure::Final(text) => text,
+            });
+        }
+        delivery
+    }
+
+    fn attempt(
+        &mut self,
+        encryption: Option<&Connector>,
+        peer: &Peer,
+        cached: Option<CachedConnection>,
+        (migration, verb): (&Migration, &[u8]),
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        let target = &migration.target;
+        let timeout = Some(Duration::from_millis(target.timeout.0));
+        let mut cached = match cached {
+            Some(cached) => cached,
+            None => connect(peer, timeout, encryption)?,
+        };
+        let client = &mut cached.client;
+        client.set_timeout(timeout).map_err(|error| writing(&error))?;
+        // Authenticate every time, because the password may no longer be valid.
+        match &target.login {
+            Some((Some(user), password)) => call_checked(client, &[b"AUTH", user, password])?,
+            Some((None, password)) => call_checked(client, &[b"AUTH", password])?,
+            None => {}
+        }
+        if cached.db != target.db {
+            call_checked(client, &[b"SELECT", target.db.to_string().as_bytes()])?;
+            cached.db = target.db;
+        }
+        let differs = |parcel: &SerializedKey| payload::differs_for_valkey(&parcel.payload);
+        if cached.is_valkey.is_none() && migration.serialized_keys.iter().any(differs) {
+            cached.is_valkey = Some(is_valkey(client)?);
+        }
+        for parcel in &migration.serialized_keys {
+            let ttl = parcel.ttl_ms.to_string();
+            let is_theirs = cached.is_valkey == Some(true) && differs(parcel);
+            let converted = is_theirs.then(|| payload::for_valkey(&parcel.payload)).flatten();
+            let payload = converted.as_ref().unwrap_or(&parcel.payload);
+            let mut arguments = vec![verb, &*parcel.key, ttl.as_bytes(), payload];
+            arguments.extend(target.replace.then_some(&b"REPLACE"[..]));
+            client.send(&arguments).map_err(|error| writing(&error))?;
+        }
+        client.flush().map_err(|error| writing(&error))?;
+        for parcel in &migration.serialized_keys {
+            let reply = client.receive().map_err(|error| reading(&error))?;
+            match reply.as_error() {
+                Some(text) if delivery.error.is_none() => {
+                    delivery.error = Some(target_error(&text));
+                }
+                Some(_) => {}
+                None => delivery.taken.push(parcel.key.clone()),
+            }
+        }
+        cached.used_at = base::clock::monotonic();
+        self.open.insert(peer.clone(), cached);
+        Ok(())
+    }
+}
+
+fn connect(
+    (host, port, _): &Peer,
+    timeout: Option<Duration>,
+    encryption: Option<&Connector>,
+) -> Result<CachedConnection, Failure> {
+    let address = Address::tcp(&**host, *port);
+    let encryption = encryption.map(|connector| (connector, None));
+    let client = Client::connect_over(&address, timeout, encryption).map_err(|error| {
+        // An error without an OS error code means that the name could not be resolved.
+        let reached_for = match &error {
+            ClientError::Connect { source, .. } => {
+                source.raw_os_error().is_some() || source.kind() == std::io::ErrorKind::TimedOut
+            }
+            _ => true,
+        };
+        Failure::Final(if reached_for { WRITING } else { CONNECTING }.to_owned())
+    })?;
+    Ok(CachedConnection { client, db: 0, is_valkey: None, used_at: base::clock::monotonic() })
+}
+
+/// Returns whether the server is Valkey 9 or later. A server that reports no Valkey version is treated as Redis.
+fn is_valkey(client: &mut Client) -> Result<bool, Failure> {
+    /// The INFO field that only Valkey has, and the first version with its own encoding.
+    const FIELD: &str = "valkey_version:";
+    const VERSION_MIN: u32 = 9;
+    client
+        .send(&[&b"INFO"[..], b"server"])
+        .and_then(|()| client.flush())
+        .map_err(|e| writing(&e))?;
+    let reply = client.receive().map_err(|error| reading(&error))?;
+    let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned();
+    let version = text.lines().find_map(|line| line.strip_prefix(FIELD)?.split('.').next());
+    Ok(version.and_then(|version| version.parse::<u32>().ok()).is_some_and(|v| v >= VERSION_MIN))
+}
+
+/// Sends a request that must succeed before any key is sent.
+fn call_checked(client: &mut Client, arguments: &[&[u8]]) -> Result<(), Failure> {
+    client.send(arguments).and_then(|()| client.flush()).map_err(|error| writing(&error))?;
+    let reply = client.receive().map_err(|error| reading(&error))?;
+    match reply.as_error() {
+        Some(text) => Err(Failure::Final(target_error(&text))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,65 @@
+//! `redoubt doctor`: diagnoses a replication group or cluster, and prints the evidence and the fix for each problem.
+//!
+//! [`survey`] discovers and queries every server and sentinel from the given addresses. The result is one value,
+//! [`topology::Seen`], from which a table of rules ([`findings`]) computes all findings.
+//!
+//! Invariants: no server is modified, and every wait has a timeout.
+
+mod diagnosis;
+mod findings;
+mod options;
+mod report;
+mod survey;
+mod topology;
+mod visit;
+
+use client::ConnectionConfig;
+use options::{Action, Options};
+use std::ffi::OsString;
+use std::io::{self, IsTerminal, Write};
+
+/// Exit codes.
+const HEALTHY: i32 = 0;
+const FINDINGS: i32 = 1;
+const UNREACHABLE: i32 = 2;
+
+/// Runs the subcommand and returns the exit code. `program` is the name used in messages.
+pub fn run(program: &str, args: &[OsString]) -> i32 {
+    let output = match options::parse(args) {
+        Ok(Action::Help) => Ok((options::help(), HEALTHY)),
+        Ok(Action::Version) => Ok((format!("{program} {}\n", env!("CARGO_PKG_VERSION")), HEALTHY)),
+        Ok(Action::Diagnose(options)) => inspect(&options),
+        Err(text) => Err(format!("{text}; see {program} --help")),
+    };
+    let result = output.and_then(|(text, code)| {
+        let written = io::stdout().write_all(text.as_bytes());
+        written.map_err(|error| format!("cannot write to standard output: {error}"))?;
+        Ok(code)
+    });
+    result.unwrap_or_else(|text| {
+        // There is nowhere to report a failure to write to standard error.
+        let _ = io::stderr().write_all(format!("{program}: {text}\n").as_bytes());
+        UNREACHABLE
+    })
+}
+
+/// Runs the diagnosis and returns the report and the exit code.
+fn inspect(options: &Options) -> Result<(String, i32), String> {
+    let way = ConnectionConfig::new(&options.login)?;
+    let topology = survey::inspect(&way, &options.addresses);
+    let findings = findings::all(&topology);
+    let text = if options.json {
+        report::json(&topology, &findings, &way)
+    } else {
+        let is_coloured = io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+        report::text(&topology, &findings, &way, is_coloured)
+    };
+    let code = if topology.servers.is_empty() && topology.sentinels.is_empty() {
+        UNREACHABLE
+    } else if findings.is_empty() {
+        HEALTHY
+    } else {
+        FINDINGS
+    };
+    Ok((text, code))
+}

@@ -1,0 +1,164 @@
+//! The table of diagnostic rules. Each rule is a pure function of the observed topology.
+//!
+//! A rule reports nothing if the system is healthy or the data it needs is unavailable. Applying the proposed fix must
+//! clear the finding.
+
+mod cluster;
+mod memory;
+mod migration;
+mod sentinels;
+mod settings;
+mod slow;
+mod split_brain;
+mod syncs;
+mod tls;
+mod unreachable;
+
+use crate::doctor::topology::{Server, Topology};
+use base::HostPort;
+
+/// A detected problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Finding {
+    /// The stable identifier used in JSON output.
+    pub(crate) name: &'static str,
+    pub(crate) cause: String,
+    /// The observations that support the finding.
+    pub(crate) evidence: Vec<String>,
+    /// The steps that fix the problem, in order.
+    pub(crate) fix: Vec<Step>,
+}
+
+/// One step of a fix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Step {
+    /// The description of the step.
+    pub(crate) description: String,
+    /// The command that performs the step, if there is one.
+    pub(crate) command: Option<CliCommand>,
+}
+
+/// An invocation of `redoubt cli`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CliCommand {
+    /// Arguments for the server or sentinel at this address.
+    To(HostPort, String),
+    /// Arguments for `--cluster`.
+    Manage(String),
+}
+
+impl Step {
+    /// Creates a step that must be performed manually.
+    fn manual(description: impl Into<String>) -> Step {
+        Step { description: description.into(), command: None }
+    }
+
+    fn run(description: impl Into<String>, to: &HostPort, words: impl Into<String>) -> Step {
+        Step {
+            description: description.into(),
+            command: Some(CliCommand::To(to.clone(), words.into())),
+        }
+    }
+
+    fn manage(description: impl Into<String>, words: impl Into<String>) -> Step {
+        Step { description: description.into(), command: Some(CliCommand::Manage(words.into())) }
+    }
+}
+
+/// Detects one kind of problem.
+type Rule = fn(&Topology, &mut Vec<Finding>);
+
+/// The rules, most severe first.
+const RULES: &[Rule] = &[
+    split_brain::two_primaries,
+    tls::mismatch,
+    unreachable::failed_nodes,
+    cluster::slots,
+    cluster::primaries_without_replicas,
+    sentinels::no_quorum,
+    sentinels::disagreement,
+    sentinels::too_few,
+    sentinels::no_promotable_replica,
+    migration::apply_errors,
+    migration::repeated_full_syncs,
+    migration::full_syncs_of_absent_replica,
+    migration::dropped_keys,
+    syncs::endless,
+    syncs::repeated_resyncs,
+    syncs::broken_link,
+    memory::full,
+    memory::no_limit,
+    memory::fragmented,
+    slow::commands,
+    settings::unwritable_primary,
+    settings::failed_saves,
+    settings::missing_password,
+    settings::writable_replica,
+    settings::smaller_replica,
+    settings::connections,
+    migration::opaque_data,
+];
+
+/// Runs all rules and returns their findings.
+pub(crate) fn all(topology: &Topology) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for rule in RULES {
+        rule(topology, &mut findings);
+    }
+    findings
+}
+
+/// Returns the steps that set `name` on each of `servers` and rewrite the configuration file, if there is one.
+fn set<'s>(
+    description: &str,
+    servers: impl IntoIterator<Item = &'s Server>,
+    name: &str,
+    value: &str,
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for server in servers {
+        steps.push(Step::run(description, server.at(), format!("CONFIG SET {name} {value}")));
+        if !server.text("config_file").is_empty() {
+            steps.push(Step::run("persist the setting", server.at(), "CONFIG REWRITE"));
+        }
+    }
+    steps
+}
+
+/// Returns a primary and its replicas.
+fn group<'s>(topology: &'s Topology, primary: &'s Server) -> Vec<&'s Server> {
+    [primary].into_iter().chain(topology.replicas_of(primary)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::topology::tests::{group, watched};
+
+    /// Returns the names of the findings of `rule`.
+    pub(super) fn names(rule: Rule, topology: &Topology) -> Vec<&'static str> {
+        found(rule, topology).iter().map(|finding| finding.name).collect()
+    }
+
+    pub(super) fn found(rule: Rule, topology: &Topology) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        rule(topology, &mut findings);
+        findings
+    }
+
+    /// Returns the arguments of every proposed command.
+    pub(super) fn words(finding: &Finding) -> Vec<String> {
+        let orders = finding.fix.iter().filter_map(|step| step.command.as_ref());
+        let words = orders.map(|command| match command {
+            CliCommand::To(to, words) => format!("{}: {words}", to.port),
+            CliCommand::Manage(words) => format!("--cluster {words}"),
+        });
+        words.collect()
+    }
+
+    #[test]
+    fn healthy_group_has_no_findings() {
+        assert_eq!(all(&group()), []);
+        assert_eq!(all(&watched()), []);
+    }
+}

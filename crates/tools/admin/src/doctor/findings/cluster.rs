@@ -1,0 +1,123 @@
+//! Cluster rules: uncovered slots, unfinished slot migrations, and primaries without a replica.
+
+use super::{Finding, Step};
+use crate::doctor::topology::{Server, Topology};
+use client::slots::{SLOTS, Slots};
+use std::collections::BTreeSet;
+
+/// Reports uncovered slots and open slots.
+pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
+    let nodes: Vec<&Server> =
+        topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
+    let Some(first) = nodes.first() else { return };
+    let members = || nodes.iter().flat_map(|node| &node.members);
+    let served: BTreeSet<u16> = members()
+        .filter(|member| !member.has_flag("fail") && !member.has_flag("noaddr"))
+        .flat_map(|member| member.slots.iter())
+        .collect();
+    let free: Slots = (0..SLOTS).filter(|slot| !served.contains(slot)).collect();
+    if !free.is_empty() {
+        findings.push(Finding {
+            name: "slots-without-node",
+            cause: format!("no node serves {} of {SLOTS} slots", free.len()),
+            evidence: vec![format!("slots {free}")],
+            fix: vec![
+                Step::manual("restart the failed nodes to restore their slots and data"),
+                fix_step("or, if their data is lost, reassign the slots to the other nodes", first),
+            ],
+        });
+    }
+    let open: Slots = members()
+        .flat_map(|member| member.migrating.iter().chain(&member.importing))
+        .map(|(slot, _)| *slot)
+        .collect();
+    if !open.is_empty() {
+        findings.push(Finding {
+            name: "slots-between-nodes",
+            cause: format!("{} slots are in the migrating or importing state", open.len()),
+            evidence: vec![format!("slots {open}")],
+            fix: vec![fix_step("if no migration is running, close the slots", first)],
+        });
+    }
+}
+
+fn fix_step(description: &str, node: &Server) -> Step {
+    Step::manage(description, format!("fix {}", node.at()))
+}
+
+/// Reports primaries that own slots but have no replica, if other primaries have replicas.
+pub(super) fn primaries_without_replicas(topology: &Topology, findings: &mut Vec<Finding>) {
+    let Some(node) = topology.servers.iter().find(|server| !server.members.is_empty()) else {
+        return;
+    };
+    let is_up = |id: &str| {
+        let member = node.members.iter().find(|member| member.id == id);
+        member.is_some_and(|member| !member.has_flag("fail"))
+    };
+    let replicas_of = |id: &str| {
+        let all = node.members.iter().filter(|member| member.primary.as_deref() == Some(id));
+        all.filter(|member| is_up(&member.id)).collect::<Vec<_>>()
+    };
+    let primaries: Vec<_> = node
+        .members
+        .iter()
+        .filter(|member| !member.slots.is_empty() && is_up(&member.id))
+        .collect();
+    let most_replicas = primaries.iter().map(|member| replicas_of(&member.id)).max_by_key(Vec::len);
+    let Some(most_replicas) = most_replicas.filter(|replicas| !replicas.is_empty()) else { return };
+    for bare in primaries.iter().filter(|member| replicas_of(&member.id).is_empty()) {
+        let (host, port) = (&bare.host, bare.port);
+        let mut fix = vec![Step::manual("restart its replica")];
+        if let [spare, _, ..] = most_replicas[..] {
+            let to = base::HostPort::new(&spare.host, spare.port);
+            let description = "or move a replica from a primary that has several";
+            fix.push(Step::run(description, &to, format!("CLUSTER REPLICATE {}", bare.id)));
+        }
+        findings.push(Finding {
+            name: "primary-without-replica",
+            cause: format!("{host}:{port} has no replica, so its slots cannot fail over"),
+            evidence: vec![format!("it serves {} slots", bare.slots.len())],
+            fix,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{found, names, words};
+    use super::*;
+    use crate::doctor::topology::tests::primary;
+    use client::member;
+
+    fn cluster(lines: &str) -> Topology {
+        let mut server = primary(1, "cluster_enabled:1", &[]);
+        server.members = member::read(lines).unwrap();
+        Topology { servers: vec![server], ..Topology::default() }
+    }
+
+    #[test]
+    fn every_slot_needs_an_owner_and_every_primary_a_replica() {
+        let healthy = "a 10.0.0.1:1@2 myself,master - 0 0 1 connected 0-8191\n\
+                     b 10.0.0.1:2@2 master - 0 0 2 connected 8192-16383\n\
+                     c 10.0.0.1:3@2 slave a 0 0 1 connected\nd 10.0.0.1:4@2 slave b 0 0 2 connected\n";
+        for (lines, expected) in [
+            (healthy.to_owned(), &[][..]),
+            (healthy.replace("16383", "16382"), &["slots-without-node"]),
+            (healthy.replace("0-8191", "0-8191 [7->-b]"), &["slots-between-nodes"]),
+            (healthy.replace(":2@2 master", ":2@2 master,fail"), &["slots-without-node"]),
+        ] {
+            assert_eq!(names(slots, &cluster(&lines)), expected, "{lines}");
+            assert_eq!(names(primaries_without_replicas, &cluster(&lines)), [""; 0], "{lines}");
+        }
+        let moved = cluster(&healthy.replace("slave b", "slave a"));
+        let findings = found(primaries_without_replicas, &moved);
+        assert_eq!(findings[0].cause, "10.0.0.1:2 has no replica, so its slots cannot fail over");
+        assert_eq!(words(&findings[0]), ["3: CLUSTER REPLICATE b"]);
+        let lone = healthy.lines().take(2).collect::<Vec<_>>().join("\n");
+        assert_eq!(
+            names(primaries_without_replicas, &cluster(&lone)),
+            [""; 0],
+            "no primary has a replica"
+        );
+    }
+}

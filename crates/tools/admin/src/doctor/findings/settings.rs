@@ -1,0 +1,212 @@
+//! Rules for common configuration mistakes and their consequences.
+
+use super::{Finding, Step, group, memory, set};
+use crate::doctor::topology::{Server, Topology};
+use client::bytes;
+
+/// The share of `maxclients` from which a server counts as full.
+const CONNECTIONS_PERCENT: u64 = 90;
+
+/// Reports primaries that reject all writes because of `min-replicas-to-write`.
+pub(super) fn unwritable_primary(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
+        let required: u64 = primary.setting("min-replicas-to-write").parse().unwrap_or(0);
+        let lag: u64 = primary.setting("min-replicas-max-lag").parse().unwrap_or(0);
+        let Ok(good) = primary.text("min_slaves_good_slaves").parse::<u64>() else { continue };
+        if lag == 0 || good >= required {
+            continue;
+        }
+        let mut fix = vec![Step::manual("restart the failed replicas")];
+        let description = "or accept writes without them for now";
+        fix.extend(set(description, [primary], "min-replicas-to-write", &good.to_string()));
+        findings.push(Finding {
+            name: "too-few-replicas",
+            cause: format!("{} rejects all writes with NOREPLICAS", primary.at()),
+            evidence: vec![format!(
+                "min-replicas-to-write is {required}, and {good} replicas are in sync"
+            )],
+            fix,
+        });
+    }
+}
+
+/// Reports failed snapshots and AOF writes. Recent writes are not on disk, and new ones may be rejected.
+pub(super) fn failed_saves(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        for (field, description, command) in [
+            ("rdb_last_bgsave_status", "snapshot", "BGSAVE"),
+            ("aof_last_write_status", "append-only file", "BGREWRITEAOF"),
+        ] {
+            if server.text(field) != "err" {
+                continue;
+            }
+            let mut evidence = vec![format!("{field} is err")];
+            if !server.setting("dir").is_empty() {
+                evidence.push(format!("its data directory is {}", server.setting("dir")));
+            }
+            findings.push(Finding {
+                name: "save-failed",
+                cause: format!("{} could not write its {description}", server.at()),
+                evidence,
+                fix: vec![
+                    Step::manual("free disk space or fix the permissions; its log shows the cause"),
+                    Step::run("then save again", server.at(), command),
+                ],
+            });
+        }
+    }
+}
+
+/// Reports servers that need `masterauth` but have none. On a primary, the problem appears only after a failover.
+pub(super) fn missing_password(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
+        let servers = group(topology, primary);
+        for server in &servers {
+            let others = servers.iter().filter(|other| other.at() != server.at());
+            let mut guarded = others.filter(|other| !other.setting("requirepass").is_empty());
+            let is_missing = !server.settings.is_empty() && server.setting("masterauth").is_empty();
+            let Some(other) = guarded.next().filter(|_| is_missing) else { continue };
+            let (at, other) = (server.at(), other.at());
+            let words = "masterauth";
+            findings.push(Finding {
+                name: "no-masterauth",
+                cause: if server.is_primary() {
+                    format!("{at} cannot replicate from a new primary after a failover")
+                } else {
+                    format!("{at} cannot authenticate to {other}")
+                },
+                evidence: vec![format!("{other} has requirepass, and masterauth of {at} is empty")],
+                fix: set("set the password", [*server], words, "\"$REDISCLI_AUTH\""),
+            });
+        }
+    }
+}
+
+/// Reports writable replicas, whose local writes are lost at the next full sync.
+pub(super) fn writable_replica(topology: &Topology, findings: &mut Vec<Finding>) {
+    let is_writable =
+        |server: &&Server| server.text("slave_read_only") == "0" && !server.is_primary();
+    for server in topology.servers.iter().filter(is_writable) {
+        findings.push(Finding {
+            name: "writable-replica",
+            cause: format!("{} accepts writes that are not replicated", server.at()),
+            evidence: vec!["replica-read-only is no".to_owned()],
+            fix: set("make it read-only", [server], "replica-read-only", "yes"),
+        });
+    }
+}
+
+/// Reports replicas whose `maxmemory` is too low to hold the data after a promotion.
+pub(super) fn smaller_replica(topology: &Topology, findings: &mut Vec<Finding>) {
+    for primary in topology.primaries() {
+        let (used, primary_limit) = (primary.counted_memory(), primary.number("maxmemory"));
+        for replica in topology.replicas_of(primary) {
+            let limit = replica.number("maxmemory");
+            // A full primary is briefly above its own limit, so usage alone does not make a replica smaller.
+            if limit == 0 || limit >= used || (1..=limit).contains(&primary_limit) {
+                continue;
+            }
+            let required = memory::proposed_limit(primary).to_string();
+            findings.push(Finding {
+                name: "smaller-replica",
+                cause: format!(
+                    "{} has too little memory to replace {}",
+                    replica.at(),
+                    primary.at()
+                ),
+                evidence: vec![format!(
+                    "its maxmemory is {}, and the primary uses {}",
+                    bytes(limit),
+                    bytes(used)
+                )],
+                fix: set("match the primary's limit", [replica], "maxmemory", &required),
+            });
+        }
+    }
+}
+
+/// Reports servers that reject connections because of `maxclients`, or soon will.
+pub(super) fn connections(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let (now, most) = (server.number("connected_clients"), server.number("maxclients"));
+        if most == 0 || now * 100 < most * CONNECTIONS_PERCENT {
+            continue;
+        }
+        let rejected = server.text("rejected_connections");
+        let mut fix = set("raise the limit", [server], "maxclients", &(most * 2).to_string());
+        fix.push(Step::run("list the clients", server.at(), "CLIENT LIST"));
+        findings.push(Finding {
+            name: "connections-full",
+            cause: format!("{} is at or near its connection limit", server.at()),
+            evidence: vec![format!(
+                "{now} of {most} connections are in use, and {rejected} were rejected"
+            )],
+            fix,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{found, names, words};
+    use super::*;
+    use crate::doctor::topology::tests::{group, primary};
+
+    fn with(index: usize, settings: &[(&str, &str)], fields: &str) -> Topology {
+        let mut topology = group();
+        let server = &mut topology.servers[index];
+        let own = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        server.settings = own.collect();
+        server.info = format!("{fields}\r\n{}", server.info);
+        topology
+    }
+
+    #[test]
+    fn each_mistake_is_reported_with_its_fix() {
+        let wants = [("min-replicas-to-write", "3"), ("min-replicas-max-lag", "10")];
+        let all: [(super::super::Rule, Topology, &str); 7] = [
+            (
+                unwritable_primary,
+                with(0, &wants, "min_slaves_good_slaves:2"),
+                "1: CONFIG SET min-replicas-to-write 2",
+            ),
+            (failed_saves, with(1, &[], "rdb_last_bgsave_status:err"), "2: BGSAVE"),
+            (failed_saves, with(0, &[], "aof_last_write_status:err"), "1: BGREWRITEAOF"),
+            (
+                writable_replica,
+                with(1, &[], "slave_read_only:0"),
+                "2: CONFIG SET replica-read-only yes",
+            ),
+            (
+                connections,
+                with(0, &[], "connected_clients:9\r\nmaxclients:10"),
+                "1: CONFIG SET maxclients 20",
+            ),
+            (
+                missing_password,
+                {
+                    let mut topology = with(0, &[("requirepass", "x"), ("masterauth", "x")], "");
+                    topology.servers[1].settings =
+                        [("masterauth".to_owned(), String::new())].into();
+                    topology
+                },
+                "2: CONFIG SET masterauth \"$REDISCLI_AUTH\"",
+            ),
+            (
+                smaller_replica,
+                {
+                    let mut topology = with(1, &[], "maxmemory:50");
+                    topology.servers[0] = primary(1, "maxmemory:100\r\nused_memory:60", &[2, 3]);
+                    topology
+                },
+                "2: CONFIG SET maxmemory 100",
+            ),
+        ];
+        for (rule, topology, expected) in all {
+            let findings = found(rule, &topology);
+            assert_eq!(findings.len(), 1, "{expected}");
+            assert_eq!(words(&findings[0])[0], expected);
+            assert_eq!(names(rule, &group()), [""; 0], "{expected}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The rule for slow commands, which delay clients, replicas and sentinels while they run.
+
+use super::{Finding, Step};
+use crate::doctor::topology::{SlowLogEntry, Topology};
+use std::collections::BTreeMap;
+
+/// The reporting threshold for commands in `UNBOUNDED`.
+const SLOW_US: u64 = 10_000;
+/// The reporting threshold for other commands, which can be slow merely because the host is busy.
+const VERY_SLOW_US: u64 = 100_000;
+/// Commands whose cost grows with the keyspace or with the size of a value.
+const UNBOUNDED: &[&str] = &[
+    "keys",
+    "flushall",
+    "flushdb",
+    "del",
+    "sort",
+    "sort_ro",
+    "smembers",
+    "sunion",
+    "sinter",
+    "sdiff",
+    "sunionstore",
+    "sinterstore",
+    "sdiffstore",
+    "hgetall",
+    "hkeys",
+    "hvals",
+    "lrange",
+    "lrem",
+    "zrange",
+    "zrangebyscore",
+    "zrevrange",
+    "zunion",
+    "zinter",
+    "zunionstore",
+    "zinterstore",
+    "xrange",
+    "eval",
+    "evalsha",
+    "fcall",
+    "save",
+    "debug",
+];
+/// Recommended alternatives to slow commands.
+const INSTEAD: &[(&str, &str)] = &[
+    ("keys", "use SCAN instead"),
+    ("smembers", "use SSCAN instead"),
+    ("hgetall", "use HSCAN instead"),
+    ("del", "use UNLINK instead"),
+    ("flushall", "use FLUSHALL ASYNC instead"),
+    ("flushdb", "use FLUSHDB ASYNC instead"),
+    ("save", "use BGSAVE instead"),
+];
+
+/// Reports one finding for each command in a server's slow log.
+pub(super) fn commands(topology: &Topology, findings: &mut Vec<Finding>) {
+    for server in &topology.servers {
+        let mut commands: BTreeMap<&str, Vec<&SlowLogEntry>> = BTreeMap::new();
+        let is_slow = |entry: &&SlowLogEntry| {
+            let is_unbounded = UNBOUNDED.contains(&entry.command.as_str());
+            entry.micros >= if is_unbounded { SLOW_US } else { VERY_SLOW_US }
+        };
+        for entry in server.slow.iter().filter(is_slow) {
+            commands.entry(&entry.command).or_default().push(entry);
+        }
+        for (command, entries) in commands {
+            let longest = entries.iter().max_by_key(|entry| entry.micros).copied();
+            let Some(longest) = longest else { continue };
+            let name = command.to_uppercase();
+            let instead = INSTEAD.iter().find(|(known, _)| *known == command);
+            let description =
+                instead.map_or("process less data per call", |(_, description)| description);
+            let mut fix = vec![Step::manual(description)];
+            if command == "keys" {
+                let description = "or disable the command";
+                fix.push(Step::run(description, server.at(), "ACL SETUSER default -keys"));
+            }
+            fix.push(Step::run("then reset the slow log", server.at(), "SLOWLOG RESET"));
+            findings.push(Finding {
+                name: "slow-commands",
+                cause: format!("{name} is blocking {}", server.at()),
+                evidence: vec![format!(
+                    "it took up to {} ms and was slow {} times; the slowest call came from {}",
+                    longest.micros / 1000,
+                    entries.len(),
+                    longest.client
+                )],
+                fix,
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{found, words};
+    use super::*;
+    use crate::doctor::topology::tests::group;
+
+    #[test]
+    fn each_slow_command_is_reported_once() {
+        let mut topology = group();
+        let entry = |command: &str, ms: u64| SlowLogEntry {
+            command: command.to_owned(),
+            micros: ms * 1000,
+            client: "10.0.0.9:4000".to_owned(),
+        };
+        let entries = [("keys", 20), ("keys", 300), ("ping", 50), ("get", 120), ("smembers", 9)];
+        topology.servers[0].slow = entries.map(|(command, ms)| entry(command, ms)).into();
+        let findings = found(commands, &topology);
+        let causes: Vec<_> = findings.iter().map(|finding| finding.cause.as_str()).collect();
+        assert_eq!(causes, ["GET is blocking 10.0.0.1:1", "KEYS is blocking 10.0.0.1:1"]);
+        let evidence =
+            "it took up to 300 ms and was slow 2 times; the slowest call came from 10.0.0.9:4000";
+        assert_eq!(findings[1].evidence, [evidence]);
+        assert_eq!(words(&findings[1]), ["1: ACL SETUSER default -keys", "1: SLOWLOG RESET"]);
+    }
+}

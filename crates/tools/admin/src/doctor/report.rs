@@ -1,0 +1,167 @@
+//! Formats findings as text and as JSON.
+
+use crate::doctor::findings::{CliCommand, Finding, Step};
+use crate::doctor::topology::{Server, Topology};
+use base::HostPort;
+use client::{ConnectionConfig, json};
+use std::fmt::Write;
+
+/// The terminal style of a piece of text.
+#[derive(Clone, Copy)]
+enum Style {
+    Bad,
+    Good,
+    Command,
+    Comment,
+}
+
+fn paint(text: &str, style: Style, is_coloured: bool) -> String {
+    let code = match style {
+        Style::Bad => "1;31",
+        Style::Good => "32",
+        Style::Command => "1",
+        Style::Comment => "2",
+    };
+    if is_coloured { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+}
+
+/// Formats the human-readable report.
+pub(crate) fn text(
+    topology: &Topology,
+    findings: &[Finding],
+    way: &ConnectionConfig,
+    is_coloured: bool,
+) -> String {
+    let paint = |text: &str, style| paint(text, style, is_coloured);
+    let mut out = header(topology);
+    for finding in findings {
+        // Writing to a string cannot fail.
+        let _ = writeln!(out, "\n{}", paint(&finding.cause, Style::Bad));
+        for evidence in &finding.evidence {
+            let _ = writeln!(out, "  {evidence}");
+        }
+        let mut previous = "";
+        for step in &finding.fix {
+            if step.description != previous {
+                let _ = writeln!(
+                    out,
+                    "  {}",
+                    paint(&format!("# {}", step.description), Style::Comment)
+                );
+                previous = &step.description;
+            }
+            if let Some(command) = command(step, way) {
+                let _ = writeln!(out, "  {}", paint(&command, Style::Command));
+            }
+        }
+    }
+    let _ = match findings.len() {
+        0 => writeln!(out, "{}", paint("no problems found", Style::Good)),
+        1 => writeln!(out, "\n1 finding"),
+        count => writeln!(out, "\n{count} findings"),
+    };
+    out
+}
+
+/// Lists the discovered servers and sentinels.
+fn header(topology: &Topology) -> String {
+    let mut out = String::new();
+    for primary in topology.primaries() {
+        let replicas = topology.replicas_of(primary);
+        let replicas: Vec<String> = replicas.iter().map(|one| one.at().to_string()).collect();
+        let replicas = match &replicas[..] {
+            [] => "without replicas".to_owned(),
+            [one] => format!("replica {one}"),
+            all => format!("replicas {}", all.join(", ")),
+        };
+        let _ = writeln!(out, "primary {}, {replicas}", primary.at());
+    }
+    for (name, views) in topology.groups() {
+        let sentinels: Vec<String> = views.iter().map(|(one, _)| one.at().to_string()).collect();
+        let _ = writeln!(out, "sentinels of {name}: {}", sentinels.join(", "));
+    }
+    out
+}
+
+fn command(step: &Step, way: &ConnectionConfig) -> Option<String> {
+    Some(match step.command.as_ref()? {
+        CliCommand::To(to, words) => way.command(to, words),
+        CliCommand::Manage(words) => way.manage(words),
+    })
+}
+
+/// Formats the JSON report. Each finding lists its steps under `fix` and, for compatibility, under the old key.
+pub(crate) fn json(topology: &Topology, findings: &[Finding], way: &ConnectionConfig) -> String {
+    let server = |server: &Server| {
+        let role = if server.is_primary() { "primary" } else { "replica" };
+        format!("{{\"address\":{},\"role\":\"{role}\"}}", json::string(server.at()))
+    };
+    let addresses = |all: Vec<&HostPort>| json::list(all.into_iter().map(json::string));
+    let finding = |finding: &Finding| {
+        let steps = finding.fix.iter().map(|step| {
+            let command = command(step, way).map_or("null".to_owned(), json::string);
+            format!("{{\"what\":{},\"command\":{command}}}", json::string(&step.description))
+        });
+        let steps = json::list(steps);
+        format!(
+            "{{\"name\":\"{}\",\"cause\":{},\"evidence\":{},\"mend\":{steps},\"fix\":{steps}}}",
+            finding.name,
+            json::string(&finding.cause),
+            json::list(finding.evidence.iter().map(json::string))
+        )
+    };
+    format!(
+        "{{\"healthy\":{},\"servers\":{},\"sentinels\":{},\"silent\":{},\"findings\":{}}}\n",
+        findings.is_empty(),
+        json::list(topology.servers.iter().map(server)),
+        addresses(topology.sentinels.iter().map(crate::doctor::topology::Sentinel::at).collect()),
+        addresses(topology.failed.iter().map(|failed| &failed.at).collect()),
+        json::list(findings.iter().map(finding))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::topology::tests::{at, group};
+    use client::Login;
+
+    fn finding() -> Finding {
+        let fix = vec![
+            Step { description: "start it".to_owned(), command: None },
+            Step {
+                description: "end it".to_owned(),
+                command: Some(CliCommand::To(at(1), "X Y".to_owned())),
+            },
+            Step {
+                description: "end it".to_owned(),
+                command: Some(CliCommand::Manage("fix h:1".to_owned())),
+            },
+        ];
+        Finding { name: "n", cause: "a \"b\"".to_owned(), evidence: vec!["e".to_owned()], fix }
+    }
+
+    #[test]
+    fn text_shows_cause_evidence_and_command() {
+        let way = ConnectionConfig::new(&Login::default()).unwrap();
+        let expected = "primary 10.0.0.1:1, replicas 10.0.0.1:2, 10.0.0.1:3\n\
+                        \na \"b\"\n  e\n  # start it\n  # end it\n  redoubt cli -h 10.0.0.1 -p 1 X Y\n  \
+                        redoubt cli --cluster fix h:1\n\n1 finding\n";
+        assert_eq!(text(&group(), &[finding()], &way, false), expected);
+        assert!(text(&group(), &[], &way, true).ends_with("\x1b[32mno problems found\x1b[0m\n"));
+    }
+
+    #[test]
+    fn json_has_the_same_content() {
+        let way = ConnectionConfig::new(&Login::default()).unwrap();
+        let report = json(&group(), &[finding()], &way);
+        let expected = r#""findings":[{"name":"n","cause":"a \"b\"","evidence":["e"],"mend":[{"what":"start it","command":null},{"what":"end it","command":"redoubt cli -h 10.0.0.1 -p 1 X Y"},"#;
+        assert!(report.contains(expected), "{report}");
+        let (_, steps) = report.split_once(r#""mend":"#).unwrap();
+        let (old, new) = steps.split_once(r#","fix":"#).unwrap();
+        assert_eq!(new.strip_suffix("}]}\n"), Some(old));
+        assert!(report.starts_with(
+            r#"{"healthy":false,"servers":[{"address":"10.0.0.1:1","role":"primary"}"#
+        ));
+    }
+}

@@ -1,0 +1,184 @@
+//! Discovers all nodes of a group or cluster. Each round queries the new addresses concurrently, until the replies list
+//! no further nodes.
+
+use crate::doctor::topology::{MonitoredGroup, Sentinel, Server, Topology};
+use crate::doctor::visit::{self, Visit};
+use base::{HostPort, clock};
+use client::{ConnectionConfig, info};
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+/// The maximum number of concurrent queries.
+const VISITS_MAX: usize = 64;
+/// The number of addresses at which discovery stops.
+const ADDRESSES_MAX: usize = 4096;
+/// The period over which a primary's write rate is measured.
+const RATE_SPAN: Duration = Duration::from_millis(500);
+
+/// Queries every node that can be discovered from the addresses in `from`.
+pub(crate) fn inspect(way: &ConnectionConfig, from: &[HostPort]) -> Topology {
+    let mut topology = Topology::default();
+    let mut known: BTreeSet<HostPort> = BTreeSet::new();
+    let mut next: Vec<HostPort> = from.to_vec();
+    let mut has_listened = false;
+    while !next.is_empty() && known.len() < ADDRESSES_MAX {
+        known.extend(next.iter().cloned());
+        for visit in visit_all(way, &next) {
+            add(&mut topology, visit);
+        }
+        next = listed(&topology, from);
+        next.retain(|address| !known.contains(address));
+        if next.is_empty() && !has_listened && topology.sentinels.is_empty() {
+            has_listened = true;
+            next = listen(way, &topology);
+            next.retain(|address| !known.contains(address));
+        }
+    }
+    drop_unrelated_groups(&mut topology, from);
+    measure_writes(way, &mut topology);
+    topology
+}
+
+fn visit_all(way: &ConnectionConfig, addresses: &[HostPort]) -> Vec<Visit> {
+    let mut visits = Vec::new();
+    for some in addresses.chunks(VISITS_MAX) {
+        thread::scope(|scope| {
+            let begin = |at| scope.spawn(move || visit::visit(way, at));
+            let running: Vec<_> = some.iter().map(begin).collect();
+            visits.extend(running.into_iter().filter_map(|visit| visit.join().ok()));
+        });
+    }
+    visits
+}
+
+/// Records a result, merging it with a known node that has the same run ID.
+fn add(topology: &mut Topology, visit: Visit) {
+    match visit {
+        Visit::Server(server) => {
+            let id = server.text("run_id");
+            let is_same = |known: &&mut Server| !id.is_empty() && known.text("run_id") == id;
+            match topology.servers.iter_mut().find(is_same) {
+                Some(known) => add_address(&mut known.addresses, server.at()),
+                None => topology.servers.push(*server),
+            }
+        }
+        Visit::Sentinel(sentinel) => {
+            match topology.sentinels.iter_mut().find(|known| known.run_id == sentinel.run_id) {
+                Some(known) => add_address(&mut known.addresses, sentinel.at()),
+                None => topology.sentinels.push(sentinel),
+            }
+        }
+        Visit::FailedNode(failed) => topology.failed.push(failed),
+    }
+}
+
+/// Adds an address. Numeric addresses go first, because the other nodes use them.
+fn add_address(addresses: &mut Vec<HostPort>, address: &HostPort) {
+    let at = if address.is_numeric() { 0 } else { addresses.len() };
+    addresses.insert(at, address.clone());
+}
+
+/// Returns the addresses listed by the queried nodes. A sentinel's unrelated groups are included only if it was a
+/// starting address.
+fn listed(topology: &Topology, from: &[HostPort]) -> Vec<HostPort> {
+    let mut listed = BTreeSet::new();
+    for server in &topology.servers {
+        listed.extend(server.replicas().into_iter().map(|replica| replica.at));
+        listed.extend(server.primary());
+        let members = server.members.iter().filter(|member| {
+            !member.host.is_empty() && !member.has_flag("noaddr") && !member.has_flag("handshake")
+        });
+        listed.extend(members.map(|member| HostPort::new(&member.host, member.port)));
+    }
+    for sentinel in &topology.sentinels {
+        for group in
+            sentinel.groups.iter().filter(|group| is_relevant(topology, from, sentinel, group))
+        {
+            listed.extend(group.primary.iter().chain(&group.replicas).cloned());
+            listed.extend(group.sentinels.iter().cloned());
+        }
+    }
+    listed.into_iter().collect()
+}
+
+fn is_relevant(
+    topology: &Topology,
+    from: &[HostPort],
+    sentinel: &Sentinel,
+    group: &MonitoredGroup,
+) -> bool {
+    let mut servers = group.primary.iter().chain(&group.replicas);
+    let is_start = sentinel.addresses.iter().any(|address| from.contains(address));
+    is_start || servers.any(|at| topology.server(at).is_some() || topology.failed(at).is_some())
+}
+
+fn drop_unrelated_groups(topology: &mut Topology, from: &[HostPort]) {
+    let before = topology.clone();
+    for sentinel in &mut topology.sentinels {
+        let original = sentinel.clone();
+        sentinel.groups.retain(|group| is_relevant(&before, from, &original, group));
+    }
+}
+
+/// Discovers the sentinels of these servers, if they have any.
+fn listen(way: &ConnectionConfig, topology: &Topology) -> Vec<HostPort> {
+    let most = topology.servers.iter().max_by_key(|server| server.sentinels);
+    let most = most.filter(|server| server.sentinels > 0);
+    most.map(|server| visit::discover_sentinels(way, server.at(), server.sentinels))
+        .unwrap_or_default()
+}
+
+/// Measures the write rate of each server that has replicas.
+fn measure_writes(way: &ConnectionConfig, topology: &mut Topology) {
+    let offset = |server: &Server| {
+        let text = way.ask(server.at(), &["INFO", "replication"]).ok()?;
+        Some((clock::monotonic(), info::number(&text.as_text()?, "master_repl_offset")?))
+    };
+    let has_replicas = |server: &&mut Server| server.number("connected_slaves") > 0;
+    let mut primaries: Vec<_> = topology.servers.iter_mut().filter(has_replicas).collect();
+    let before: Vec<_> = primaries.iter().map(|server| offset(server)).collect();
+    if before.is_empty() {
+        return;
+    }
+    thread::sleep(RATE_SPAN);
+    for (server, before) in primaries.iter_mut().zip(before) {
+        if let (Some((began, from)), Some((ended, to))) = (before, offset(server)) {
+            let written = u64::try_from(to - from).unwrap_or(0);
+            server.write_rate = written * 1000 / ended.since(began).0.max(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::topology::tests::{at, group, watched};
+
+    #[test]
+    fn all_nodes_are_discovered() {
+        let mut topology = watched();
+        let all: Vec<_> = [1, 2, 3, 11, 12, 13].map(at).into();
+        assert_eq!(listed(&topology, &[at(1)]), all);
+        // An unrelated group that one of the sentinels also monitors.
+        let mut other = topology.sentinels[0].groups[0].clone();
+        (other.primary, other.replicas) = (Some(at(7)), vec![at(8)]);
+        topology.sentinels[0].groups.push(other);
+        assert_eq!(listed(&topology, &[at(1)]), all);
+        assert_eq!(listed(&topology, &[at(11)]).len(), all.len() + 2);
+        drop_unrelated_groups(&mut topology, &[at(1)]);
+        assert_eq!(topology.sentinels[0].groups.len(), 1);
+    }
+
+    #[test]
+    fn server_with_two_addresses_is_merged() {
+        let mut topology = group();
+        topology.servers[0].info.push_str("run_id:a\r\n");
+        let mut same = topology.servers[0].clone();
+        same.addresses = vec![HostPort::new("localhost", 1)];
+        add(&mut topology, Visit::Server(Box::new(same)));
+        assert_eq!(topology.servers.len(), 3);
+        assert_eq!(topology.servers[0].at(), &at(1));
+        assert!(topology.server(&HostPort::new("localhost", 1)).is_some());
+    }
+}

@@ -1,0 +1,294 @@
+//! The observed state of a group or cluster, which is the only input of the rules.
+
+use base::HostPort;
+use client::info;
+use client::member::Member;
+use std::collections::BTreeMap;
+
+/// The state reported by each reachable node, and the nodes that could not be queried.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topology {
+    pub(crate) servers: Vec<Server>,
+    pub(crate) sentinels: Vec<Sentinel>,
+    pub(crate) failed: Vec<FailedNode>,
+}
+
+/// A reachable server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Server {
+    /// The addresses at which the server was found. The first is used in reports.
+    pub(crate) addresses: Vec<HostPort>,
+    /// All sections of INFO.
+    pub(crate) info: String,
+    /// The reply to CONFIG GET, or empty if the command is not permitted.
+    pub(crate) settings: BTreeMap<String, String>,
+    pub(crate) slow: Vec<SlowLogEntry>,
+    /// The reply to CLUSTER NODES.
+    pub(crate) members: Vec<Member>,
+    /// The number of sentinels connected to the server.
+    pub(crate) sentinels: usize,
+    /// The write rate of a primary, in bytes per second.
+    pub(crate) write_rate: u64,
+}
+
+/// An entry of the slow log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SlowLogEntry {
+    /// The command name in lowercase.
+    pub(crate) command: String,
+    pub(crate) micros: u64,
+    /// The address of the client.
+    pub(crate) client: String,
+}
+
+/// A replica as reported by its primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Replica {
+    pub(crate) at: HostPort,
+    pub(crate) state: String,
+}
+
+/// A reachable sentinel.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sentinel {
+    pub(crate) addresses: Vec<HostPort>,
+    pub(crate) run_id: String,
+    pub(crate) groups: Vec<MonitoredGroup>,
+}
+
+/// A group as reported by a sentinel.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MonitoredGroup {
+    pub(crate) name: String,
+    pub(crate) primary: Option<HostPort>,
+    /// The primary's flags, such as `master,o_down`.
+    pub(crate) flags: String,
+    pub(crate) epoch: u64,
+    pub(crate) quorum: u64,
+    pub(crate) replicas: Vec<HostPort>,
+    /// The other sentinels.
+    pub(crate) sentinels: Vec<HostPort>,
+    /// The error from SENTINEL CKQUORUM, if a failover cannot be authorized.
+    pub(crate) quorum_error: Option<String>,
+}
+
+/// A known node that could not be queried.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FailedNode {
+    pub(crate) at: HostPort,
+    pub(crate) cause: FailureCause,
+}
+
+/// The reason why a node could not be queried.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FailureCause {
+    /// The connection was refused.
+    Refused,
+    /// The connection failed for another reason.
+    Unreachable(String),
+    /// The node accepts connections but does not reply.
+    Timeout,
+    /// The node is blocked by a script.
+    Busy,
+    /// The node returned this error, such as NOAUTH.
+    Rejected(String),
+    /// The port accepts connections and closes them without a reply; holds the client's error.
+    Dropped(String),
+    /// The TLS options do not match the port.
+    Tls(TlsProblem),
+}
+
+/// How the TLS options differ from what a port requires. Strings hold the client's error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TlsProblem {
+    /// The port uses TLS and the client does not.
+    Required,
+    /// The client uses TLS and the port does not.
+    NotEnabled,
+    /// Both use TLS, and the handshake failed.
+    Handshake(String),
+    /// The server closed the connection after a handshake without a client certificate.
+    NoCertificate(String),
+    /// The server sent an alert after a handshake with a client certificate.
+    CertificateRejected(String),
+}
+
+impl Server {
+    /// Returns the address used in reports.
+    pub(crate) fn at(&self) -> &HostPort {
+        &self.addresses[0]
+    }
+
+    /// Returns an INFO field, or an empty string if it is missing.
+    pub(crate) fn text(&self, field: &str) -> &str {
+        info::field(&self.info, field).unwrap_or_default()
+    }
+
+    /// Returns a numeric INFO field, or 0 if it is missing.
+    pub(crate) fn number(&self, field: &str) -> u64 {
+        self.text(field).parse().unwrap_or(0)
+    }
+
+    /// Returns the memory that counts towards `maxmemory`, which excludes replication and AOF buffers.
+    pub(crate) fn counted_memory(&self) -> u64 {
+        self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"))
+    }
+
+    /// Returns the sum of `keys` or `expires` over all databases.
+    pub(crate) fn keyspace(&self, field: &str) -> u64 {
+        let databases =
+            self.info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':'));
+        let pairs =
+            databases.flat_map(|(_, row)| row.split(',').filter_map(|pair| pair.split_once('=')));
+        pairs
+            .filter(|(name, _)| *name == field)
+            .filter_map(|(_, count)| count.parse::<u64>().ok())
+            .sum()
+    }
+
+    /// Returns a setting, or an empty string if it could not be read.
+    pub(crate) fn setting(&self, name: &str) -> &str {
+        self.settings.get(name).map_or("", String::as_str)
+    }
+
+    pub(crate) fn is_primary(&self) -> bool {
+        self.text("role") == "master"
+    }
+
+    pub(crate) fn is_cluster_node(&self) -> bool {
+        self.text("cluster_enabled") == "1"
+    }
+
+    /// Returns the address of this server's primary.
+    pub(crate) fn primary(&self) -> Option<HostPort> {
+        let port = self.text("master_port").parse().ok()?;
+        Some(HostPort::new(self.text("master_host"), port))
+    }
+
+    /// Returns the connected replicas. Entries with port 0 are tools that read the replication stream, and are skipped.
+    pub(crate) fn replicas(&self) -> Vec<Replica> {
+        let rows = self.info.lines().filter_map(|line| line.strip_prefix("slave"));
+        let replica = |row: &str| {
+            let (number, rest) = row.split_once(':')?;
+            number.parse::<usize>().ok()?;
+            let part = |name: &str| {
+                rest.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+            };
+            let port = part("port")?.parse().ok().filter(|port| *port != 0)?;
+            let state = part("state")?.trim_end().to_owned();
+            Some(Replica { at: HostPort::new(part("ip")?, port), state })
+        };
+        rows.filter_map(replica).collect()
+    }
+}
+
+impl Sentinel {
+    /// Returns the address used in reports.
+    pub(crate) fn at(&self) -> &HostPort {
+        &self.addresses[0]
+    }
+}
+
+impl Topology {
+    /// Returns the reachable server at `at`.
+    pub(crate) fn server(&self, at: &HostPort) -> Option<&Server> {
+        self.servers.iter().find(|server| server.addresses.contains(at))
+    }
+
+    /// Returns the node at `at` if it could not be queried.
+    pub(crate) fn failed(&self, at: &HostPort) -> Option<&FailedNode> {
+        self.failed.iter().find(|failed| failed.at == *at)
+    }
+
+    /// Returns whether any sentinel lists a sentinel at `at`.
+    pub(crate) fn has_sentinel(&self, at: &HostPort) -> bool {
+        let mut groups = self.sentinels.iter().flat_map(|sentinel| &sentinel.groups);
+        groups.any(|group| group.sentinels.contains(at))
+    }
+
+    /// Returns the reachable primaries.
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = &Server> {
+        self.servers.iter().filter(|server| server.is_primary())
+    }
+
+    /// Returns the reachable servers that report `primary` as their primary.
+    pub(crate) fn replicas_of(&self, primary: &Server) -> Vec<&Server> {
+        let follows = |server: &&Server| {
+            server.primary().is_some_and(|followed| primary.addresses.contains(&followed))
+        };
+        self.servers.iter().filter(follows).collect()
+    }
+
+    /// Returns each monitored group by name, with every sentinel's view of it.
+    pub(crate) fn groups(&self) -> BTreeMap<&str, Vec<(&Sentinel, &MonitoredGroup)>> {
+        let mut groups: BTreeMap<&str, Vec<(&Sentinel, &MonitoredGroup)>> = BTreeMap::new();
+        for sentinel in &self.sentinels {
+            for group in &sentinel.groups {
+                groups.entry(&group.name).or_default().push((sentinel, group));
+            }
+        }
+        groups
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn at(port: u16) -> HostPort {
+        HostPort::new("10.0.0.1", port)
+    }
+
+    /// Returns a primary at `port` with replicas at the given ports. `fields` overrides the default INFO fields.
+    pub(crate) fn primary(port: u16, fields: &str, replicas: &[u16]) -> Server {
+        let mut info =
+            format!("{fields}\r\nrole:master\r\nconnected_slaves:{}\r\n", replicas.len());
+        for (index, replica) in replicas.iter().enumerate() {
+            let row =
+                format!("slave{index}:ip=10.0.0.1,port={replica},state=online,offset=1,lag=0\r\n");
+            info.push_str(&row);
+        }
+        Server { addresses: vec![at(port)], info, ..Server::default() }
+    }
+
+    /// Returns a replica of the primary at port `of`.
+    pub(crate) fn replica(port: u16, fields: &str, of: u16) -> Server {
+        let own = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_link_status:up\r\n";
+        let info = format!("{fields}\r\n{own}master_port:{of}\r\nslave_read_only:1\r\n");
+        Server { addresses: vec![at(port)], info, ..Server::default() }
+    }
+
+    /// Returns a primary at port 1 with replicas at ports 2 and 3.
+    pub(crate) fn group() -> Topology {
+        let servers = vec![primary(1, "", &[2, 3]), replica(2, "", 1), replica(3, "", 1)];
+        Topology { servers, ..Topology::default() }
+    }
+
+    /// Returns the same group with sentinels at ports 11, 12 and 13.
+    pub(crate) fn watched() -> Topology {
+        let all = [11, 12, 13];
+        let sentinels = all.map(|port| {
+            let others = all.into_iter().filter(|other| *other != port).map(at).collect();
+            let group = MonitoredGroup {
+                name: "g".to_owned(),
+                primary: Some(at(1)),
+                flags: "master".to_owned(),
+                quorum: 2,
+                replicas: vec![at(2), at(3)],
+                sentinels: others,
+                ..MonitoredGroup::default()
+            };
+            Sentinel { addresses: vec![at(port)], run_id: port.to_string(), groups: vec![group] }
+        });
+        Topology { sentinels: sentinels.into(), ..group() }
+    }
+
+    #[test]
+    fn replica_list_excludes_stream_readers() {
+        let mut server = primary(1, "slave_priority:100", &[2, 3]);
+        server.info.push_str("slave2:ip=10.0.0.1,port=0,state=online,offset=1,lag=0\r\n");
+        let found: Vec<_> = server.replicas().into_iter().map(|replica| replica.at).collect();
+        assert_eq!(found, [at(2), at(3)]);
+        assert_eq!(group().replicas_of(&server).len(), 2);
+    }
+}

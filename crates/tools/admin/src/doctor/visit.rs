@@ -1,0 +1,160 @@
+//! Queries one server or sentinel.
+
+use crate::doctor::diagnosis;
+use crate::doctor::topology::{
+    FailedNode, FailureCause, MonitoredGroup, Sentinel, Server, SlowLogEntry,
+};
+use base::HostPort;
+use client::{Client, ClientError, ConnectionConfig, info, member};
+use resp::Value;
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+/// The timeout for connecting and for each reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of slow log entries to fetch.
+const SLOW_MAX: &str = "128";
+/// The channel on which sentinels announce themselves.
+const HELLO_CHANNEL: &str = "__sentinel__:hello";
+/// The time to wait for announcements, which each sentinel sends every 2 s.
+const HELLO_MAX_MS: u64 = 3_000;
+
+/// The result of querying an address.
+pub(crate) enum Visit {
+    Server(Box<Server>),
+    Sentinel(Sentinel),
+    FailedNode(FailedNode),
+}
+
+/// Queries the node at `at`.
+pub(crate) fn visit(way: &ConnectionConfig, at: &HostPort) -> Visit {
+    query(way, at).unwrap_or_else(|cause| Visit::FailedNode(FailedNode { at: at.clone(), cause }))
+}
+
+fn query(way: &ConnectionConfig, at: &HostPort) -> Result<Visit, FailureCause> {
+    let cause = |error: ClientError| diagnosis::cause(way, at, &error);
+    let mut client = way.connect(at, TIMEOUT).map_err(cause)?;
+    let reply = client.call(&["INFO", "everything"]).map_err(cause)?;
+    if let Some(error) = reply.as_error() {
+        return Err(diagnosis::rejection(&error));
+    }
+    let info = reply.as_text().unwrap_or_default().into_owned();
+    if info::field(&info, "redis_mode") == Some("sentinel") {
+        return Ok(Visit::Sentinel(sentinel(&mut client, at, &info)));
+    }
+    let mut server = Server { addresses: vec![at.clone()], info, ..Server::default() };
+    // If one of these commands is not permitted, only the rules that need it are skipped.
+    server.settings = fields(&optional_query(&mut client, &["CONFIG", "GET", "*"]));
+    server.slow = slow(&optional_query(&mut client, &["SLOWLOG", "GET", SLOW_MAX]));
+    server.sentinels = sentinels(&optional_query(&mut client, &["CLIENT", "LIST"]));
+    if server.is_cluster_node() {
+        let text = optional_query(&mut client, &["CLUSTER", "NODES"]);
+        server.members = member::read(&text.as_text().unwrap_or_default()).unwrap_or_default();
+    }
+    Ok(Visit::Server(Box::new(server)))
+}
+
+fn optional_query(client: &mut Client, words: &[&str]) -> Value {
+    client.call(words).ok().filter(|reply| reply.as_error().is_none()).unwrap_or(Value::Null)
+}
+
+/// Returns the pairs of a map or a flat array, as text.
+fn fields(value: &Value) -> BTreeMap<String, String> {
+    let text = |value: &Value| value.as_text().unwrap_or_default().into_owned();
+    let pairs = value.as_pairs().unwrap_or_default();
+    pairs.into_iter().map(|(name, value)| (text(name), text(value))).collect()
+}
+
+fn slow(entries: &Value) -> Vec<SlowLogEntry> {
+    let entry = |entry: &Value| {
+        let entry = entry.as_array()?;
+        let command = entry.get(3)?.as_array()?.first()?.as_text()?.to_ascii_lowercase();
+        let client = entry.get(4).and_then(Value::as_text).unwrap_or_default().into_owned();
+        let micros = u64::try_from(entry.get(2)?.as_integer()?).ok()?;
+        Some(SlowLogEntry { command, micros, client })
+    };
+    entries.as_array().unwrap_or_default().iter().filter_map(entry).collect()
+}
+
+/// Counts the sentinels in a CLIENT LIST reply. Their connections are named `sentinel-ID-cmd` and `sentinel-ID-pubsub`.
+fn sentinels(clients: &Value) -> usize {
+    let clients = clients.as_text().unwrap_or_default();
+    let names = clients.split(' ').filter_map(|word| word.strip_prefix("name=sentinel-"));
+    names.filter_map(|name| name.rsplit_once('-')).map(|(id, _)| id).collect::<HashSet<_>>().len()
+}
+
+fn sentinel(client: &mut Client, at: &HostPort, info: &str) -> Sentinel {
+    let masters = optional_query(client, &["SENTINEL", "MASTERS"]);
+    let groups = masters.as_array().unwrap_or_default().iter().map(fields);
+    let groups = groups.map(|group| watched(client, &group)).collect();
+    let run_id = info::field(info, "run_id").unwrap_or_default().to_owned();
+    Sentinel { addresses: vec![at.clone()], run_id, groups }
+}
+
+fn watched(client: &mut Client, group: &BTreeMap<String, String>) -> MonitoredGroup {
+    let text = |name: &str| group.get(name).cloned().unwrap_or_default();
+    let number = |name: &str| text(name).parse().unwrap_or(0);
+    let name = text("name");
+    let mut listed = |what: &str| {
+        let rows = optional_query(client, &["SENTINEL", what, &name]);
+        rows.as_array().unwrap_or_default().iter().filter_map(|row| address(&fields(row))).collect()
+    };
+    let (replicas, sentinels) = (listed("REPLICAS"), listed("SENTINELS"));
+    let quorum = client.call(&["SENTINEL", "CKQUORUM", &name]).ok();
+    MonitoredGroup {
+        primary: address(group),
+        flags: text("flags"),
+        epoch: number("config-epoch"),
+        quorum: number("quorum"),
+        replicas,
+        sentinels,
+        quorum_error: quorum.and_then(|reply| Some(reply.as_error()?.into_owned())),
+        name,
+    }
+}
+
+fn address(fields: &BTreeMap<String, String>) -> Option<HostPort> {
+    let port = fields.get("port")?.parse().ok().filter(|port| *port != 0)?;
+    Some(HostPort::new(fields.get("ip")?, port))
+}
+
+/// Collects the addresses of up to `count` sentinels from their announcements on the server at `at`.
+pub(crate) fn discover_sentinels(
+    way: &ConnectionConfig,
+    at: &HostPort,
+    count: usize,
+) -> Vec<HostPort> {
+    let mut addresses = Vec::new();
+    let Ok(mut client) = way.connect(at, TIMEOUT) else { return addresses };
+    let began = base::clock::monotonic();
+    if client.send(&["SUBSCRIBE", HELLO_CHANNEL]).is_err() {
+        return addresses;
+    }
+    while addresses.len() < count && base::clock::monotonic().since(began).0 < HELLO_MAX_MS {
+        let message = match client.receive_next() {
+            Ok(message) => message,
+            Err(ClientError::TimedOut) => continue,
+            Err(_) => break,
+        };
+        let hello = message.as_array().and_then(|message| message.get(2)?.as_text());
+        let from = hello.and_then(|hello| {
+            let mut words = hello.split(',');
+            Some(HostPort::new(words.next()?, words.next()?.parse().ok()?))
+        });
+        addresses.extend(from.filter(|from| !addresses.contains(from)));
+    }
+    addresses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentinels_are_counted_by_their_names() {
+        let clients = "id=3 name=sentinel-5cce5a0b-cmd age=1\nid=4 name=sentinel-5cce5a0b-pubsub\n\
+                       id=5 name=sentinel-07c37dfe-cmd age=1\nid=6 name=app age=1\n";
+        assert_eq!(sentinels(&Value::Bulk(clients.into())), 2);
+        assert_eq!(sentinels(&Value::Null), 0);
+    }
+}

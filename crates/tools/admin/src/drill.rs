@@ -1,0 +1,173 @@
+//! `redoubt drill`: injects failures into a live group or cluster and measures their impact on writers.
+//!
+//! Each round injects one fault. A writer increments a dedicated key ([`writes`]), and an acknowledged increment that
+//! later disappears is a lost write. A round starts only if the group can tolerate the loss of a node and ends when it
+//! can again, so a drill never adds a fault to an existing one. In a cluster, each round targets the next shard
+//! ([`target`]).
+//!
+//! Invariants: a process is signaled only if it serves the address ([`process`]); a paused process is resumed unless
+//! the drill itself is killed; the key is deleted at the end, and expires if the drill is killed.
+
+mod cluster;
+mod faults;
+mod group;
+mod options;
+mod page;
+mod process;
+mod report;
+mod target;
+mod throwaway;
+mod writes;
+
+use client::{ConnectionConfig, Group};
+use options::{Action, Fault, Options};
+use report::{Report, Round};
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::thread;
+use std::time::Duration;
+use target::Target;
+use throwaway::TemporaryGroup;
+use writes::Writer;
+
+/// The exit code for an invalid command line.
+const EXIT_USAGE: i32 = 2;
+/// How long the writer runs before a fault and after recovery.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+
+/// Runs the subcommand and returns the exit code. `program` is the name used in messages.
+pub fn run(program: &str, args: &[OsString]) -> i32 {
+    let result = match options::parse(args) {
+        Ok(Action::Help) => return i32::from(write_stdout(options::HELP).is_err()),
+        Ok(Action::Version) => {
+            let text = format!("{program} {}\n", env!("CARGO_PKG_VERSION"));
+            return i32::from(write_stdout(&text).is_err());
+        }
+        Ok(Action::Drill(options)) => drill(&options),
+        Err(text) => {
+            print_error(&format!("{program}: {text}; see {program} --help\n"));
+            return EXIT_USAGE;
+        }
+    };
+    match result {
+        Ok(is_good) => i32::from(!is_good),
+        Err(text) => {
+            print_error(&format!("{program}: {text}\n"));
+            1
+        }
+    }
+}
+
+/// Runs all rounds. Returns true if no write was lost and the error budget was not exceeded.
+///
+/// # Errors
+/// Returns a one-line message if the drill cannot continue.
+fn drill(options: &Options) -> Result<bool, String> {
+    let throwaway = options.on_up.then(TemporaryGroup::start).transpose()?;
+    let way = ConnectionConfig::new(&options.login)?;
+    let (mut targets, skipped) = match &throwaway {
+        Some(throwaway) => {
+            let nodes = std::slice::from_ref(&throwaway.address);
+            (vec![group::wait_for_recovery(&way, nodes, throwaway::REPLICAS, None)?], 0)
+        }
+        None => Target::discover(&way, options)?,
+    };
+    targets.iter().take(options.count.max(1)).try_for_each(|target| target.check(&way))?;
+    if !options.json {
+        print(&report::header(&targets, skipped))?;
+    }
+    let mut report = Report::default();
+    let result = rounds(options, &way, &mut targets, &mut report);
+    let is_good = result.as_ref().is_ok_and(|()| report.is_good(options.budget_ms));
+    let text = if options.json { report.json() } else { report.summary(options.budget_ms) };
+    print(&text)?;
+    if let Some(path) = &options.html {
+        let written = std::fs::write(path, page::html(&report));
+        written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    }
+    result.map(|()| is_good)
+}
+
+fn rounds(
+    options: &Options,
+    way: &ConnectionConfig,
+    targets: &mut [Target],
+    report: &mut Report,
+) -> Result<(), String> {
+    for number in 1..=options.count {
+        let fault = options.faults[(number - 1) % options.faults.len()];
+        let target = &mut targets[(number - 1) % targets.len()];
+        // An earlier round may have moved a replica to another shard.
+        target.group = Group::find(way, &target.group.primary, None)?;
+        target.check(way)?;
+        let writer = Writer::start(way, target);
+        let round = round(options, way, target, &writer, fault);
+        writer.finish(way, &target.group);
+        let round = round?;
+        if !options.json {
+            print(&report::line(number, &round))?;
+        }
+        report.rounds.push(round);
+        if !report.is_within(options.budget_ms) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Injects one fault into a healthy group and waits for it to recover.
+fn round(
+    options: &Options,
+    way: &ConnectionConfig,
+    target: &mut Target,
+    writer: &Writer,
+    fault: Fault,
+) -> Result<Round, String> {
+    writer.wait_for_more()?;
+    thread::sleep(SETTLE_TIME);
+    let group = &target.group;
+    let syncs = group::full_syncs(group, way);
+    let (from, began) = (group.primary.clone(), base::clock::monotonic());
+    let began_unix = base::clock::unix();
+    writer.mark();
+    let stale = match fault {
+        Fault::Switchover if target.slots.is_some() => faults::fail_over_shard(way, group)?,
+        Fault::Switchover => faults::switch_over(way, group)?,
+        Fault::Kill => faults::kill(way, group)?,
+        Fault::Pause => faults::pause(way, group, writer, options.pause)?,
+    };
+    writer.wait_for_more()?;
+    let count = group.replicas.len();
+    *target = group::wait_for_recovery(way, &group.nodes(), count, target.slots.as_ref())?;
+    let group = &target.group;
+    let recovery_ms = base::clock::monotonic().since(began).0;
+    thread::sleep(SETTLE_TIME);
+    let since = writer.since_mark();
+    Ok(Round {
+        fault,
+        began: began_unix,
+        from,
+        to: group.primary.clone(),
+        gap_ms: since.gap_ms,
+        recovery_ms,
+        acknowledged: since.acknowledged,
+        lost: since.lost,
+        stale,
+        full_syncs: group::full_syncs_since(group, way, &syncs),
+    })
+}
+
+fn print(text: &str) -> Result<(), String> {
+    write_stdout(text).map_err(|error| format!("cannot write to standard output: {error}"))
+}
+
+fn write_stdout(text: &str) -> io::Result<()> {
+    let mut out = io::stdout();
+    out.write_all(text.as_bytes())?;
+    out.flush()
+}
+
+fn print_error(text: &str) {
+    // There is nowhere to report a failure to write to standard error.
+    let _ = io::stderr().write_all(text.as_bytes());
+}

@@ -1,0 +1,93 @@
+//! The faults that a drill injects into a primary.
+
+use crate::drill::process::Process;
+use crate::drill::writes::Writer;
+use base::clock;
+use client::{ConnectionConfig, Group, info};
+use resp::Value;
+use rustix::process::Signal;
+use std::thread;
+use std::time::Duration;
+
+/// The number of reads queued in the socket of a paused server.
+const READS: usize = 100;
+/// The timeout for their replies after the server resumes.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a manual failover of a shard may take. The nodes abort it after 5 s.
+const SHARD_FAILOVER_MAX_MS: u64 = 15_000;
+/// The time between two checks of the replica's role.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Sends FAILOVER. Like the other faults, returns the number of stale reads, which is always 0 here.
+pub(crate) fn switch_over(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+    way.ask(&group.primary, &["FAILOVER"]).map(|_| 0)
+}
+
+/// Sends CLUSTER FAILOVER to a replica and waits for its promotion. There can be no stale reads.
+pub(crate) fn fail_over_shard(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+    let replica = group.replicas.first().ok_or("the shard has no replica")?;
+    way.ask(replica, &["CLUSTER", "FAILOVER"])?;
+    let started = clock::monotonic();
+    while !Group::find(way, replica, None).is_ok_and(|group| group.primary == *replica) {
+        if clock::monotonic().since(started).0 > SHARD_FAILOVER_MAX_MS {
+            return Err(format!("CLUSTER FAILOVER did not promote {replica}; see its log"));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(0)
+}
+
+/// Returns the primary's process, which must run on this host.
+fn process(way: &ConnectionConfig, group: &Group) -> Result<Process, String> {
+    let reply = way.ask(&group.primary, &["INFO", "server"])?;
+    let text = reply.as_text().unwrap_or_default();
+    Process::serving(&group.primary, info::field(&text, "process_id").unwrap_or_default())
+}
+
+/// Kills the primary with SIGKILL.
+pub(crate) fn kill(way: &ConnectionConfig, group: &Group) -> Result<u64, String> {
+    process(way, group)?.signal(Signal::KILL).map(|()| 0)
+}
+
+/// Pauses the primary for `span`. Returns the number of queued reads that returned an outdated value after it resumed.
+pub(crate) fn pause(
+    way: &ConnectionConfig,
+    group: &Group,
+    writer: &Writer,
+    span: Duration,
+) -> Result<u64, String> {
+    let process = process(way, group)?;
+    let mut client =
+        way.connect(&group.primary, REPLY_TIMEOUT).map_err(|error| error.to_string())?;
+    let stopped = PauseGuard::new(process)?;
+    for _ in 0..READS {
+        client.send(&["GET", &writer.key]).map_err(|error| error.to_string())?;
+    }
+    client.flush().map_err(|error| error.to_string())?;
+    thread::sleep(span);
+    let last_value = writer.last_value();
+    drop(stopped);
+    let mut stale = 0;
+    for reply in (0..READS).map_while(|_| client.receive().ok()) {
+        let number = reply.as_text().and_then(|text| text.parse::<u64>().ok());
+        stale +=
+            u64::from(matches!(reply, Value::Bulk(_)) && number.is_some_and(|n| n < last_value));
+    }
+    Ok(stale)
+}
+
+/// A guard that keeps a process stopped until it is dropped.
+struct PauseGuard(Process);
+
+impl PauseGuard {
+    fn new(process: Process) -> Result<PauseGuard, String> {
+        process.signal(Signal::STOP).map(|()| PauseGuard(process))
+    }
+}
+
+impl Drop for PauseGuard {
+    fn drop(&mut self) {
+        // This fails only if the process was killed in the meantime.
+        let _ = self.0.signal(Signal::CONT);
+    }
+}

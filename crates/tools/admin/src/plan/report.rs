@@ -1,0 +1,181 @@
+//! Formats a plan as text and as JSON.
+
+use crate::plan::sizing::{CLUSTER_SHARDS_MIN, Load, RuleOfThumb, Sizing};
+use client::bytes;
+use std::fmt::Write;
+
+/// Formats bytes per second in decimal megabytes.
+fn rate(bytes: u64) -> String {
+    format!("{} MB/s", bytes.div_ceil(1_000_000))
+}
+
+/// Formats the human-readable report. `from` names the source of the measurements.
+pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
+    let rule = RuleOfThumb::of(load);
+    let mut out = format!("{} of data", bytes(load.data));
+    // Writing to a string cannot fail.
+    if load.keys > 0 {
+        let _ = write!(out, " in {} keys, {} each", load.keys, bytes(load.data / load.keys));
+    }
+    if let Some(from) = from {
+        let _ = write!(out, " ({from})");
+    }
+    let _ = match load.ops {
+        0 => writeln!(out, ", traffic unknown\n"),
+        ops => writeln!(out, ", {ops} requests per second\n"),
+    };
+    let _ = writeln!(out, "{:<24}{:<14}rule of thumb", "per node", "plan");
+    let rows = [
+        ("data", bytes(sizing.data), bytes(load.data)),
+        ("fragmentation", bytes(sizing.fragmentation), String::new()),
+        (
+            "replication buffers",
+            bytes(sizing.stream),
+            format!("{}  20% of the data", bytes(rule.buffers)),
+        ),
+        ("clients, snapshots", bytes(sizing.others), String::new()),
+        ("system", bytes(sizing.system), bytes(rule.system)),
+        ("memory", bytes(sizing.node), format!("{}  the next power of two", bytes(rule.node))),
+        ("maxmemory", bytes(sizing.maxmemory), format!("{}  75% of that", bytes(rule.maxmemory))),
+        ("busy cores", sizing.cores.to_string(), format!("{}  100,000 requests each", rule.cores)),
+        ("network of a primary", rate(sizing.network), rate(rule.network)),
+    ];
+    // The last two rows depend on the traffic.
+    let shown = if load.ops > 0 { rows.len() } else { rows.len() - 2 };
+    for (name, plan, rule) in rows.into_iter().take(shown) {
+        let _ = writeln!(out, "{}", format!("{name:<24}{plan:<14}{rule}").trim_end());
+    }
+    out.push('\n');
+    for line in advice(load, sizing) {
+        let _ = writeln!(out, "{line}");
+    }
+    out
+}
+
+/// Returns the lines on host count, recommended settings and the impact of a node failure.
+fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
+    let hosts = sizing.shards * (1 + load.replicas);
+    let is_cluster = sizing.is_cluster;
+    let shards = match sizing.shards {
+        1 if is_cluster => "a cluster of one primary".to_owned(),
+        1 => "one primary".to_owned(),
+        shards => format!("a cluster of {shards} primaries"),
+    };
+    let third =
+        if hosts == 2 && !is_cluster { ", and a small third host for a sentinel" } else { "" };
+    let replicas = match load.replicas {
+        1 => "1 replica".to_owned(),
+        count => format!("{count} replicas"),
+    };
+    let mut lines = vec![format!("hosts: {hosts}, {shards} with {replicas} each{third}")];
+    lines.push(format!("settings: maxmemory {}mb", sizing.maxmemory >> 20));
+    if load.replicas == 0 {
+        lines.push("if a node fails: its data is lost, because there is no replica".to_owned());
+        return lines;
+    }
+    let [backlog, limit] = [sizing.backlog, sizing.stream].map(|bytes| bytes.div_ceil(1 << 20));
+    lines.push(format!("          repl-backlog-size {backlog}mb"));
+    lines.push(format!("          client-output-buffer-limit replica {limit}mb {limit}mb 60"));
+    let spare = match load.replicas {
+        1 => "its shard has no redundancy until the node returns".to_owned(),
+        replicas => format!("its shard can tolerate {} more", replicas - 1),
+    };
+    lines.push(if is_cluster && sizing.shards < CLUSTER_SHARDS_MIN {
+        format!(
+            "if a node fails: no automatic failover; that requires {CLUSTER_SHARDS_MIN} primaries"
+        )
+    } else {
+        format!("if a node fails: a replica replaces a failed primary; {spare}")
+    });
+    let sync =
+        format!("                 a new replica completes its full sync in {} s", sizing.sync_s);
+    if let Some(rate) = sizing.write_rate {
+        lines.push(format!("{sync}, during which {} are written", bytes(rate * sizing.sync_s)));
+    } else {
+        lines.push(sync);
+        lines.push("The write rate is unknown, so the buffers are estimated from the data size; specify --ops.".to_owned());
+    }
+    lines
+}
+
+/// Formats the JSON report. Values are bytes, bytes per second or counts.
+pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
+    let rule = RuleOfThumb::of(load);
+    format!(
+        "{{\"data\":{},\"keys\":{},\"requests\":{},\"shards\":{},\"replicas\":{},\"node\":{{\"data\":{},\"memory\":{},\
+         \"maxmemory\":{},\"stream\":{},\"cores\":{},\"network\":{},\"sync_s\":{},\"backlog\":{}}},\
+         \"rule_of_thumb\":{{\"buffers\":{},\
+         \"memory\":{},\"maxmemory\":{},\"cores\":{},\"network\":{}}},\
+         \"cluster\":{},\"write_rate_known\":{}}}\n",
+        load.data,
+        load.keys,
+        load.ops,
+        sizing.shards,
+        load.replicas,
+        sizing.data,
+        sizing.node,
+        sizing.maxmemory,
+        sizing.stream,
+        sizing.cores,
+        sizing.network,
+        sizing.sync_s,
+        sizing.backlog,
+        rule.buffers,
+        rule.node,
+        rule.maxmemory,
+        rule.cores,
+        rule.network,
+        sizing.is_cluster,
+        sizing.write_rate.is_some(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::sizing::tests::example;
+
+    #[test]
+    fn plan_and_rule_of_thumb_are_shown_side_by_side() {
+        let load = example();
+        let report = text(&load, &Sizing::of(&load).unwrap(), None);
+        for line in [
+            "20 GB of data, 100000 requests per second\n",
+            "memory                  32 GB         32 GB  the next power of two\n",
+            "75% of that\n",
+            "network of a primary    150 MB/s      150 MB/s\n",
+            "a new replica completes its full sync in 108 s, during which 5 GB are written\n",
+        ] {
+            assert!(report.contains(line), "{line}{report}");
+        }
+        assert!(report.lines().all(|line| line.len() <= 110), "{report}");
+        let lone = crate::plan::sizing::Load { replicas: 0, ..load };
+        assert!(text(&lone, &Sizing::of(&lone).unwrap(), None).contains("there is no replica"));
+    }
+
+    #[test]
+    fn unknown_traffic_is_reported_as_unknown() {
+        let load = Load { ops: 0, client_rate: 0, write_rate: None, ..example() };
+        let report = text(&load, &Sizing::of(&load).unwrap(), None);
+        assert!(report.contains("traffic unknown") && report.contains("--ops"), "{report}");
+        assert!(!report.contains("0 MB/s") && !report.contains("0 bytes"), "{report}");
+    }
+
+    #[test]
+    fn a_sentinel_is_recommended_only_outside_a_cluster() {
+        for (shards, replicas, expected) in
+            [(0, 1, true), (1, 1, false), (2, 0, false), (3, 1, false)]
+        {
+            let load = Load { shards, replicas, ..example() };
+            let report = text(&load, &Sizing::of(&load).unwrap(), None);
+            assert_eq!(report.contains("sentinel"), expected, "{report}");
+        }
+    }
+
+    #[test]
+    fn json_contains_integers() {
+        let load = example();
+        let report = json(&load, &Sizing::of(&load).unwrap());
+        assert!(report.contains("\"memory\":34359738368,\"maxmemory\":25769803776"), "{report}");
+    }
+}

@@ -1,0 +1,61 @@
+//! `redoubt up`: runs a highly available replication group or a cluster on the local host with one command.
+//!
+//! Each node of a group is a server process with an embedded sentinel. Nodes use ordinary configuration files, so they
+//! can also be started manually. The supervisor starts the nodes, shows their status, restarts those that exit, and
+//! stops them in an order that loses no data. It does not assign roles; the sentinels do.
+
+mod certificates;
+mod cluster;
+mod existing;
+mod files;
+mod group;
+mod observe;
+mod options;
+mod plan;
+mod process;
+mod process_set;
+mod rejections;
+mod roll;
+mod screen;
+mod shared;
+mod supervise;
+mod table;
+mod tracker;
+mod welcome;
+
+use base::output::{print_error, print_output};
+use options::{Options, ParsedArgs};
+use std::ffi::OsString;
+
+/// The exit code for an invalid command line.
+const USAGE_EXIT_CODE: i32 = 2;
+
+/// Runs `redoubt up` and returns the exit code.
+pub fn main(args: &[OsString]) -> i32 {
+    let options = match options::parse(args) {
+        Ok(ParsedArgs::Group(options)) => options,
+        Ok(ParsedArgs::Help) => return print_output(options::HELP),
+        Ok(ParsedArgs::Version) => {
+            return print_output(&format!("redoubt up {}\n", env!("CARGO_PKG_VERSION")));
+        }
+        Err(text) => {
+            print_error(&format!("redoubt up: {text}; see redoubt up --help\n"));
+            return USAGE_EXIT_CODE;
+        }
+    };
+    let result = if options.roll {
+        roll::run(&options)
+    } else {
+        group::prepare(&options).and_then(|(group, left_behind)| {
+            if options.cluster {
+                cluster::run(&options, &group, left_behind)
+            } else {
+                supervise::run(&group, left_behind, !options.no_restart)
+            }
+        })
+    };
+    match result {
+        Ok(()) => 0,
+        Err(text) => print_error(&format!("redoubt up: {text}\n")),
+    }
+}

@@ -1,0 +1,166 @@
+//! `redoubt backup`: continuous backup and point-in-time restore.
+//!
+//! [`run`] reads a group's replication stream ([`chain`]) and uploads it in segments ([`writer`], [`segment`]), which
+//! [`compaction`] merges and [`retention`] removes. [`archive`] defines the layout of a [`store`]. A [`cluster`] has a
+//! directory for each shard, and [`maps`] of its slots.
+//!
+//! A restore makes a [`selection`] and writes files ([`restore`]). A [`scratch`] server loads them for [`verification`], and
+//! to copy the keys into running [`servers`] ([`gather`]).
+//!
+//! Invariants: a backup is listed once its snapshot is complete; the server is acknowledged only what is in the store; exit
+//! code 0 means that the requested state was restored.
+
+mod archive;
+mod chain;
+mod cluster;
+mod compaction;
+mod fields;
+#[cfg(test)]
+mod fixtures;
+mod gather;
+mod list;
+mod log;
+mod maps;
+mod naming;
+mod options;
+mod output;
+mod parallel;
+mod progress;
+mod replay;
+mod restore;
+mod retention;
+mod run;
+mod schedule;
+mod scratch;
+mod search;
+mod segment;
+mod selection;
+mod servers;
+mod source;
+mod status;
+mod store;
+mod sync;
+mod time;
+mod verification;
+mod watermark;
+mod writer;
+
+use client::ConnectionConfig;
+use gather::{Goal, Source};
+use maps::Map;
+use options::{Destination, Request, Target, Task};
+use output::{print, warn};
+use servers::Servers;
+use std::ffi::{OsStr, OsString};
+use store::{Location, Store};
+
+/// The exit code for an invalid command line.
+const USAGE_ERROR: i32 = 2;
+
+/// Runs the subcommand with `arguments` and returns the exit code. `program` is the name in messages.
+pub fn run(program: &str, arguments: &[OsString]) -> i32 {
+    if let [subcommand, parent, rest @ ..] = arguments
+        && subcommand == scratch::SUBCOMMAND
+    {
+        warn(&format!("Cannot start the scratch server: {}", scratch::exec_server(parent, rest)));
+        return 1;
+    }
+    let result = match options::parse(arguments) {
+        Ok(Request::Help) => Ok(options::help()),
+        Ok(Request::Version) => Ok(format!("{program} {}\n", env!("CARGO_PKG_VERSION"))),
+        Ok(Request::Store { address, key_file, task }) => {
+            perform(Location { address: &address, key_file: key_file.as_deref() }, &task)
+        }
+        Ok(Request::Import { files, destination }) => {
+            restore_into(&files.into_iter().map(Source::File).collect::<Vec<_>>(), &destination)
+        }
+        Err(error) => {
+            warn(&format!("{error}; see {program} --help"));
+            return USAGE_ERROR;
+        }
+    };
+    match result {
+        Ok(text) => {
+            print(&text);
+            0
+        }
+        Err(error) => {
+            warn(&error);
+            1
+        }
+    }
+}
+
+/// Performs `task`, and returns the text to print.
+fn perform(location: Location<'_>, task: &Task) -> Result<String, String> {
+    let with_maps = |store: Store| {
+        maps::read(&store).map(|maps| (store, maps)).map_err(|error| error.to_string())
+    };
+    match task {
+        Task::Run(options) => run::run(location, options).map(|()| String::new()),
+        Task::Sync { from, login, timeout } => {
+            sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
+        }
+        Task::Rekey(key_file) => {
+            location.change_key(key_file)?;
+            Ok(format!("The store now opens with the key file {}\n", key_file.display()))
+        }
+        Task::List => {
+            let (store, maps) = with_maps(location.open()?)?;
+            list::run(&store, &maps::shards(&maps)).map_err(|error| error.to_string())
+        }
+        Task::Log(filter) => {
+            let (store, maps) = with_maps(location.open()?)?;
+            search::print(&store, &maps::shards(&maps), filter).map(|()| String::new())
+        }
+        Task::Verify(Some(name)) => {
+            let (shard, name) = name.rsplit_once('/').unwrap_or(("", name));
+            verification::verify(&location.open_shared()?.within(shard), Some(name))
+        }
+        Task::Verify(None) => {
+            let (store, maps) = with_maps(location.open_shared()?)?;
+            // Shards that no longer exist are not verified.
+            let current = maps::shards(maps.last().map(std::slice::from_ref).unwrap_or_default());
+            current.iter().map(|shard| verification::verify(&store.within(shard), None)).collect()
+        }
+        Task::Restore(target, goal) => {
+            let (store, maps) = with_maps(location.open()?)?;
+            restore(&store, &maps, location.address, target, goal)
+        }
+    }
+}
+
+fn restore(
+    store: &Store,
+    maps: &[Map],
+    address: &OsStr,
+    target: &Target,
+    goal: &Goal,
+) -> Result<String, String> {
+    match (target, maps.last()) {
+        (Target::Path(path), None) => restore::to_path(&gather::select(store, goal)?, path),
+        (Target::Path(_), Some(map)) => {
+            let shards: Vec<_> =
+                map.directories().map(|shard| format!("  {}/{shard}", address.display())).collect();
+            Err(format!(
+                "{} holds a cluster. Restore it into the HOST:PORT of a running group or cluster, or restore one shard at \
+                 a time into files:\n{}",
+                address.display(),
+                shards.join("\n")
+            ))
+        }
+        (Target::Servers(destination), None) => restore_into(
+            &[Source::Backup(Box::new(gather::select(store, goal)?), None)],
+            destination,
+        ),
+        (Target::Servers(destination), Some(_)) => {
+            restore_into(&gather::select_shards(store, maps, goal)?, destination)
+        }
+    }
+}
+
+fn restore_into(sources: &[Source], destination: &Destination) -> Result<String, String> {
+    let servers =
+        Servers::find(ConnectionConfig::new(&destination.login)?, destination.address.clone())?;
+    gather::restore(sources, servers, destination.flush)
+}

@@ -1,0 +1,328 @@
+//! A private server that loads restored data, so that the data can be checked, converted or copied to other servers.
+//!
+//! Decrypted data must not outlive this process, even after kill -9. So the files have no names: the server's directory holds
+//! only symbolic links to this process's descriptors. The kernel kills the server when this process exits.
+
+use crate::selection::Selection;
+use crate::{restore, store};
+use base::clock;
+use base::lock::{Mutex, Rank};
+use client::{Address, Client, ClientError, info};
+use keyspace::first_stage;
+use resp::Value;
+use rustix::process::{Signal, getppid, set_parent_process_death_signal};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufReader};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, Child, Command, Stdio};
+use std::sync::Once;
+use std::time::Duration;
+use std::{env, thread};
+use tempfile::TempDir;
+
+/// The internal subcommand that starts the server.
+pub(crate) const SUBCOMMAND: &str = "internal-scratch-server";
+const SOCKET: &str = "redoubt.sock";
+const RDB_FILE: &str = "dump.rdb";
+/// The interval between two checks whether the server has loaded the data.
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+/// How long a reply may take.
+const REPLY_TIMEOUT: Duration = Duration::from_hours(2);
+/// How long the server may take to accept connections, which it does while it loads.
+const START_MS: u64 = 60_000;
+/// The COUNT of a SCAN.
+const SCAN_COUNT: &str = "64";
+/// The number of log lines that are shown if the server does not start.
+const LOG_LINES: usize = 3;
+
+/// The last scratch directory. Only one is in use at a time.
+static CURRENT: Mutex<Option<PathBuf>> = Mutex::new(Rank::Leaf, None);
+
+/// The name of a key.
+pub(crate) type Key = Vec<u8>;
+
+/// A directory of mode 700 that is removed on drop and on the signals that end the process.
+struct Directory {
+    directory: TempDir,
+    /// The files that the links in the directory refer to.
+    files: Vec<File>,
+}
+
+/// A running server with restored data.
+pub(crate) struct ScratchServer {
+    process: Child,
+    client: Client,
+    /// The first of the databases in which a cluster node stages the keys of slots that it is importing.
+    pub(crate) first_stage: u32,
+    directory: Directory,
+}
+
+/// Replaces this process with a server that is killed when the process `parent` exits. Returns only on failure.
+pub(crate) fn exec_server(parent: &OsStr, arguments: &[OsString]) -> io::Error {
+    let prepare = || {
+        set_parent_process_death_signal(Some(Signal::KILL))?;
+        if getppid().is_none_or(|pid| *pid.as_raw_pid().to_string() != *parent) {
+            return Err(io::Error::other("the parent process has exited"));
+        }
+        env::current_exe()
+    };
+    prepare().map_or_else(
+        |error| error,
+        |program| Command::new(program).arg("server").args(arguments).exec(),
+    )
+}
+
+/// Makes the signals that end the process remove the current scratch directory first.
+fn handle_signals() {
+    // Without the handler, the directory remains with links that lead nowhere.
+    let Ok(mut signals) = Signals::new([SIGHUP, SIGINT, SIGTERM]) else { return };
+    thread::spawn(move || {
+        for signal in signals.forever() {
+            let path = CURRENT.lock().take();
+            let _ = path.map(fs::remove_dir_all);
+            let _ = signal_hook::low_level::emulate_default_handler(signal);
+        }
+    });
+}
+
+impl Directory {
+    fn new(parent: &Path) -> io::Result<Directory> {
+        static HANDLER: Once = Once::new();
+        HANDLER.call_once(handle_signals);
+        let mut builder = tempfile::Builder::new();
+        let directory = builder
+            .prefix(".redoubt-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)?;
+        *CURRENT.lock() = Some(directory.path().to_owned());
+        Ok(Directory { directory, files: Vec::new() })
+    }
+
+    /// Creates a file without a name, and a link to it at `path`.
+    fn create(&mut self, path: &Path) -> io::Result<File> {
+        let file = tempfile::tempfile_in(self.directory.path())?;
+        symlink(fs::canonicalize("/proc/self/fd")?.join(file.as_raw_fd().to_string()), path)?;
+        let clone = file.try_clone();
+        self.files.push(file);
+        clone
+    }
+}
+
+impl ScratchServer {
+    /// Loads `selection`, using disk space in `parent`.
+    pub(crate) fn restore(selection: &Selection, parent: &Path) -> Result<ScratchServer, String> {
+        let failed = |error: io::Error| {
+            format!("cannot restore into {}: {}", parent.display(), base::reason(&error))
+        };
+        let mut directory = Directory::new(parent).map_err(failed)?;
+        let path = directory.directory.path().to_owned();
+        let fields = restore::write_files(selection, &path, |path| directory.create(path))
+            .map_err(failed)?;
+        let server =
+            ScratchServer::start(directory, "yes", first_stage(fields.has_cluster_databases));
+        server.map_err(|error| {
+            format!("the backup {} cannot be loaded: {error}", selection.store.path(""))
+        })
+    }
+
+    /// Loads the RDB file at the path or URL `address`, which may be compressed, using disk space in `parent`.
+    pub(crate) fn import(address: &OsStr, parent: &Path) -> Result<ScratchServer, String> {
+        let copy = || {
+            let mut directory = Directory::new(parent)?;
+            let mut file = directory.create(&directory.directory.path().join(RDB_FILE))?;
+            io::copy(
+                &mut rdb::decompressed(BufReader::new(store::read_file(address)?))?,
+                &mut file,
+            )?;
+            io::Result::Ok(directory)
+        };
+        let server = copy().map_err(|error| base::reason(&error));
+        let server = server.and_then(|directory| ScratchServer::start(directory, "no", u32::MAX));
+        server.map_err(|error| format!("the file {} cannot be loaded: {error}", address.display()))
+    }
+
+    fn start(
+        directory: Directory,
+        append_only: &str,
+        first_stage: u32,
+    ) -> Result<ScratchServer, String> {
+        let path = directory.directory.path();
+        let spawn = || {
+            let log = File::create(path.join("log"))?;
+            let mut command = Command::new(env::current_exe()?);
+            command.args(["backup", SUBCOMMAND, &process::id().to_string()]).current_dir(path);
+            command.args([
+                "--port",
+                "0",
+                "--unixsocket",
+                SOCKET,
+                "--unixsocketperm",
+                "600",
+                "--dir",
+                ".",
+            ]);
+            // The server must write no files of its own, and a truncated log is damage.
+            command.args([
+                "--appendonly",
+                append_only,
+                "--auto-aof-rewrite-percentage",
+                "0",
+                "--save",
+                "",
+            ]);
+            command.args(["--aof-load-truncated", "no", "--enable-debug-command", "local"]);
+            // The number of databases of the source is unknown, and empty ones cost nothing.
+            command.args(["--databases", &i32::MAX.to_string()]);
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
+        };
+        let mut process = spawn().map_err(|error| format!("cannot start a server: {error}"))?;
+        if let Some(client) = connect(&mut process, path) {
+            return Ok(ScratchServer { process, client, first_stage, directory });
+        }
+        let _ = process.kill();
+        let _ = process.wait();
+        let log = fs::read_to_string(path.join("log")).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        Err(format!(
+            "the server's log ends with:\n{}",
+            lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
+        ))
+    }
+
+    fn call(&mut self, arguments: &[&str]) -> Result<Value, String> {
+        let reply = self.client.call(arguments).map_err(|error| lost(&error))?;
+        match reply.as_error() {
+            Some(error) => {
+                Err(format!("{} failed on the scratch server: {error}", arguments.join(" ")))
+            }
+            None => Ok(reply),
+        }
+    }
+
+    fn text(&mut self, arguments: &[&str]) -> Result<String, String> {
+        Ok(self.call(arguments)?.as_text().unwrap_or_default().into_owned())
+    }
+
+    /// The databases that have keys, with the number of keys.
+    fn databases(&mut self) -> Result<Vec<(u32, u64)>, String> {
+        let text = self.text(&["INFO", "keyspace"])?;
+        let database = |line: &str| {
+            let (name, fields) = line.split_once(":keys=")?;
+            let count = fields.split(',').next()?;
+            Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
+        };
+        Ok(text.lines().filter_map(database).collect())
+    }
+
+    /// The number of keys and the digest of the data set.
+    pub(crate) fn content(&mut self) -> Result<(u64, String), String> {
+        let keys = self.databases()?.into_iter().map(|(_, keys)| keys).sum();
+        Ok((keys, self.text(&["DEBUG", "DIGEST"])?))
+    }
+
+    /// The function libraries, as a payload for FUNCTION RESTORE.
+    pub(crate) fn functions(&mut self) -> Result<Vec<u8>, String> {
+        Ok(self.call(&["FUNCTION", "DUMP"])?.as_bytes().unwrap_or_default().to_vec())
+    }
+
+    /// Visits all keys in small batches, one database after another.
+    pub(crate) fn scan(
+        &mut self,
+        mut visit: impl FnMut(&mut ScratchServer, u32, Vec<Key>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for (db, _) in self.databases()? {
+            self.call(&["SELECT", &db.to_string()])?;
+            let mut cursor = "0".to_owned();
+            loop {
+                let reply = self.call(&["SCAN", &cursor, "COUNT", SCAN_COUNT])?;
+                let Some([next, keys]) = reply.as_array() else {
+                    return Err("the scratch server sent an invalid reply to SCAN".to_owned());
+                };
+                let keys = keys.as_array().into_iter().flatten().filter_map(Value::as_bytes);
+                visit(self, db, keys.map(<[u8]>::to_vec).collect())?;
+                cursor = next.as_text().unwrap_or_default().into_owned();
+                if cursor == "0" {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits each of `keys` with the arguments for RESTORE: its payload, and its expiry in Unix milliseconds or 0.
+    pub(crate) fn dump(
+        &mut self,
+        keys: Vec<Key>,
+        mut visit: impl FnMut(Key, &[u8], i64) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for key in &keys {
+            self.client.send(&[b"DUMP", &key[..]]).map_err(|error| lost(&error))?;
+            self.client.send(&[b"PEXPIRETIME", &key[..]]).map_err(|error| lost(&error))?;
+        }
+        for key in keys {
+            let payload = self.client.receive().map_err(|error| lost(&error))?;
+            let expiry = self.client.receive().map_err(|error| lost(&error))?;
+            if let Some(error) = payload.as_error() {
+                return Err(format!(
+                    "cannot serialize the key \"{}\": {error}",
+                    key.escape_ascii()
+                ));
+            }
+            // -2 means that the key has expired since the scan.
+            if let (Some(payload), Some(expiry @ -1..)) = (payload.as_bytes(), expiry.as_integer())
+            {
+                visit(key, payload, expiry.max(0))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves the data set as the RDB file `target`, which must be on the file system of the scratch directory.
+    pub(crate) fn save(&mut self, target: &Path) -> Result<(), String> {
+        self.call(&["SAVE"])?;
+        let saved = self.directory.directory.path().join(RDB_FILE);
+        let moved = fs::set_permissions(&saved, Permissions::from_mode(0o600))
+            .and_then(|()| fs::rename(saved, target));
+        moved
+            .map_err(|error| format!("cannot write {}: {}", target.display(), base::reason(&error)))
+    }
+}
+
+fn lost(error: &ClientError) -> String {
+    format!("the connection to the scratch server failed: {error}")
+}
+
+/// Waits until the server in `directory` has loaded its data. Returns `None` if it exits first.
+fn connect(process: &mut Child, directory: &Path) -> Option<Client> {
+    let started = clock::monotonic();
+    // The path of a socket is limited to about 100 bytes, and that of the directory is not.
+    let directory = File::open(directory).ok()?;
+    let address = Address::Unix(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()).into());
+    while process.try_wait().ok()?.is_none() {
+        if let Ok(mut client) = Client::connect(&address, REPLY_TIMEOUT)
+            && let Ok(reply) = client.call(&["INFO", "persistence"])
+        {
+            if reply.as_text().is_some_and(|text| info::field(&text, "loading") == Some("0")) {
+                return Some(client);
+            }
+        } else if clock::monotonic().since(started).0 > START_MS {
+            return None;
+        }
+        thread::sleep(POLL_PERIOD);
+    }
+    None
+}
+
+impl Drop for ScratchServer {
+    fn drop(&mut self) {
+        // It has no state worth a clean shutdown.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}

@@ -1,0 +1,311 @@
+//! Running servers as the target of a restore: the primary of a group, or the primaries of a cluster with any number of
+//! shards. Replicas receive the data through replication.
+//!
+//! Keys are written with ordinary commands, so clients see them as they arrive and the servers may run Redis. After a
+//! failure, the keys written so far remain and are overwritten by the next attempt.
+
+use crate::maps::RestorePart;
+use crate::scratch::{Key, ScratchServer};
+use crate::source;
+use base::{HostPort, Millis, clock};
+use client::slots::has_moved;
+use client::{Client, ClientError, ConnectionConfig, info, member};
+use keyspace::{SLOT_COUNT, Slot};
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+/// How long a server may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a slot migration may take.
+const MOVE_MS_MAX: u64 = 60_000;
+/// The interval between two retries during a slot migration.
+const POLL_PERIOD: Duration = Duration::from_millis(200);
+
+/// The RDB type of a module's value.
+const MODULE_TYPE: u8 = 7;
+/// The time to live of a probe's key, in case this process does not get to delete it.
+const PROBE_TTL_MS: &[u8] = b"10000";
+
+/// The primaries of a group or cluster.
+pub(crate) struct Servers {
+    way: ConnectionConfig,
+    from: HostPort,
+    primaries: Vec<Primary>,
+    /// For each slot, the index of its owner in `primaries`. Empty outside a cluster.
+    owners: Vec<usize>,
+    db: u32,
+}
+
+struct Primary {
+    address: HostPort,
+    client: Client,
+}
+
+impl Primary {
+    /// Runs a command, and fails if the server replies with an error.
+    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        let reply = self.client.call(arguments).map_err(|error| self.lost(&error))?;
+        reply.as_error().map_or(Ok(()), |text| Err(self.refused(arguments[0], &text)))
+    }
+
+    fn lost(&self, error: &ClientError) -> String {
+        format!("{}: {error}", self.address)
+    }
+
+    fn refused_key(&self, key: &[u8], text: &str) -> String {
+        format!("{} rejects the value of the key \"{}\": {text}", self.address, key.escape_ascii())
+    }
+
+    fn refused(&self, what: &[u8], text: &str) -> String {
+        format!("{} rejected {}: {text}", self.address, what.escape_ascii())
+    }
+}
+
+impl Servers {
+    /// Connects to the primaries of the group or cluster that `from` belongs to. `from` may be a sentinel.
+    ///
+    /// # Errors
+    /// Returns an error if a server is unreachable or a slot has no owner.
+    pub(crate) fn find(way: ConnectionConfig, from: HostPort) -> Result<Servers, String> {
+        let (addresses, owners) = match way.ask(&from, &["CLUSTER", "NODES"]) {
+            Ok(nodes) => slot_owners(&nodes.as_text().unwrap_or_default(), &from)?,
+            // The server is not a cluster node, or it is a sentinel.
+            Err(_) => (vec![source::find_group(&way, &from)?.primary], Vec::new()),
+        };
+        let connect = |address: HostPort| {
+            let client = way.connect(&address, REPLY_TIMEOUT);
+            let client = client.map_err(|error| format!("{address}: {error}"))?;
+            Ok(Primary { address, client })
+        };
+        let primaries = addresses.into_iter().map(connect).collect::<Result<_, String>>()?;
+        Ok(Servers { way, from, primaries, owners, db: 0 })
+    }
+
+    /// Returns the addresses of the primaries, separated by commas.
+    pub(crate) fn names(&self) -> String {
+        let names = self.primaries.iter().map(|primary| primary.address.to_string());
+        names.collect::<Vec<_>>().join(", ")
+    }
+
+    fn execute(&mut self, arguments: &[&[u8]]) -> Result<(), String> {
+        self.primaries.iter_mut().try_for_each(|primary| primary.execute(arguments))
+    }
+
+    /// The total number of keys that the primaries have evicted. A user without INFO sees none.
+    pub(crate) fn evicted_keys(&mut self) -> Result<u64, String> {
+        let evicted = |primary: &mut Primary| {
+            let reply =
+                primary.client.call(&["INFO", "stats"]).map_err(|error| primary.lost(&error))?;
+            Ok(info::number(&reply.as_text().unwrap_or_default(), "evicted_keys")
+                .unwrap_or(0)
+                .unsigned_abs())
+        };
+        self.primaries.iter_mut().map(evicted).sum()
+    }
+
+    /// Checks that the servers accept every database and every kind of value in `scratch`, by restoring one value of each
+    /// kind under a temporary name.
+    pub(crate) fn probe(
+        &mut self,
+        scratch: &mut ScratchServer,
+        part: Option<&RestorePart>,
+    ) -> Result<(), String> {
+        let mut probed = BTreeSet::new();
+        self.scan(scratch, part, |servers, scratch, keys| {
+            scratch.dump(keys, |key, payload, _| {
+                // The first byte is the type. For a module's type, the 9 bytes after it identify the module.
+                let kind = payload
+                    .get(..if payload.first() == Some(&MODULE_TYPE) { 10 } else { 1 })
+                    .unwrap_or_default();
+                if !probed.insert(kind.to_vec()) {
+                    return Ok(());
+                }
+                let name = [&key[..], b":redoubt-restore-probe"].concat();
+                let owner = servers.owner(&name);
+                let primary = &mut servers.primaries[owner];
+                let reply = primary.client.call(&[&b"RESTORE"[..], &name, PROBE_TTL_MS, payload]);
+                match reply.map_err(|error| primary.lost(&error))?.as_error() {
+                    None => primary.execute(&[b"DEL", &name]),
+                    // The flush will free memory.
+                    Some(text) if text.starts_with("OOM") || has_moved(text.as_bytes()) => Ok(()),
+                    Some(text) => Err(primary.refused_key(&key, &text)),
+                }
+            })
+        })
+    }
+
+    /// Removes all keys, and replaces the function libraries with those of `scratch`.
+    pub(crate) fn flush(&mut self, scratch: &mut ScratchServer) -> Result<(), String> {
+        for primary in &mut self.primaries {
+            let indexes =
+                primary.client.call(&["FT._LIST"]).map_err(|error| primary.lost(&error))?;
+            if indexes.as_array().is_some_and(|indexes| !indexes.is_empty()) {
+                return Err(format!(
+                    "{} has search indexes, which --flush would delete and a restore cannot recreate; drop them, or \
+                     omit --flush. Nothing has been deleted.",
+                    primary.address
+                ));
+            }
+        }
+        // This is atomic, so it comes first: a server that rejects the libraries keeps its data. A full server rejects
+        // the command as such, and gets the libraries after the flush.
+        match self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
+            Err(error) if !error.contains(": OOM") && !error.contains("already exists") => {
+                return Err(format!("{error}. Nothing has been deleted."));
+            }
+            _ => {}
+        }
+        self.execute(&[b"FLUSHALL", b"SYNC"])?;
+        self.execute(&[b"FUNCTION", b"FLUSH"])
+    }
+
+    /// Writes the keys and libraries of `scratch`, replacing those of the same names, and returns the number of keys. Of a
+    /// cluster's shard it writes only `part`.
+    pub(crate) fn fill(
+        &mut self,
+        scratch: &mut ScratchServer,
+        part: Option<&RestorePart>,
+    ) -> Result<usize, String> {
+        let only_absent = part.is_some_and(|part| part.only_absent);
+        if !only_absent {
+            self.execute(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
+        }
+        let mut count = 0;
+        self.scan(scratch, part, |servers, scratch, keys| {
+            count += servers.write_all(scratch, keys, only_absent)?;
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
+    /// Visits the keys of `part` in batches, with their database selected on the servers.
+    fn scan(
+        &mut self,
+        scratch: &mut ScratchServer,
+        part: Option<&RestorePart>,
+        mut visit: impl FnMut(&mut Servers, &mut ScratchServer, Vec<Key>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        scratch.scan(|scratch, db, mut keys| {
+            // A shard stages the keys of slots that it is importing in databases of their own.
+            let db = db.checked_sub(scratch.first_stage).filter(|_| part.is_some()).unwrap_or(db);
+            if db != self.db {
+                self.select(db)?;
+            }
+            keys.retain(|key| part.is_none_or(|part| part.slots.contains(Slot::of(key).0)));
+            visit(self, scratch, keys)
+        })
+    }
+
+    /// The index of the primary that serves `key`.
+    fn owner(&self, key: &[u8]) -> usize {
+        self.owners.get(usize::from(Slot::of(key).0)).copied().unwrap_or(0)
+    }
+
+    fn select(&mut self, db: u32) -> Result<(), String> {
+        self.db = db;
+        let selected = self.execute(&[b"SELECT", db.to_string().as_bytes()]);
+        selected.map_err(|error| format!("cannot restore database {db}: {error}"))
+    }
+
+    /// Writes `keys`, retrying those in migrating slots until the migration ends. Returns the number of keys written.
+    fn write_all(
+        &mut self,
+        scratch: &mut ScratchServer,
+        keys: Vec<Key>,
+        only_absent: bool,
+    ) -> Result<usize, String> {
+        let started = clock::monotonic();
+        let (mut count, mut left) = self.write(scratch, keys, only_absent)?;
+        while !left.is_empty() {
+            if clock::monotonic().since(started) > Millis(MOVE_MS_MAX) {
+                return Err("Timed out waiting for slot migrations to finish".to_owned());
+            }
+            thread::sleep(POLL_PERIOD);
+            let db = self.db;
+            *self = Servers::find(self.way.clone(), self.from.clone())?;
+            self.select(db)?;
+            let more;
+            (more, left) = self.write(scratch, left, only_absent)?;
+            count += more;
+        }
+        Ok(count)
+    }
+
+    /// Writes `keys`. Returns the number of keys written, and the keys whose slot is migrating.
+    fn write(
+        &mut self,
+        scratch: &mut ScratchServer,
+        keys: Vec<Key>,
+        only_absent: bool,
+    ) -> Result<(usize, Vec<Key>), String> {
+        let mut sent = vec![Vec::new(); self.primaries.len()];
+        scratch.dump(keys, |key, payload, until| {
+            let owner = self.owner(&key);
+            let primary = &mut self.primaries[owner];
+            let until = until.to_string();
+            let arguments: [&[u8]; 6] =
+                [b"RESTORE", &key, until.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
+            let arguments = arguments.get(..if only_absent { 5 } else { 6 }).unwrap_or_default();
+            primary.client.send(arguments).map_err(|error| primary.lost(&error))?;
+            sent[owner].push(key);
+            Ok(())
+        })?;
+        let (mut count, mut moving) = (0, Vec::new());
+        for (primary, keys) in self.primaries.iter_mut().zip(sent) {
+            for key in keys {
+                let reply = primary.client.receive().map_err(|error| primary.lost(&error))?;
+                match reply.as_error() {
+                    None => count += 1,
+                    Some(text) if only_absent && text.starts_with("BUSYKEY") => {}
+                    Some(text) if has_moved(text.as_bytes()) => {
+                        moving.push(key);
+                    }
+                    Some(text) => return Err(primary.refused_key(&key, &text)),
+                }
+            }
+        }
+        Ok((count, moving))
+    }
+}
+
+/// Parses the CLUSTER NODES reply of `from`. Returns the primaries with slots, and the index of each slot's owner among
+/// them.
+fn slot_owners(nodes: &str, from: &HostPort) -> Result<(Vec<HostPort>, Vec<usize>), String> {
+    let members = member::read(nodes)
+        .ok_or_else(|| format!("{from} sent an invalid reply to CLUSTER NODES"))?;
+    let (mut addresses, mut owners) = (Vec::new(), vec![None; usize::from(SLOT_COUNT)]);
+    for member in members.iter().filter(|member| !member.slots.is_empty()) {
+        for slot in member.slots.iter() {
+            if let Some(owner) = owners.get_mut(usize::from(slot)) {
+                *owner = Some(addresses.len());
+            }
+        }
+        // A node that has not met another node does not report its own address.
+        let host = if member.host.is_empty() { &from.host } else { &member.host };
+        addresses.push(HostPort::new(host.as_str(), member.port));
+    }
+    match owners.iter().position(Option::is_none) {
+        Some(slot) => Err(format!("no node in the cluster serves slot {slot}")),
+        None => Ok((addresses, owners.into_iter().flatten().collect())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_slot_of_a_cluster_has_its_primary() {
+        let line =
+            |at: &str, slots| format!("{} {at} master - 0 0 1 connected {slots}\n", "a".repeat(40));
+        let complete =
+            line(":7@8", "0-5000 5002-16383") + &line("b:9@10", "5001") + &line("c:1@2", "");
+        let from = HostPort::new("::1", 7);
+        let (addresses, owners) = slot_owners(&complete, &from).unwrap();
+        assert_eq!(addresses, [HostPort::new("::1", 7), HostPort::new("b", 9)]);
+        assert_eq!((owners.len(), owners[5000], owners[5001]), (16384, 0, 1));
+        let error = slot_owners(&line("a:7@8", "0-5000 5002-16383"), &from).unwrap_err();
+        assert!(error.ends_with("slot 5001"), "{error}");
+    }
+}

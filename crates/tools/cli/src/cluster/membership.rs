@@ -1,0 +1,126 @@
+//! `add-node` and `del-node`: changes to cluster membership.
+
+use super::check::{self, CheckOptions};
+use super::manager::{LogLevel, Manager};
+use super::node::{Node, NodeError};
+use super::nodes::{self, Cluster, NodeIndex};
+use super::{arguments, join};
+use crate::session::CliError;
+use client::member::Member;
+
+/// Implements `add-node NEW EXISTING`. Adds a primary without slots, or a replica with `--cluster-slave`.
+pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (new_host, new_port) = arguments::require_address(manager, &words[..1])?;
+    let (host, port) = arguments::require_address(manager, &words[1..])?;
+    let message = format!(">>> Adding node {new_host}:{new_port} to cluster {host}:{port}");
+    manager.log(LogLevel::Step, message)?;
+    let mut cluster = Cluster::find(manager, &host, port)?;
+    check::run(manager, &mut cluster, CheckOptions::default())?.require_healthy()?;
+    let primary = if manager.flags.adds_replica { Some(primary(manager, &cluster)?) } else { None };
+
+    let mut node = manager.connect(&new_host, new_port).inspect_err(|_| {
+        // The cause is already on standard error; report the outcome on standard output.
+        let _ = manager.fail(format!("[ERR] Sorry, can't connect to node {new_host}:{new_port}"));
+    })?;
+    nodes::require_cluster_mode(manager, &mut node)?;
+    let members = nodes::members(manager, &mut node)?;
+    node.member = members.into_iter().find(Member::is_myself).unwrap_or_default();
+    nodes::require_empty(manager, &mut node)?;
+    if primary.is_none() {
+        // A replica receives the functions from its primary.
+        copy_functions(manager, &mut cluster[0], &mut node)?;
+    }
+    let message = format!(">>> Send CLUSTER MEET to node {node} to make it join the cluster.");
+    manager.log(LogLevel::Step, message)?;
+    join::meet(manager, &mut node, &cluster[0])?;
+    let node_index = cluster.add(node);
+    if let Some(primary) = primary {
+        join::wait(manager, &mut cluster)?;
+        let message = format!(">>> Configure node as replica of {}.", cluster[primary]);
+        manager.log(LogLevel::Step, message)?;
+        let id = cluster[primary].member.id.clone();
+        join::replicate(manager, &mut cluster[node_index], &id)?;
+    }
+    join::wait_until_served(&mut cluster);
+    Ok(manager.log(LogLevel::Good, "[OK] New node added correctly.")?)
+}
+
+/// Selects the primary of a new replica.
+fn primary(manager: &mut Manager, cluster: &Cluster) -> Result<NodeIndex, CliError> {
+    if let Some(id) = &manager.flags.primary_id {
+        let found = cluster.index_of(id);
+        return found.ok_or_else(|| manager.fail(format!("[ERR] No such master ID {id}")));
+    }
+    let Some(node_index) = cluster.primary_with_fewest_replicas(None) else {
+        return Err(manager.fail("[ERR] The cluster has no master"));
+    };
+    manager.print(format!("Automatically selected master {}\n", cluster[node_index]))?;
+    Ok(node_index)
+}
+
+fn copy_functions(manager: &mut Manager, from: &mut Node, to: &mut Node) -> Result<(), CliError> {
+    manager.log(LogLevel::Step, ">>> Getting functions from cluster")?;
+    let functions = match from.query(&["FUNCTION", "DUMP"]) {
+        Ok(functions) => functions,
+        Err(NodeError::Reply(text)) => {
+            let message = format!(">>> Cannot get functions from the cluster: {text}");
+            return Ok(manager.log(LogLevel::Step, message)?);
+        }
+        Err(node_error) => return Err(manager.node_failed(from, &node_error)),
+    };
+    let message = format!(">>> Send FUNCTION LIST to {to} to verify there is no functions in it");
+    manager.log(LogLevel::Step, message)?;
+    let known = manager.query(to, &["FUNCTION", "LIST"])?;
+    if known.as_array().is_some_and(|libraries| !libraries.is_empty()) {
+        return Err(manager.fail(
+            ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try \
+             again.",
+        ));
+    }
+    manager.log(LogLevel::Step, format!(">>> Send FUNCTION RESTORE to {to}"))?;
+    let functions = functions.as_bytes().unwrap_or_default();
+    let request: [&[u8]; 3] = [b"FUNCTION", b"RESTORE", functions];
+    manager.query(to, &request).map(drop)
+}
+
+/// Implements `del-node EXISTING ID`. The node must not own slots. Its replicas are assigned to other primaries.
+pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliError> {
+    let (host, port) = arguments::require_address(manager, &words[..1])?;
+    let id = arguments::text(&words[1]);
+    manager.log(LogLevel::Step, format!(">>> Removing node {id} from cluster {host}:{port}"))?;
+    let mut cluster = Cluster::find(manager, &host, port)?;
+    let Some(removed) = cluster.index_of(&id) else {
+        return Err(manager.fail(format!("[ERR] No such node ID {id}")));
+    };
+    if !cluster[removed].member.slots.is_empty() {
+        let node = &cluster[removed];
+        return Err(manager
+            .fail(format!("[ERR] Node {node} is not empty! Reshard data away and try again.")));
+    }
+    manager.log(LogLevel::Step, ">>> Sending CLUSTER FORGET messages to the cluster...")?;
+    let id = cluster[removed].member.id.clone();
+    for node_index in cluster.indexes().filter(|node_index| *node_index != removed) {
+        if cluster[node_index].member.primary.as_ref() == Some(&id) {
+            move_replica(manager, &mut cluster, node_index, removed)?;
+        }
+        manager.query(&mut cluster[node_index], &["CLUSTER", "FORGET", &id])?;
+    }
+    manager.log(LogLevel::Step, ">>> Sending CLUSTER RESET SOFT to the deleted node.")?;
+    manager.query(&mut cluster[removed], &["CLUSTER", "RESET", "SOFT"]).map(drop)
+}
+
+fn move_replica(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    replica: NodeIndex,
+    removed: NodeIndex,
+) -> Result<(), CliError> {
+    let Some(primary) = cluster.primary_with_fewest_replicas(Some(removed)) else {
+        return Err(manager.fail("[ERR] No other master is left for its replicas"));
+    };
+    let message = format!(">>> {} as replica of {}", cluster[replica], cluster[primary]);
+    manager.log(LogLevel::Step, message)?;
+    let id = cluster[primary].member.id.clone();
+    cluster[primary].replicas += 1;
+    join::replicate(manager, &mut cluster[replica], &id)
+}

@@ -1,0 +1,54 @@
+//! Tests the group state against mock servers with canned replies.
+
+use super::*;
+use crate::service::tests::server;
+use client::{Address, Client};
+use std::time::Duration;
+
+fn connection(address: &HostPort) -> Result<Connection, String> {
+    let client = Client::connect(&Address::Tcp(address.clone()), Duration::from_secs(5));
+    client.map(Connection::new).map_err(|error| error.to_string())
+}
+
+#[test]
+fn unreachable_node_is_shown() {
+    let gone = ports::free(1).unwrap();
+    let info = format!(
+        "# Server\r\nrun_id:a\r\n# Replication\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{gone}\r\n"
+    );
+    let slow = "*1\r\n*4\r\n:3\r\n:1700000000\r\n:25000\r\n*2\r\n$4\r\nKEYS\r\n$8\r\n<script>\r\n";
+    let answers = vec![
+        ("INFO".to_owned(), format!("${}\r\n{info}\r\n", info.len())),
+        ("SLOWLOG".to_owned(), slow.to_owned()),
+    ];
+    let own = server(answers);
+    let own = HostPort::new(own.ip().to_string(), own.port());
+    let text =
+        state(&mut connection(&own).unwrap(), None, &connection, &Timeline::default()).unwrap();
+    let state: serde_json::Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(state["nodes"][0]["role"], "slave");
+    assert_eq!(state["nodes"][0]["slow"][0]["text"], "KEYS <script>");
+    assert_eq!(state["nodes"][1]["up"], false);
+    assert_eq!(state["nodes"][1]["address"], format!("127.0.0.1:{gone}"));
+}
+
+#[test]
+fn the_totals_count_primaries_only() {
+    let start = |id: &str, replication: &str, number: u32| {
+        let info = format!(
+            "run_id:{id}\r\nused_memory:{number}\r\ninstantaneous_ops_per_sec:{number}\r\n\
+             # Replication\r\n{replication}\r\n# Keyspace\r\ndb0:keys={number},expires=0\r\n"
+        );
+        server(vec![("INFO".to_owned(), format!("${}\r\n{info}\r\n", info.len()))]).port()
+    };
+    let primary = start("a", "role:master", 162);
+    let replica =
+        start("b", &format!("role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{primary}"), 150);
+    let mut own = connection(&HostPort::new("127.0.0.1", replica)).unwrap();
+    let text = state(&mut own, None, &connection, &Timeline::default()).unwrap();
+    let state: serde_json::Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(state["nodes"].as_array().unwrap().len(), 2);
+    for field in ["ops", "memory", "keys"] {
+        assert_eq!(state["totals"][field], 162.0, "{field}");
+    }
+}

@@ -1,0 +1,118 @@
+//! The credentials with which the operator authenticates to the servers of a group.
+
+use super::servers::Servers;
+use super::{Failure, KubeWriter};
+use crate::group::{Group, SecretKey, Tls};
+use crate::objects;
+use client::TlsOptions;
+use client::tls::Connector;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+type Data = BTreeMap<String, ByteString>;
+
+/// Builds the connection settings for a group's servers from its secrets. `former` is the last known good group, some
+/// of whose pods may still exist.
+///
+/// # Errors
+/// Returns an error if a secret or a key that the manifest references does not exist.
+pub async fn servers(
+    writer: &KubeWriter,
+    group: &Group,
+    former: Option<&Group>,
+) -> Result<Servers, Failure> {
+    let api: Api<Secret> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
+    make(writer, &api, group).await?;
+    let mut passwords = Vec::new();
+    if let Some(at) = &group.password {
+        passwords.push(text(&data(&api, &at.secret).await?, &at.secret, &at.key)?);
+    }
+    // The previous secret may have been deleted, along with all pods that used it.
+    if let Some(at) = group.former_password(former)
+        && let Ok(secret) = data(&api, &at.secret).await
+    {
+        passwords.extend(text(&secret, &at.secret, &at.key));
+    }
+    let connector = match &group.tls {
+        Some(tls) => {
+            Some(connector(tls, &data(&api, &tls.secret).await?, &directory(&group.owner.uid))?)
+        }
+        None => None,
+    };
+    let SecretKey { secret, key, .. } = group.internal_secret();
+    let internal_password = text(&data(&api, &secret).await?, &secret, &key)?;
+    Ok(Servers { port: group.port, internal_password, passwords, connector })
+}
+
+/// Generates the secrets that the group needs and that do not exist yet.
+async fn make(writer: &KubeWriter, api: &Api<Secret>, group: &Group) -> Result<(), Failure> {
+    let password = group
+        .password
+        .as_ref()
+        .filter(|password| password.is_made)
+        .map(|password| &password.secret);
+    let tls = group.tls.as_ref().filter(|tls| tls.is_made).map(|tls| &tls.secret);
+    let mut is_complete = true;
+    for name in password.into_iter().chain(tls).chain([&group.internal_secret().secret]) {
+        is_complete &= api.get_metadata_opt(name).await?.is_some();
+    }
+    if is_complete {
+        return Ok(());
+    }
+    let made = objects::secrets(group).map_err(|error| Failure::Manifest(error.to_string()))?;
+    for secret in &made {
+        writer.make_secret(secret).await?;
+    }
+    Ok(())
+}
+
+async fn data(api: &Api<Secret>, name: &str) -> Result<Data, Failure> {
+    let secret = api.get_opt(name).await?;
+    let secret = secret.ok_or_else(|| Failure::Manifest(format!("secret {name} not found")))?;
+    Ok(secret.data.unwrap_or_default())
+}
+
+fn text(data: &Data, secret: &str, key: &str) -> Result<String, Failure> {
+    let value = data.get(key).and_then(|value| String::from_utf8(value.0.clone()).ok());
+    let value = value.ok_or_else(|| {
+        Failure::Manifest(format!("key {key} of secret {secret} is missing or is not UTF-8"))
+    })?;
+    Ok(value.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+fn directory(uid: &str) -> PathBuf {
+    std::env::temp_dir().join(format!("redoubt-operator-{uid}"))
+}
+
+/// Creates a TLS connector. It loads certificates from files, so they are written to a private directory.
+fn connector(tls: &Tls, data: &Data, directory: &Path) -> Result<Connector, Failure> {
+    let mut secure = TlsOptions::default();
+    secure.is_on = true;
+    let failed = |error: String| {
+        Failure::Manifest(format!("cannot load the certificates in secret {}: {error}", tls.secret))
+    };
+    for (key, option) in tls.keys.iter().zip(["--cert", "--key", "--cacert"]) {
+        let content = text(data, &tls.secret, key)?;
+        let path = directory.join(option.trim_start_matches('-'));
+        write(&path, directory, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
+        secure.set_value(option, &path.to_string_lossy());
+    }
+    let connector = secure.connector().map_err(&failed)?;
+    connector.ok_or_else(|| failed("TLS is not enabled".to_owned()))
+}
+
+fn write(path: &Path, directory: &Path, content: &[u8]) -> std::io::Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let mut file = std::fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(content)
+}

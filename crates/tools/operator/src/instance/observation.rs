@@ -1,0 +1,163 @@
+//! The state that a server and its embedded sentinel report.
+
+use crate::facts::Role;
+use base::HostPort;
+use base::host_port::parse_port;
+use client::{group, info};
+use resp::Value;
+
+/// The latest observation of the pod's server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Observation {
+    /// The server responds, even if it is still loading its data.
+    pub(super) responds: bool,
+    /// The role that the server reports.
+    pub(super) role: Role,
+    /// The host of the primary: this server's own host, or the one that it replicates from.
+    pub(super) primary: String,
+    /// The replication offset.
+    pub(super) offset: u64,
+    /// The server has the primary's data and its replication link is up.
+    pub(super) is_in_sync: bool,
+    /// The server has been in sync at some point since it started.
+    pub(super) was_in_sync: bool,
+    /// Seconds since the last contact with the primary.
+    pub(super) lag: u64,
+    /// The epoch of the last election that the sentinel has recorded.
+    pub(super) epoch: u64,
+    /// The primary according to the sentinel.
+    pub(super) named: Option<HostPort>,
+    /// The version of the server.
+    pub(super) version: String,
+}
+
+impl Observation {
+    /// Updates the observation from the reply of the server at `host` to `INFO replication persistence`.
+    pub(super) fn read_info(&mut self, text: &str, host: &str) {
+        let number =
+            |name: &str| info::number(text, name).and_then(|number| u64::try_from(number).ok());
+        let is_on = |name: &str, word: &str| info::field(text, name) == Some(word);
+        let offset = |name: &str| number(name).unwrap_or_default();
+        match info::field(text, "role") {
+            // A server does not count as a primary until it has loaded its data.
+            Some("master") if is_on("loading", "1") => self.role = Role::Unknown,
+            Some("master") => {
+                (self.role, self.is_in_sync, self.lag) = (Role::Primary, true, 0);
+                self.offset = offset("master_repl_offset");
+                host.clone_into(&mut self.primary);
+            }
+            Some("slave") => {
+                self.role = Role::Replica;
+                self.is_in_sync =
+                    is_on("master_link_status", "up") && is_on("master_sync_in_progress", "0");
+                self.offset = offset("slave_repl_offset");
+                let last_io = number("master_last_io_seconds_ago");
+                self.lag = last_io.or(number("master_link_down_since_seconds")).unwrap_or_default();
+                info::field(text, "master_host").unwrap_or_default().clone_into(&mut self.primary);
+            }
+            _ => self.role = Role::Unknown,
+        }
+        self.was_in_sync |= self.is_in_sync;
+    }
+
+    /// Updates the observation from the replies to `SENTINEL MASTER` and to the preceding
+    /// `SENTINEL GET-MASTER-ADDR-BY-NAME`. The sentinel that leads a failover reports the new primary in the latter
+    /// first.
+    pub(super) fn read_group(&mut self, row: &Value, address: &Value) {
+        if let Some((listed, epoch)) = named(row) {
+            self.named = Some(group::address(address.as_array(), 0).unwrap_or(listed));
+            self.epoch = epoch;
+        }
+    }
+
+    /// Returns whether the server is a primary and its sentinel agrees.
+    pub(super) fn leads(&self) -> bool {
+        self.role == Role::Primary
+            && self
+                .named
+                .as_ref()
+                .is_some_and(|named| named.host.eq_ignore_ascii_case(&self.primary))
+    }
+}
+
+/// Extracts the primary and the epoch of its election from a reply to `SENTINEL MASTER`.
+pub(super) fn named(reply: &Value) -> Option<(HostPort, u64)> {
+    let pairs = reply.as_pairs()?;
+    let field = |name: &str| {
+        let found = pairs.iter().find(|(key, _)| key.as_bytes() == Some(name.as_bytes()));
+        found.and_then(|(_, value)| value.as_text())
+    };
+    let port = parse_port(field("port")?.as_bytes())?;
+    Some((HostPort::new(field("ip")?, port), field("config-epoch")?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_in_sync_once_its_link_is_up_and_it_has_everything() {
+        // The format of Redis 7.0.15.
+        let text = |link: &str, syncing: u8, rest: &str| {
+            format!(
+                "# Replication\r\nrole:slave\r\nmaster_host:db-1.db\r\nmaster_port:6379\r\n\
+                 master_link_status:{link}\r\nslave_repl_offset:1523\r\n\
+                 master_sync_in_progress:{syncing}\r\n{rest}\r\n"
+            )
+        };
+        let mut seen = Observation::default();
+        for (link, syncing, rest, is_in_sync, was_in_sync, lag) in [
+            (
+                "down",
+                1,
+                "master_last_io_seconds_ago:-1\r\nmaster_link_down_since_seconds:-1",
+                false,
+                false,
+                0,
+            ),
+            ("up", 0, "master_last_io_seconds_ago:2", true, true, 2),
+            (
+                "down",
+                0,
+                "master_last_io_seconds_ago:-1\r\nmaster_link_down_since_seconds:31",
+                false,
+                true,
+                31,
+            ),
+        ] {
+            seen.read_info(&text(link, syncing, rest), "db-0.db");
+            assert_eq!(
+                (seen.is_in_sync, seen.was_in_sync, seen.lag),
+                (is_in_sync, was_in_sync, lag)
+            );
+            assert_eq!(
+                (seen.role, seen.offset, seen.primary.as_str()),
+                (Role::Replica, 1523, "db-1.db")
+            );
+        }
+    }
+
+    #[test]
+    fn primary_must_be_confirmed_by_its_sentinel() {
+        let word = |text: &str| Value::Bulk(text.as_bytes().to_vec());
+        let address = |host: &str| Value::Array([host, "6379"].map(word).into());
+        let group = |host: &str| {
+            let words = ["name", "m", "ip", host, "port", "6379", "config-epoch", "7"];
+            Value::Array(words.map(word).into())
+        };
+        let mut seen = Observation::default();
+        seen.read_info("role:master\r\nmaster_repl_offset:9\r\n", "db-0.db");
+        assert!(!seen.leads());
+        seen.read_info("role:master\r\nmaster_repl_offset:9\r\nloading:1\r\n", "db-0.db");
+        assert_eq!(seen.role, Role::Unknown);
+        seen.read_info("role:master\r\nmaster_repl_offset:9\r\nloading:0\r\n", "db-0.db");
+        seen.read_group(&group("db-1.db"), &address("db-1.db"));
+        assert!(!seen.leads());
+        // During a failover, `SENTINEL MASTER` still reports the old primary.
+        seen.read_group(&group("db-1.db"), &address("DB-0.db"));
+        assert_eq!((seen.leads(), seen.epoch, seen.offset), (true, 7, 9));
+        let unknown = Value::Error(b"ERR No such master with that name".to_vec());
+        seen.read_group(&unknown, &Value::Null);
+        assert!(seen.leads());
+    }
+}

@@ -1,0 +1,88 @@
+//! Polls the pod's server and sentinel every 100 ms.
+
+use super::Agent;
+use super::connector::{Connector, call};
+use super::observation::Observation;
+use super::shared::ServerStart;
+use client::{Client, info};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+/// The polling interval. It is short so that labels follow a promotion promptly.
+const PERIOD: Duration = Duration::from_millis(100);
+/// The timeout for a reply.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The connections and the latest observation.
+#[derive(Debug, Default)]
+struct Watch {
+    server: Option<Client>,
+    sentinel: Option<Client>,
+    seen: Observation,
+    /// The sequence number of the server start that they belong to.
+    number: u64,
+}
+
+/// Polls for the life of the process.
+pub(super) fn run(agent: &Agent) {
+    let mut watch = Watch::default();
+    loop {
+        match agent.shared.running() {
+            Some(started) => {
+                watch.poll(agent, &started);
+                agent.shared.see(watch.seen.clone());
+            }
+            None => watch = Watch::default(),
+        }
+        thread::sleep(PERIOD);
+    }
+}
+
+impl Watch {
+    fn poll(&mut self, agent: &Agent, started: &Arc<ServerStart>) {
+        if self.number != started.number {
+            *self = Watch { number: started.number, ..Watch::default() };
+        }
+        let host = agent.options.server_host();
+        let connector =
+            || Connector::new(&started.mounted, &agent.shared.passwords(), &agent.paths);
+        if self.server.is_none() && !started.is_witness {
+            self.server = connector().server(&host, TIMEOUT);
+        }
+        if self.sentinel.is_none() && !started.mounted.facts.is_sharded {
+            self.sentinel = connector().sentinel(&host, TIMEOUT);
+        }
+        if started.is_witness {
+            self.seen.responds = self.sentinel.is_some();
+        } else {
+            self.poll_server(&started.host);
+        }
+        let name = &started.mounted.facts.name;
+        let address = call(&mut self.sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
+        let row = call(&mut self.sentinel, &["SENTINEL", "MASTER", name]);
+        if let (Some(address), Some(row)) = (address, row) {
+            self.seen.read_group(&row, &address);
+        }
+        if started.is_witness
+            && let Some(named) = &self.seen.named
+        {
+            self.seen.primary.clone_from(&named.host);
+        }
+    }
+
+    fn poll_server(&mut self, host: &str) {
+        if self.seen.version.is_empty()
+            && let Some(reply) = call(&mut self.server, &["INFO", "server"])
+            && let Some(text) = reply.as_text()
+        {
+            let version = info::field(&text, "redoubt_version").unwrap_or_default();
+            version.clone_into(&mut self.seen.version);
+        }
+        let reply = call(&mut self.server, &["INFO", "replication", "persistence"]);
+        self.seen.responds = reply.is_some();
+        let text = reply.as_ref().and_then(resp::Value::as_text).unwrap_or_default();
+        // Without a reply, the role is unknown.
+        self.seen.read_info(&text, host);
+    }
+}

@@ -1,0 +1,175 @@
+//! `RedoubtCluster`, the native kind. Its defaults are the safe ones.
+
+use super::api::{self, Reclaim, Spec};
+use super::fields::Fields;
+use super::settings::{self, Settings};
+use super::{ManifestError, backups, claims, exporter};
+use crate::facts::Upstream;
+use crate::group::{
+    Group, Naming, Owner, Policy, SERVER_CONTAINER, SecretKey, Shape, Tls, Users, sizes,
+};
+use client::Login;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
+use serde_json::Value;
+
+pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, ManifestError> {
+    let mut spec: Spec = fields.take_all()?;
+    let settings = read_settings(fields, "settings", spec.settings.as_ref())?;
+    let sentinel_settings =
+        read_settings(fields, "sentinelSettings", spec.sentinel_settings.as_ref())?;
+    let metadata = spec.pod_template.as_ref().and_then(|template| template.metadata.clone());
+    let metadata = metadata.unwrap_or_default();
+    let pod = pod(&mut spec);
+    let service = spec.service.take().unwrap_or_default();
+    let mut group = Group {
+        sentinel_service: format!("{}-sentinel", owner.name),
+        naming: Naming::Own,
+        shape: shape(fields, &spec, &settings)?,
+        settings,
+        sentinel_settings: settings::for_sentinels(fields, "sentinelSettings", sentinel_settings)?,
+        image: given(spec.image),
+        image_pull_policy: given(spec.image_pull_policy),
+        resources: spec.resources.unwrap_or_default(),
+        policy: policy(spec.network_policy.unwrap_or_default(), &pod),
+        pod,
+        pod_labels: metadata.labels.unwrap_or_default(),
+        pod_annotations: metadata.annotations.unwrap_or_default(),
+        deletes_claims: spec
+            .storage
+            .as_ref()
+            .is_some_and(|storage| storage.reclaim == Some(Reclaim::Delete)),
+        claim: spec.storage.map(|storage| claim(fields, storage)).transpose()?,
+        exporter: spec.exporter.and_then(|exporter| exporter::container(exporter, "metrics")),
+        password: password(spec.password.unwrap_or_default(), &owner),
+        users: spec.users.map(|api::Users { secret, key }| {
+            Users::Secret(secret_key(api::SecretKey { secret, key }, "users.acl"))
+        }),
+        tls: tls(spec.tls.unwrap_or_default(), &owner),
+        follows: spec.replica_of.map(|other| upstream(fields, other)).transpose()?,
+        restore: spec
+            .restore
+            .map(|restore| backups::restore(fields, restore, &owner))
+            .transpose()?,
+        backups: spec.backup.map(|backup| backups::backups(fields, backup, &owner)).transpose()?,
+        service_type: service.kind,
+        service_annotations: service.annotations.unwrap_or_default(),
+        is_stopped: spec.stopped.unwrap_or(false),
+        owner,
+        ..Group::default()
+    };
+    add_defaults(&mut group);
+    Ok(group)
+}
+
+/// Treats an empty string, which templates often produce, as an unset field.
+pub(super) fn given(text: Option<String>) -> Option<String> {
+    text.filter(|text| !text.is_empty())
+}
+
+/// Returns a reference to a key of an existing secret.
+pub(super) fn secret_key(source: api::SecretKey, default_key: &str) -> SecretKey {
+    let key = given(source.key).unwrap_or_else(|| default_key.into());
+    SecretKey { secret: source.secret, key, is_made: false }
+}
+
+fn read_settings(
+    fields: &mut Fields,
+    path: &str,
+    value: Option<&Value>,
+) -> Result<Settings, ManifestError> {
+    value.map_or(Ok(Settings::new()), |value| settings::of_value(fields, path, value))
+}
+
+fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, ManifestError> {
+    let forwards = settings.iter().any(|(name, value)| name == "cluster-forward" && value == "yes");
+    match (spec.servers.unwrap_or(3), spec.shards.unwrap_or(1), spec.replica_of.is_some()) {
+        (0, ..) => Err(fields.refused("servers", "must be at least 1")),
+        (_, 0 | 2, _) => Err(fields
+            .refused("shards", "must be 1 or at least 3, because two shards have no majority")),
+        // A group that replicates from another group holds no elections.
+        (servers, 1, true) => Ok(Shape::Replicated { servers, witnesses: 0 }),
+        (servers, 1, false) => Ok(Shape::replicated(servers, 0)),
+        (.., true) => Err(fields.refused("replicaOf", "is not supported for a group with shards")),
+        (servers, shards, false) => Ok(Shape::Sharded { shards, replicas: servers - 1, forwards }),
+    }
+}
+
+/// Returns the spec of `podTemplate`, overridden by the top-level fields.
+fn pod(spec: &mut Spec) -> PodSpec {
+    let pod = spec.pod_template.take().and_then(|template| template.spec).unwrap_or_default();
+    PodSpec {
+        affinity: spec.affinity.take().or(pod.affinity),
+        tolerations: spec.tolerations.take().or(pod.tolerations),
+        node_selector: spec.node_selector.take().or(pod.node_selector),
+        topology_spread_constraints: spec
+            .topology_spread_constraints
+            .take()
+            .or(pod.topology_spread_constraints),
+        priority_class_name: given(spec.priority_class_name.take()).or(pod.priority_class_name),
+        service_account_name: given(spec.service_account_name.take()).or(pod.service_account_name),
+        image_pull_secrets: spec.image_pull_secrets.take().or(pod.image_pull_secrets),
+        ..pod
+    }
+}
+
+/// Adds default settings. A volume enables the append-only file, and 25% of the memory limit is reserved for buffers.
+fn add_defaults(group: &mut Group) {
+    let maxmemory = group.memory_limit(0).map(|bytes| ("maxmemory", (bytes / 4 * 3).to_string()));
+    let appendonly = group.claim.as_ref().map(|_| ("appendonly", "yes".to_owned()));
+    for (name, value) in maxmemory.into_iter().chain(appendonly) {
+        if !settings::has(&group.settings, name) {
+            group.settings.insert(0, (name.to_owned(), value));
+        }
+    }
+}
+
+fn claim(fields: &Fields, storage: api::Storage) -> Result<PersistentVolumeClaim, ManifestError> {
+    if sizes::of_quantity(&storage.size).is_none() {
+        let reason = format!("`{}` is not a size such as 10Gi", storage.size);
+        return Err(fields.refused("storage.size", reason));
+    }
+    Ok(claims::of_size(storage.size, given(storage.storage_class_name)))
+}
+
+fn password(password: api::Password, owner: &Owner) -> Option<SecretKey> {
+    let named = given(password.secret);
+    (password.enabled != Some(false)).then(|| SecretKey {
+        is_made: named.is_none(),
+        secret: named.unwrap_or_else(|| format!("{}-password", owner.name)),
+        key: given(password.key).unwrap_or_else(|| "password".into()),
+    })
+}
+
+fn upstream(fields: &Fields, other: api::ReplicaOf) -> Result<Upstream, ManifestError> {
+    let is_address =
+        |word: &String| !word.contains('/') && Login::default().take_address(word).is_ok();
+    if other.addresses.is_empty() || !other.addresses.iter().all(is_address) {
+        let reason = "must list servers or sentinels of the other group, as HOST:PORT";
+        return Err(fields.refused("replicaOf.addresses", reason));
+    }
+    let password = other.password.map(|password| secret_key(password, "password"));
+    Ok(Upstream {
+        addresses: other.addresses,
+        name: given(other.master_name),
+        password: password.map(|password| (password.secret, password.key)),
+        is_direct: false,
+    })
+}
+
+fn policy(policy: api::NetworkPolicy, pod: &PodSpec) -> Option<Policy> {
+    // The connections that the user's containers need are unknown.
+    let mut containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    let has_egress =
+        policy.egress.unwrap_or_else(|| containers.all(|one| one.name == SERVER_CONTAINER));
+    let clients = policy.from.unwrap_or_default();
+    (policy.enabled == Some(true)).then_some(Policy { clients, has_egress })
+}
+
+fn tls(tls: api::Tls, owner: &Owner) -> Option<Tls> {
+    let named = given(tls.secret);
+    tls.enabled.unwrap_or(named.is_some()).then(|| Tls {
+        is_made: named.is_none(),
+        secret: named.unwrap_or_else(|| format!("{}-tls", owner.name)),
+        keys: ["tls.crt", "tls.key", "ca.crt"].map(str::to_owned),
+    })
+}

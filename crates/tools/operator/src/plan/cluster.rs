@@ -1,0 +1,364 @@
+//! Forms a Redis Cluster and distributes its slots.
+//!
+//! All decisions are based on the nodes' views of each other and use node IDs, which are stable when addresses change.
+//! Slots are assigned only when the cluster is created; after that, they are migrated between nodes.
+
+use super::{PlanContext, PlannerState, Pod, RestorePhase, Stage, Step, View, restore};
+use crate::group::Member;
+use client::member::Member as Known;
+use client::slots::{SLOTS, Slots};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The approximate number of keys in one slot migration. It limits how long their clients are blocked.
+const KEYS_AT_ONCE: u64 = 5_000;
+
+/// An operation on cluster nodes. Pods are identified by name, and nodes by ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClusterOperation {
+    /// Assign unowned slots.
+    AssignSlots {
+        /// The pod.
+        at: String,
+        /// The configuration epoch to set if the node has none yet.
+        epoch: u64,
+        /// The first and last slot of each range.
+        slots: Vec<(u16, u16)>,
+    },
+    /// Introduce nodes to each other.
+    Meet {
+        /// The pod that receives the command.
+        at: String,
+        /// The pods that it is not connected to.
+        whom: Vec<String>,
+    },
+    /// Replicate from a primary.
+    Replicate {
+        /// The pod.
+        at: String,
+        /// The primary.
+        primary: String,
+    },
+    /// Migrate slots to another node.
+    MigrateSlots {
+        /// The source pod.
+        from: String,
+        /// The target node.
+        to: String,
+        /// The first and last slot of each range.
+        slots: Vec<(u16, u16)>,
+    },
+    /// Forget a node that is permanently gone.
+    Forget {
+        /// The pods that still list the node.
+        at: Vec<String>,
+        /// The node.
+        id: String,
+    },
+}
+
+/// A pod whose server responds.
+#[derive(Clone, Copy)]
+struct Node<'a> {
+    name: &'a str,
+    view: &'a View,
+    /// The member, or `None` if the pod is being removed by a scale-down.
+    member: Option<&'a Member>,
+}
+
+impl Node<'_> {
+    fn slots(&self) -> usize {
+        self.view.me.slots.len()
+    }
+}
+
+struct Cluster<'a> {
+    cx: &'a PlanContext<'a>,
+    /// The desired number of primaries.
+    shards: usize,
+    /// The nodes in member order, followed by those that are being removed.
+    nodes: Vec<Node<'a>>,
+    /// The node with the most complete view of the cluster.
+    hub: Node<'a>,
+}
+
+pub(super) fn arrange(cx: &PlanContext<'_>) -> Option<Step> {
+    let shards = usize::from(cx.wanted.shards?);
+    let wanted = cx.member_pods().filter(|(member, _)| cx.is_wanted(&member.name));
+    let wanted = wanted.filter_map(|(member, pod)| node(&member.name, pod, Some(member)));
+    let others = cx.seen.pods.iter().filter(|(name, _)| !cx.is_wanted(name));
+    let others = others.filter_map(|(name, pod)| node(name, pod, None));
+    let nodes: Vec<Node<'_>> = wanted.chain(others).collect();
+    let known =
+        |node: &Node<'_>| node.view.all().map(|member| member.slots.len().max(1)).sum::<usize>();
+    let hub = *nodes.iter().rev().max_by_key(|node| known(node))?;
+    let cluster = Cluster { cx, shards, nodes, hub };
+    let rules = [
+        Cluster::begin,
+        Cluster::meet,
+        Cluster::agree,
+        Cluster::remember,
+        Cluster::forget,
+        Cluster::reassign_slots,
+        Cluster::switch_over,
+        Cluster::follow,
+        Cluster::rebalance,
+    ];
+    rules.iter().find_map(|rule| rule(&cluster))
+}
+
+fn node<'a>(name: &'a str, pod: &'a Pod, member: Option<&'a Member>) -> Option<Node<'a>> {
+    let view = pod.view.as_ref().filter(|_| pod.stage != Stage::Terminating)?;
+    Some(Node { name, view, member })
+}
+
+impl<'a> Cluster<'a> {
+    /// In a new cluster, assigns each initial primary the unowned slots of its share before the nodes meet. All nodes
+    /// must respond, because a missing one may belong to a cluster that has data. A cluster whose data was lost with
+    /// its pods is created again.
+    fn begin(&self) -> Option<Step> {
+        let memory = &self.cx.seen.memory;
+        if memory.has_begun {
+            let has_slots = self.nodes.iter().any(|node| !owners(node.view).is_empty());
+            let is_lost = !has_slots && !self.cx.keeps_data() && self.silent().is_none();
+            return is_lost
+                .then(|| Step::SaveState(PlannerState { has_begun: false, ..memory.clone() }));
+        }
+        // Nodes keep the slots from an earlier cluster, or from the topology with which this one started.
+        let known = self.nodes.iter().flat_map(|node| node.view.all());
+        let taken: Slots = known.flat_map(|known| known.slots.iter()).collect();
+        let free = |(first, last): (u16, u16)| -> Slots {
+            (first..=last).filter(|slot| !taken.contains(*slot)).collect()
+        };
+        let firsts = self.cx.wanted.members.iter().take(self.shards);
+        let shares = firsts.zip(shares(self.shards)).map(|(member, share)| (member, free(share)));
+        let (place, (member, slots)) =
+            shares.enumerate().find(|(_, (_, slots))| !slots.is_empty())?;
+        if let Some(silent) = self.silent() {
+            return Some(Step::Wait(format!(
+                "waiting for {silent} to respond before creating the cluster"
+            )));
+        }
+        let epoch = u64::try_from(place).unwrap_or_default() + 1;
+        // In an existing cluster, the member may be a replica.
+        let is_primary = |node: &&Node<'_>| node.member.is_some() && !node.view.me.is_replica();
+        let mut primaries = self.nodes.iter().filter(is_primary);
+        let at = primaries.clone().find(|node| node.name == member.name).or(primaries.next())?;
+        let order =
+            ClusterOperation::AssignSlots { at: at.name.to_owned(), epoch, slots: slots.ranges() };
+        Some(Step::Cluster(order))
+    }
+
+    /// Returns a member that does not respond.
+    fn silent(&self) -> Option<&'a str> {
+        let responds = |name: &str| self.nodes.iter().any(|node| node.name == name);
+        let mut members = self.cx.members();
+        members.find(|member| !responds(&member.name)).map(|member| member.name.as_str())
+    }
+
+    /// Introduces nodes that never met, that changed address while no other node was running, or that were forgotten
+    /// while they were down and still list the others.
+    fn meet(&self) -> Option<Step> {
+        let hub = &self.hub.view.me.id;
+        let is_known = |node: &&Node<'_>| {
+            let id = &node.view.me.id;
+            let is_linked = self.hub.view.of(id).is_some_and(|known| known.is_linked);
+            id == hub || is_linked && node.view.of(hub).is_some()
+        };
+        let belongs = |node: &&Node<'_>| node.member.is_some() || node.slots() > 0;
+        let unknown_nodes = self.nodes.iter().filter(belongs).filter(|node| !is_known(node));
+        let whom: Vec<String> = unknown_nodes.map(|node| node.name.to_owned()).collect();
+        let at = self.hub.name.to_owned();
+        (!whom.is_empty()).then_some(Step::Cluster(ClusterOperation::Meet { at, whom }))
+    }
+
+    /// Waits until all nodes agree on the slots, which the later rules depend on.
+    fn agree(&self) -> Option<Step> {
+        let hubs = owners(self.hub.view);
+        let mut members = self.nodes.iter().filter(|node| node.member.is_some());
+        let other = members.find(|node| owners(node.view) != hubs)?;
+        let wait = format!("{} and {} do not yet agree on the slots", self.hub.name, other.name);
+        Some(Step::Wait(wait))
+    }
+
+    /// Records that the cluster has been created. After that, the initial slot assignment never runs again.
+    fn remember(&self) -> Option<Step> {
+        let memory = &self.cx.seen.memory;
+        let owners = self.hub.view.all().filter(|node| !node.slots.is_empty());
+        let (count, slots) =
+            owners.fold((0, 0), |(count, slots), node| (count + 1, slots + node.slots.len()));
+        if memory.has_begun || slots != usize::from(SLOTS) {
+            return None;
+        }
+        let mut memory = PlannerState { has_begun: true, shards: count, ..memory.clone() };
+        if self.cx.wanted.restore.is_some() && memory.restoring == RestorePhase::NotYet {
+            // Every node must respond, to confirm that none has data.
+            if let Some(silent) = self.silent() {
+                return Some(Step::Wait(format!(
+                    "waiting for {silent} to respond before restoring the backup"
+                )));
+            }
+            if let Some(obstacle) = restore::obstacle(self.cx) {
+                return Some(Step::Wait(obstacle));
+            }
+            memory.restoring = RestorePhase::Begun;
+        }
+        Some(Step::SaveState(memory))
+    }
+
+    /// Forgets nodes that no longer exist. A node whose volume was lost returns with a new ID, and a removed pod never
+    /// returns. The old IDs remain in every node's table until all nodes receive `CLUSTER FORGET`.
+    fn forget(&self) -> Option<Step> {
+        let answering = self.cx.seen.pods.len() == self.nodes.len();
+        if !answering || self.silent().is_some() {
+            return None;
+        }
+        let is_gone = |known: &Known| {
+            let has_failed = known.has_flag("fail") || known.has_flag("noaddr");
+            has_failed && !self.nodes.iter().any(|node| node.view.me.id == known.id)
+        };
+        let follows =
+            |id: &String| self.nodes.iter().any(|node| node.view.me.primary.as_ref() == Some(id));
+        let is_lost = |known: &Known| known.slots.is_empty() || !self.cx.keeps_data();
+        let views = self.nodes.iter().flat_map(|node| node.view.all());
+        let mut gone_nodes =
+            views.filter(|known| is_gone(known) && is_lost(known) && !follows(&known.id));
+        let id = gone_nodes.next()?.id.clone();
+        let knowing = self.nodes.iter().filter(|node| node.view.of(&id).is_some());
+        let at = knowing.map(|node| node.name.to_owned()).collect();
+        Some(Step::Cluster(ClusterOperation::Forget { at, id }))
+    }
+
+    /// Reassigns the slots of a forgotten node whose data was stored only in its pod.
+    fn reassign_slots(&self) -> Option<Step> {
+        if self.cx.keeps_data() || !self.cx.seen.memory.has_begun || self.silent().is_some() {
+            return None;
+        }
+        let free: Slots = (0..SLOTS).filter(|slot| owner(self.hub.view, *slot).is_none()).collect();
+        let primaries =
+            self.nodes.iter().filter(|node| node.member.is_some() && !node.view.me.is_replica());
+        let node = primaries.min_by_key(|node| node.slots()).filter(|_| !free.is_empty())?;
+        let order = ClusterOperation::AssignSlots {
+            at: node.name.to_owned(),
+            epoch: 0,
+            slots: free.ranges(),
+        };
+        Some(Step::Cluster(order))
+    }
+
+    /// Switches over from a primary that is being removed to a remaining replica, if the shard is still needed.
+    fn switch_over(&self) -> Option<Step> {
+        let owners = self.nodes.iter().filter(|node| node.slots() > 0);
+        let (staying, leaving): (Vec<&Node<'_>>, Vec<&Node<'_>>) =
+            owners.partition(|node| node.member.is_some());
+        if staying.len() >= self.shards {
+            return None;
+        }
+        let node = leaving.iter().find(|node| self.cx.failover_target(node.name).is_some())?;
+        Some(self.cx.switch_over(node.name, "the group is scaling down"))
+    }
+
+    /// Returns the desired primaries: those that own slots, plus as many empty ones as are needed.
+    fn primaries(&self) -> Vec<Node<'a>> {
+        let wanted = || self.nodes.iter().filter(|node| node.member.is_some());
+        let owners = wanted().filter(|node| node.slots() > 0);
+        let empty = wanted().filter(|node| node.slots() == 0 && !node.view.me.is_replica());
+        owners.chain(empty).take(self.shards).copied().collect()
+    }
+
+    /// Makes the other nodes replicas. Each goes to the primary with the fewest replicas, preferably that of its own
+    /// shard.
+    fn follow(&self) -> Option<Step> {
+        let primaries = self.primaries();
+        let is_primary =
+            |node: &Node<'_>| primaries.iter().any(|primary| primary.name == node.name);
+        let followers = |primary: &Node<'_>| {
+            let follows =
+                |node: &&Node<'_>| node.view.me.primary.as_ref() == Some(&primary.view.me.id);
+            self.nodes.iter().filter(|node| node.member.is_some()).filter(follows).count()
+        };
+        let shard = |node: &Node<'_>| node.member.map(|member| member.shard);
+        let mut idle = self.nodes.iter().filter(|node| {
+            node.member.is_some()
+                && node.slots() == 0
+                && !node.view.me.is_replica()
+                && !is_primary(node)
+        });
+        let wanted = usize::from(self.cx.wanted.replicas);
+        let needy = primaries.iter().find(|primary| followers(primary) < wanted);
+        let (node, primary) = if let Some(node) = idle.next() {
+            let order = |primary: &&Node<'_>| (followers(primary), shard(primary) != shard(node));
+            (node, primaries.iter().min_by_key(order)?)
+        } else {
+            // Move a replica from a primary that has too many.
+            let rich = primaries.iter().find(|primary| followers(primary) > wanted)?;
+            let follows =
+                |node: &&Node<'_>| node.view.me.primary.as_ref() == Some(&rich.view.me.id);
+            (self.nodes.iter().filter(|node| node.member.is_some()).find(follows)?, needy?)
+        };
+        let order = ClusterOperation::Replicate {
+            at: node.name.to_owned(),
+            primary: primary.view.me.id.clone(),
+        };
+        Some(Step::Cluster(order))
+    }
+
+    /// Migrates slots off nodes that are being removed, and rebalances when the number of primaries has changed. A
+    /// manual slot distribution is otherwise preserved.
+    fn rebalance(&self) -> Option<Step> {
+        let memory = &self.cx.seen.memory;
+        let primaries = self.primaries();
+        if primaries.len() < self.shards || !memory.has_begun {
+            return None;
+        }
+        if let Some(node) = self.nodes.iter().find(|node| node.view.is_moving) {
+            return Some(Step::Wait(format!("a slot migration is in progress on {}", node.name)));
+        }
+        let is_primary =
+            |node: &Node<'_>| primaries.iter().any(|primary| primary.name == node.name);
+        let leaving = self.nodes.iter().find(|node| node.slots() > 0 && !is_primary(node));
+        let is_shared_out = usize::from(memory.shards) == self.shards;
+        let largest = primaries.iter().max_by_key(|node| (node.slots(), Reverse(node.name)));
+        let from = leaving.or(largest.filter(|_| !is_shared_out))?;
+        let to = primaries.iter().min_by_key(|node| (node.slots(), node.name))?;
+        if leaving.is_none() && from.slots() <= to.slots() + 1 {
+            let shards = u16::try_from(self.shards).unwrap_or(SLOTS);
+            return Some(Step::SaveState(PlannerState { shards, ..memory.clone() }));
+        }
+        let slots = usize::from(SLOTS);
+        let keeps = if leaving.is_some() { 0 } else { slots / self.shards };
+        let needed = slots.div_ceil(self.shards).saturating_sub(to.slots()).max(1);
+        let count = (from.slots() - keeps).min(needed).min(portion(from));
+        let slots: Slots = from.view.me.slots.iter().take(count).collect();
+        let (from, to) = (from.name.to_owned(), to.view.me.id.clone());
+        Some(Step::Cluster(ClusterOperation::MigrateSlots { from, to, slots: slots.ranges() }))
+    }
+}
+
+/// Returns how many of a node's slots contain about [`KEYS_AT_ONCE`] keys.
+fn portion(node: &Node<'_>) -> usize {
+    let slots = u64::try_from(node.slots()).unwrap_or(u64::MAX);
+    let count = KEYS_AT_ONCE.saturating_mul(slots) / node.view.keys.max(1);
+    usize::try_from(count).unwrap_or(usize::MAX).max(1)
+}
+
+/// Returns the slots of each node, according to `view`.
+fn owners(view: &View) -> BTreeMap<&str, &Slots> {
+    let owners = view.all().filter(|known| !known.slots.is_empty());
+    owners.map(|known| (known.id.as_str(), &known.slots)).collect()
+}
+
+/// Returns the owner of a slot, according to `view`.
+fn owner(view: &View, slot: u16) -> Option<&Known> {
+    view.all().find(|known| known.slots.contains(slot))
+}
+
+/// Returns the first and last slot of each of `count` equal ranges.
+fn shares(count: usize) -> impl Iterator<Item = (u16, u16)> {
+    // Round to the nearest slot, as other cluster tools do.
+    let start = move |index: usize| {
+        let slot = (2 * usize::from(SLOTS) * index + count) / (2 * count.max(1));
+        u16::try_from(slot).unwrap_or(SLOTS)
+    };
+    (0..count).map(move |index| (start(index), start(index + 1).saturating_sub(1)))
+}

@@ -1,0 +1,233 @@
+//! The planner's input types.
+
+use crate::facts::Report;
+use crate::group::Member;
+use client::member;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The desired state of a group.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DesiredState {
+    /// The pods, starting with the initial primaries.
+    pub members: Vec<Member>,
+    /// The number of shards, or `None` for an unsharded group.
+    pub shards: Option<u16>,
+    /// The number of replicas of each primary.
+    pub replicas: u16,
+    /// The upstream group that all servers replicate from. If set, no server accepts writes.
+    pub follows: Option<String>,
+    /// The group must run no pods.
+    pub is_stopped: bool,
+    /// The pod templates of the current manifest.
+    pub templates: Templates,
+    /// The pod templates of the last known good manifest.
+    pub former: Option<Templates>,
+    /// The hash of the settings.
+    pub settings: String,
+    /// The size of each PVC.
+    pub claim_bytes: Option<u64>,
+    /// The template hash of the pod that restores a backup into a new cluster, if the manifest specifies a restore.
+    pub restore: Option<String>,
+}
+
+/// The template hashes of a group's pods.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Templates {
+    /// An identifier of the templates that does not depend on the number of pods.
+    pub version: String,
+    /// The template hash of each member's pod.
+    pub of: BTreeMap<String, String>,
+}
+
+/// The observed state of a group.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ObservedState {
+    /// The group's pods.
+    pub pods: BTreeMap<String, Pod>,
+    /// The group's PVCs.
+    pub claims: BTreeMap<String, Claim>,
+    /// The persisted planner state.
+    pub memory: PlannerState,
+    /// The user has paused reconciliation.
+    pub is_paused: bool,
+    /// The pods that the user has fenced.
+    pub fenced: BTreeSet<String>,
+    /// The pod that the user has requested to promote.
+    pub promoted: Option<String>,
+    /// The servers of a previous operator, while the group has no pods of its own.
+    pub former: Option<PreviousServers>,
+    /// The pod that restores a backup.
+    pub restorer: Option<RestorePod>,
+}
+
+/// Servers of another owner, in pods that have the names of this group's pods.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PreviousServers {
+    /// The pod of the primary, if there is one.
+    pub primary: Option<String>,
+    /// The stateful sets whose deletion would also delete their PVCs.
+    pub takes_claims: Vec<String>,
+    /// The action that the user must take before this group can start.
+    pub request: String,
+    /// The servers are unrelated to this group.
+    pub is_foreign: bool,
+}
+
+/// The observed state of a PVC.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// The requested size.
+    pub bytes: u64,
+    /// The pod that the PVC belongs to.
+    pub server: String,
+    /// Set if the server has been the primary. The highest value marks the most recent primary.
+    pub turn: Option<u64>,
+    /// The PVC was expanded, and the pod needs a restart to see the new size.
+    pub needs_restart: bool,
+    /// Kubernetes would delete the PVC with one of its owners, although the manifest does not request that.
+    pub is_tied: bool,
+    /// The reason why the PVC cannot be expanded to the desired size.
+    pub growth_error: Option<String>,
+}
+
+/// The planner state that persists between steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlannerState {
+    /// The group has had a primary, or the cluster has had all slots assigned. After that, it is not initialized again.
+    pub has_begun: bool,
+    /// The last version with which all pods were healthy.
+    pub good: Option<String>,
+    /// The version whose first pod failed to start.
+    pub refused: Option<String>,
+    /// The number of primaries over which the slots were last balanced.
+    pub shards: u16,
+    /// The progress of a new cluster's restore.
+    pub restoring: RestorePhase,
+    /// The members whose data matters, desired or not: all that have had a pod and have not been removed. They are
+    /// recreated after all pods were deleted, even if the group was scaled down in the meantime.
+    pub crew: Vec<Member>,
+}
+
+/// The progress of restoring a backup into a new cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestorePhase {
+    /// The cluster has not formed yet, or no restore was specified when it formed.
+    #[default]
+    NotYet,
+    /// The restore has started, and all data comes from the backup.
+    Begun,
+    /// The restore is complete, and the data belongs to the clients.
+    Done,
+}
+
+/// The pod that restores a backup. It retries until it succeeds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestorePod {
+    /// The name of the pod.
+    pub name: String,
+    /// The UID, which distinguishes the pod from others with the same name.
+    pub uid: String,
+    /// The template hash.
+    pub template: String,
+    /// The lifecycle stage.
+    pub stage: Stage,
+    /// The restore has completed.
+    pub is_done: bool,
+    /// The message of the last failure.
+    pub failure_message: Option<String>,
+}
+
+/// The lifecycle stage of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// The pod exists but is not ready yet.
+    #[default]
+    Starting,
+    /// The pod cannot start, for this reason.
+    Stuck(String),
+    /// The pod is ready.
+    Ready,
+    /// The pod is terminating.
+    Terminating,
+    /// The pod has terminated and will not restart.
+    Terminated,
+}
+
+/// The observed state of a pod.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent observations")]
+pub struct Pod {
+    /// The UID, which distinguishes the pod from others with the same name.
+    pub uid: String,
+    /// The template hash.
+    pub template: String,
+    /// The hash of the settings that the pod was created with.
+    pub settings: String,
+    /// The pod was created before the user requested a restart.
+    pub is_old: bool,
+    /// The pod is a witness, which has no data.
+    pub is_witness: bool,
+    /// The pod is not labelled as a primary, so the Service for writes does not route to it.
+    pub is_missing_primary_label: bool,
+    /// The lifecycle stage.
+    pub stage: Stage,
+    /// How long the pod has been in this stage, on the operator's clock.
+    pub since: Duration,
+    /// How long the pod's node has been unresponsive.
+    pub node_silent: Option<Duration>,
+    /// The pod's node is being drained.
+    pub is_leaving_node: bool,
+    /// The agent's report, or `None` if the agent does not respond.
+    pub report: Option<Report>,
+    /// The server's view of the Redis Cluster.
+    pub view: Option<View>,
+}
+
+/// A node's view of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The node's own entry.
+    pub me: member::Member,
+    /// The entries of the other nodes.
+    pub others: Vec<member::Member>,
+    /// A slot migration from or to the node is in progress.
+    pub is_moving: bool,
+    /// The number of keys on the node.
+    pub keys: u64,
+}
+
+impl View {
+    /// Returns the entry of the node `id`.
+    pub fn of(&self, id: &str) -> Option<&member::Member> {
+        self.all().find(|member| member.id == id)
+    }
+
+    /// Returns all entries, starting with the node's own.
+    pub fn all(&self) -> impl Iterator<Item = &member::Member> {
+        [&self.me].into_iter().chain(&self.others)
+    }
+}
+
+/// The planner's timeouts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// The timeout for an unresponsive node.
+    pub node: Duration,
+    /// The timeout for a pod that cannot start.
+    pub stuck: Duration,
+    /// The timeout for a pod that starts but does not become ready.
+    pub start: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Timeouts {
+        Timeouts {
+            node: Duration::from_mins(5),
+            stuck: Duration::from_mins(1),
+            start: Duration::from_mins(10),
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! A local group of three agents and their servers, each with its own loopback address.
+//!
+//! Dropping the group kills the agents and their servers.
+
+use base::HostPort;
+use client::{Address, Client};
+use operator::facts::{AGENT_PORT, Facts, Peer, Report, Role};
+use resp::Value;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::thread;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const SERVERS: u8 = 3;
+const PORT: u16 = 6379;
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for any awaited condition.
+const WAIT_MAX_MS: u64 = 30_000;
+
+/// The number of groups that this process has started.
+static GROUPS: AtomicU8 = AtomicU8::new(0);
+
+/// A running test group.
+pub struct Group {
+    directory: TempDir,
+    /// The second and third octets of the loopback addresses.
+    net: (u8, u8),
+    agents: Vec<Child>,
+}
+
+/// Waits until `holds` returns a value.
+pub fn wait<T>(what: &str, mut holds: impl FnMut() -> Option<T>) -> T {
+    let began = base::clock::monotonic();
+    loop {
+        if let Some(found) = holds() {
+            return found;
+        }
+        assert!(base::clock::monotonic().since(began).0 < WAIT_MAX_MS, "timed out: {what}");
+        thread::yield_now();
+    }
+}
+
+impl Group {
+    /// Starts a new group with these settings, and waits until it is healthy.
+    pub fn start(settings: &str) -> Group {
+        build_server();
+        // Other runs of these tests may be in progress.
+        let id = std::process::id().to_le_bytes();
+        let net = (id[0], id[1] ^ GROUPS.fetch_add(1, Ordering::Relaxed).reverse_bits());
+        let mut group = Group { directory: tempfile::tempdir().unwrap(), net, agents: Vec::new() };
+        let servers = (0..SERVERS).map(|at| Peer { name: name(at), host: group.host(at) });
+        let facts = Facts {
+            name: "mymaster".to_owned(),
+            servers: servers.collect(),
+            port: PORT,
+            quorum: 2,
+            sentinel_settings: vec![("down-after-milliseconds".to_owned(), "1000".to_owned())],
+            first_primary: Some(name(0)),
+            ..Facts::default()
+        };
+        let facts = serde_json::to_string(&facts).unwrap();
+        for at in 0..SERVERS {
+            group.mount(at, "group/group.json", &facts);
+            group.mount(at, "group/redis.conf", settings);
+            group.mount(at, "password/password", "old");
+        }
+        group.agents = (0..SERVERS).map(|at| group.spawn(at)).collect();
+        group.wait_healthy();
+        group
+    }
+
+    fn spawn(&self, at: u8) -> Child {
+        let log = self.directory.path().join(format!("{at}.log"));
+        let log = fs::File::options().create(true).append(true).open(log).unwrap();
+        Command::new(env!("CARGO_BIN_EXE_redoubt-operator"))
+            .args(["instance", "--old-password", "1", "--root"])
+            .arg(self.root(at))
+            .env("POD_NAME", name(at))
+            .env("POD_IP", self.host(at))
+            .env_remove("KUBERNETES_SERVICE_HOST")
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap()
+    }
+
+    fn root(&self, at: u8) -> PathBuf {
+        self.directory.path().join(at.to_string())
+    }
+
+    /// Returns the data directory of a pod.
+    pub fn data(&self, at: u8) -> PathBuf {
+        self.root(at).join("data")
+    }
+
+    fn host(&self, at: u8) -> String {
+        format!("127.{}.{}.{}", self.net.0, self.net.1, at + 1)
+    }
+
+    /// Changes a file that is mounted into a pod.
+    pub fn mount(&self, at: u8, file: &str, text: &str) {
+        let path = self.root(at).join("etc/redoubt").join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let new = path.with_extension("new");
+        fs::write(&new, text).unwrap();
+        fs::rename(new, path).unwrap();
+    }
+
+    /// Returns the status and body of the agent's response for `path`.
+    pub fn page(&self, at: u8, path: &str) -> Option<(u16, String)> {
+        let address = Address::Tcp(HostPort::new(self.host(at), AGENT_PORT));
+        let mut client = Client::connect(&address, TIMEOUT).ok()?;
+        client.send_raw(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).ok()?;
+        let reply = String::from_utf8(client.read_until_closed(1 << 20).ok()?).unwrap();
+        let (head, body) = reply.split_once("\r\n\r\n")?;
+        Some((head.split(' ').nth(1)?.parse().unwrap(), body.to_owned()))
+    }
+
+    /// Returns the report of a pod.
+    pub fn report(&self, at: u8) -> Report {
+        let page = self.page(at, "/status");
+        page.map(|(_, body)| serde_json::from_str(&body).unwrap()).unwrap_or_default()
+    }
+
+    /// Returns the primary, if all other servers replicate from it.
+    pub fn leader(&self) -> Option<u8> {
+        let reports: Vec<Report> = (0..SERVERS).map(|at| self.report(at)).collect();
+        let leader = (0..SERVERS).zip(&reports).find(|(_, report)| report.role == Role::Primary);
+        let host = self.host(leader?.0);
+        let is_healthy = reports.iter().all(|report| report.is_in_sync && report.primary == host);
+        leader.map(|(at, _)| at).filter(|_| is_healthy)
+    }
+
+    /// Waits until all replicas are in sync with one primary, and returns that primary.
+    pub fn wait_healthy(&self) -> u8 {
+        wait("a primary with all replicas in sync", || self.leader())
+    }
+
+    /// Connects to a server with this password. An empty password skips authentication.
+    pub fn connect(&self, at: u8, password: &str) -> Result<Client, String> {
+        let address = Address::Tcp(HostPort::new(self.host(at), PORT));
+        let mut client = Client::connect(&address, TIMEOUT).map_err(|error| error.to_string())?;
+        if !password.is_empty() {
+            client.auth(None, password).map_err(|error| error.to_string())?;
+        }
+        Ok(client)
+    }
+
+    /// Sends a command to a server.
+    pub fn send_command(&self, at: u8, args: &[&str]) -> Value {
+        let passwords = ["old", "new", ""];
+        let mut client = passwords.iter().find_map(|word| self.connect(at, word).ok()).unwrap();
+        client.call(args).unwrap()
+    }
+
+    /// Returns the process ID of a server.
+    pub fn process(&self, at: u8) -> Pid {
+        let info = self.send_command(at, &["INFO", "server"]);
+        let id = client::info::number(&info.as_text().unwrap(), "process_id").unwrap();
+        Pid::from_raw(i32::try_from(id).unwrap()).unwrap()
+    }
+
+    /// Sends SIGTERM to all agents and waits for them to exit.
+    pub fn stop(&mut self) {
+        for agent in &self.agents {
+            kill_process(Pid::from_child(agent), Signal::TERM).unwrap();
+        }
+        for mut agent in self.agents.drain(..) {
+            let status = wait("an agent to exit", || agent.try_wait().unwrap());
+            assert!(status.success(), "{status}");
+        }
+    }
+
+    /// Starts all agents again.
+    pub fn start_again(&mut self) {
+        self.agents = (0..SERVERS).map(|at| self.spawn(at)).collect();
+        self.wait_healthy();
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        for agent in &mut self.agents {
+            // Killing an agent does not stop its server.
+            let id = agent.id();
+            let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
+            let _ = agent.kill();
+            let _ = agent.wait();
+            for child in children.unwrap_or_default().split_whitespace() {
+                let _ = kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL);
+            }
+        }
+    }
+}
+
+fn name(at: u8) -> String {
+    format!("db-{at}")
+}
+
+/// Builds the server unless it is already next to the agent, as it is when the whole workspace is tested.
+fn build_server() {
+    let agent = PathBuf::from(env!("CARGO_BIN_EXE_redoubt-operator"));
+    if !agent.with_file_name("redoubt").exists() {
+        let built = Command::new(env!("CARGO")).args(["build", "--package", "redoubt"]).status();
+        assert!(built.unwrap().success());
+    }
+}

@@ -1,0 +1,112 @@
+//! The suites: tasks that test the release build as a black box, with the arguments of a short and of a long run.
+//!
+//! `cargo xtask test` runs all short runs concurrently. `cargo xtask soak` runs long runs one at a time; each is sized to
+//! take less than 10 minutes on two cores.
+
+use crate::failure::Outcome;
+use crate::jobs::Job;
+use crate::workspace;
+use std::env;
+
+/// The placeholder for the path of the release build in the arguments of a suite.
+const SERVER: &str = "SERVER";
+
+/// A named invocation of `cargo xtask`.
+#[derive(Clone, Copy)]
+pub struct Suite {
+    /// The name in the output and in `cargo xtask soak NAME`.
+    pub name: &'static str,
+    /// The task and its options, separated by spaces.
+    pub arguments: &'static str,
+}
+
+const fn suite(name: &'static str, arguments: &'static str) -> Suite {
+    Suite { name, arguments }
+}
+
+/// The short runs, longest first. `interop` includes those of `crash`, `differential` and `linearizability`.
+pub const SHORT: &[Suite] = &[
+    suite("interop", "interop --program SERVER"),
+    suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
+    suite("alerts", "alerts --program SERVER"),
+    suite("backups", "backups --cycles 1 --program SERVER"),
+    suite("backups-mocks", "backups --mocks --program SERVER"),
+    suite("kills", "drill --runs 10 --program SERVER"),
+    suite("kills-frozen", "drill --freeze --runs 2 --program SERVER"),
+    suite("kills-mixed", "drill --mixed --runs 2 --program SERVER"),
+    suite("partitions", "drill --partitions --sample 3 --program SERVER"),
+    suite("switchovers", "drill --handovers 6 --program SERVER"),
+    suite("workers", "workers --switchovers 3 --program SERVER"),
+    suite("losses", "drill --losses --program SERVER"),
+    suite("instructions", "bench --instructions --check --program SERVER"),
+    suite("lua-replies", "programs"),
+];
+
+/// The long runs.
+pub const LONG: &[Suite] = &[
+    suite("simulated-failovers", "simulate --failovers 50000 --clusters 0"),
+    suite("simulated-clusters", "simulate --failovers 0 --clusters 4000"),
+    suite("differential", "differential --program SERVER"),
+    suite("differential-replicated", "differential --replicated --program SERVER"),
+    suite("linearizability", "linearizability --program SERVER"),
+    suite("crash", "crash --cycles 200 --seed 2 --program SERVER"),
+    suite("kills", "drill --runs 100 --program SERVER"),
+    suite("kills-frozen", "drill --freeze --runs 5 --program SERVER"),
+    suite("kills-mixed", "drill --mixed --runs 50 --program SERVER"),
+    suite("switchovers", "drill --handovers 400 --program SERVER"),
+    suite("workers", "workers --program SERVER"),
+    suite("partitions", "drill --partitions --program SERVER"),
+    suite("backups-directory", "backups --store directory --cycles 40 --program SERVER"),
+    suite("backups-s3", "backups --store s3 --cycles 30 --program SERVER"),
+    suite("backups-azure", "backups --store azure --cycles 30 --program SERVER"),
+    suite("backups-memory", "backups --gigabytes 1 --program SERVER"),
+    suite("cluster-manager", "interop --only cluster-manager-lines --program SERVER"),
+    suite("cluster-traps", "interop --only traps-of-clusters --program SERVER"),
+    suite(
+        "kubernetes-manifests",
+        "kubernetes --program SERVER --only guide-failover,guide-enterprise,guide-chart,plain-pods,default-user-off,sentinel-password,foreign-tls,volume-contents,strangers,name-conflict,strict-namespace",
+    ),
+    suite(
+        "kubernetes-failures",
+        "kubernetes --program SERVER --only primary-deleted,all-deleted,hung-server,without-operator,silent-node,node-lost",
+    ),
+    suite("kubernetes-operator", "kubernetes --program SERVER --only operator-killed,addresses"),
+    suite(
+        "kubernetes-api-server",
+        "kubernetes --program SERVER --only without-api-server,service-without-api-server,minute-without-api-server,blocked-api-server",
+    ),
+    suite(
+        "kubernetes-changes",
+        "kubernetes --program SERVER --only new-image,bad-image,setting,volume,scaled,shards,fixed-volume,memory-limit",
+    ),
+    suite("kubernetes-clients", "kubernetes --program SERVER --only clients"),
+    suite(
+        "kubernetes-secrets",
+        "kubernetes --program SERVER --only password,another-password,certificate,password-switched",
+    ),
+    suite(
+        "kubernetes-foreign-secrets",
+        "kubernetes --program SERVER --only password-switched-failover,password-switched-cluster,password-switched-enterprise",
+    ),
+    suite(
+        "kubernetes-backups",
+        "kubernetes --program SERVER --only backup,backup-s3,backup-cluster,other-site,bootstrap-node",
+    ),
+    suite("kubernetes-scale", "kubernetes --program SERVER --only many-deployments"),
+];
+
+impl Suite {
+    /// Returns the job that runs the suite.
+    ///
+    /// # Errors
+    /// Returns an error if the path of this executable is unknown.
+    pub fn job(self) -> Outcome<Job> {
+        let server = workspace::target().join("release/redoubt").display().to_string();
+        let arguments = self.arguments.split(' ');
+        let arguments: Vec<_> =
+            arguments.map(|word| if word == SERVER { &server } else { word }).collect();
+        let mut job = Job::new(self.name, env::current_exe()?, &arguments);
+        job.command.env("CARGO_MANIFEST_DIR", workspace::root().join("xtask"));
+        Ok(job)
+    }
+}
