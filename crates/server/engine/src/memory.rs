@@ -159,6 +159,18 @@ impl Memory {
     }
 }
 
+/// Returns the size above which a replication or snapshot buffer must spill to disk because of `maxmemory`.
+///
+/// These buffers do not count towards `maxmemory`, and a container's limit usually leaves only a third of it as
+/// headroom.
+pub fn buffer_bytes_max(maxmemory: i64) -> u64 {
+    const BYTES_MIN: u64 = 8 << 20;
+    match maxmemory.unsigned_abs() {
+        0 => u64::MAX,
+        bytes => (bytes / 16).max(BYTES_MIN),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -70,7 +70,11 @@ impl SnapshotPoint {
     /// O(shards).
     pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<SnapshotPoint> {
         let compression = node.settings.rdbcompression.get();
-        SnapshotPoint::with_limits(node, alone, Encoding { compression, dialect }, LIMITS)
+        let ceiling = engine::memory::buffer_bytes_max(node.settings.maxmemory.get());
+        let spill_bytes =
+            usize::try_from(ceiling).map_or(SPILL_BYTES, |bytes| bytes.min(SPILL_BYTES));
+        let limits = Limits { spill_bytes, ..LIMITS };
+        SnapshotPoint::with_limits(node, alone, Encoding { compression, dialect }, limits)
     }
 
     /// Takes a snapshot point for a full sync. Also returns `None` if the node has failed. If the replicas cannot load

@@ -4,7 +4,7 @@
 
 use conf::ClassLimit;
 
-/// The lag up to which the disk is never used. A replica with a lower output limit is disconnected, as in Redis.
+/// The lag up to which the disk is not used. A replica with a lower output limit is disconnected, as in Redis.
 const IN_MEMORY_BYTES: u64 = 64 << 20;
 /// The files may use the disk space that would be free without them, divided by this number.
 const DISK_SHARE: u64 = 4;
@@ -12,9 +12,11 @@ const DISK_SHARE: u64 = 4;
 /// Returns the lag at which spilling starts, or `None` if `size` does not exceed the `hard` memory limit.
 ///
 /// The threshold is well below that limit, because the disk writer must first catch up with the stream.
-pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit) -> Option<u64> {
+/// It is lower if `maxmemory` is small.
+pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit, maxmemory: i64) -> Option<u64> {
+    let ceiling = engine::memory::buffer_bytes_max(maxmemory);
     let soft = if limits.soft_bytes == 0 { u64::MAX } else { limits.soft_bytes };
-    (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES))
+    (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES).min(ceiling))
 }
 
 /// Returns the maximum size of the files, given their current size `held` and the `free` disk space, in bytes.
@@ -40,7 +42,19 @@ mod tests {
         ] {
             let limits = ClassLimit { soft_bytes: soft * MB, ..ClassLimit::default() };
             let expected = expected.map(|at| at * MB);
-            assert_eq!(begins_at(size * MB, hard * MB, &limits), expected, "{size} {hard} {soft}");
+            assert_eq!(
+                begins_at(size * MB, hard * MB, &limits, 0),
+                expected,
+                "{size} {hard} {soft}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_small_maxmemory_lowers_the_threshold() {
+        for (maxmemory, expected) in [(1, 8), (96, 8), (384, 24), (1024, 64), (65536, 64)] {
+            let found = begins_at(8192 * MB, 256 * MB, &ClassLimit::default(), maxmemory << 20);
+            assert_eq!(found, Some(expected * MB), "{maxmemory} MB");
         }
     }
 
