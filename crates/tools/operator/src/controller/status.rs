@@ -33,6 +33,8 @@ pub(super) fn of(
 ) -> Value {
     let mut holding = conditions(wanted, seen, outcome.step);
     add_failures(&mut holding, outcome);
+    holding.push(listing("UnsupportedFields", "NotSupported", &group.unserved));
+    // The deprecated name of the same condition.
     holding.push(listing("UnservedFields", "NotServed", &group.unserved));
     holding.push(listing("ImageReplaced", "NotRedoubt", &group.replaced_images));
     holding.extend(backups.map(|report| backed_up(report, Timestamp::now().as_second())));

@@ -179,12 +179,20 @@ pub struct Store {
     #[schemars(pattern("^(s3|az|gs)://.+"))]
     pub store: Option<String>,
     /// A PersistentVolumeClaim to use instead of an object store.
+    pub persistent_volume_claim: Option<String>,
+    /// A deprecated name of persistentVolumeClaim.
     pub claim: Option<String>,
     /// The directory on the claim. The default is the name of the group.
+    pub path: Option<String>,
+    /// A deprecated name of path.
     pub folder: Option<String>,
     /// A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.
+    pub credentials_secret: Option<String>,
+    /// A deprecated name of credentialsSecret.
     pub access: Option<String>,
     /// The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is "ca.crt".
+    pub ca_secret: Option<SecretKey>,
+    /// A deprecated name of caSecret.
     pub authority: Option<SecretKey>,
     /// The passphrase or age identity that encrypts the backups. The default key is "passphrase".
     pub passphrase: Option<SecretKey>,
@@ -199,14 +207,21 @@ pub struct Store {
 
 /// Continuous backup.
 #[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct Backup {
     /// The location of the backups.
     #[serde(flatten)]
     pub store: Store,
     /// The interval between full snapshots, such as 30m, 12h or 7d. The default is 24h.
     #[schemars(pattern("^[0-9]+[smhd]$"))]
+    pub snapshot_interval: Option<String>,
+    /// A deprecated name of snapshotInterval.
+    #[schemars(pattern("^[0-9]+[smhd]$"))]
     pub every: Option<String>,
     /// The retention period: how far back a restore can go. The default is 30d.
+    #[schemars(pattern("^[0-9]+[smhd]$"))]
+    pub retention: Option<String>,
+    /// A deprecated name of retention.
     #[schemars(pattern("^[0-9]+[smhd]$"))]
     pub keep: Option<String>,
 }

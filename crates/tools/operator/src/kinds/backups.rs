@@ -14,12 +14,17 @@ pub(super) fn backups(
     backup: api::Backup,
     owner: &Owner,
 ) -> Result<Backups, ManifestError> {
-    let api::Backup { every, keep, store: location } = backup;
-    for (path, span) in [("backup.every", &every), ("backup.keep", &keep)] {
+    let api::Backup { snapshot_interval, every, retention, keep, store: location } = backup;
+    let duration = |new: (&'static str, _), old: (&'static str, _)| {
+        let (name, span): (_, Option<String>) = either(fields, "backup", new, old)?;
         if span.as_ref().is_some_and(|span| !is_span(span)) {
-            return Err(fields.refused(path, "must be a duration such as 30m, 24h or 7d"));
+            return Err(fields
+                .refused(&format!("backup.{name}"), "must be a duration such as 30m, 24h or 7d"));
         }
-    }
+        Ok(span)
+    };
+    let every = duration(("snapshotInterval", snapshot_interval), ("every", every))?;
+    let keep = duration(("retention", retention), ("keep", keep))?;
     Ok(Backups { store: store(fields, "backup", location, owner)?, every, keep })
 }
 
@@ -38,30 +43,63 @@ fn store(
     store: api::Store,
     owner: &Owner,
 ) -> Result<Store, ManifestError> {
-    let claim = given(store.claim);
+    let (_, claim) = either(
+        fields,
+        path,
+        ("persistentVolumeClaim", store.persistent_volume_claim),
+        ("claim", store.claim),
+    )?;
+    let (path_field, directory) =
+        either(fields, path, ("path", store.path), ("folder", store.folder))?;
+    let (_, access) = either(
+        fields,
+        path,
+        ("credentialsSecret", store.credentials_secret),
+        ("access", store.access),
+    )?;
+    let (_, authority) =
+        either(fields, path, ("caSecret", store.ca_secret), ("authority", store.authority))?;
+    let claim = given(claim);
     let place = match (given(store.store), &claim) {
         (Some(url), None) if SCHEMES.iter().any(|scheme| url.starts_with(scheme)) => url,
-        (None, Some(_)) => given(store.folder).unwrap_or_else(|| owner.name.clone()),
+        (None, Some(_)) => given(directory).unwrap_or_else(|| owner.name.clone()),
         _ => {
-            let reason = "needs either a store, such as s3://BUCKET/PREFIX, or a claim";
+            let reason =
+                "needs either a store, such as s3://BUCKET/PREFIX, or a persistentVolumeClaim";
             return Err(fields.refused(path, reason));
         }
     };
     if claim.is_some() && (place.starts_with('/') || place.split('/').any(|name| name == "..")) {
-        return Err(
-            fields.refused(&format!("{path}.folder"), "must be a relative path within the claim")
-        );
+        return Err(fields
+            .refused(&format!("{path}.{path_field}"), "must be a relative path within the claim"));
     }
     Ok(Store {
         place,
         claim,
-        access: given(store.access),
-        authority: store.authority.map(|key| secret_key(key, "ca.crt")),
+        access: given(access),
+        authority: authority.map(|key| secret_key(key, "ca.crt")),
         passphrase: store.passphrase.map(|key| secret_key(key, "passphrase")),
         service_account: given(store.service_account_name),
         pod_labels: store.pod_labels.unwrap_or_default(),
         resources: store.resources,
     })
+}
+
+/// Returns the name and value of whichever is set of a field and its deprecated name.
+fn either<T>(
+    fields: &Fields,
+    path: &str,
+    new: (&'static str, Option<T>),
+    old: (&'static str, Option<T>),
+) -> Result<(&'static str, Option<T>), ManifestError> {
+    match (&new.1, &old.1) {
+        (Some(_), Some(_)) => {
+            let reason = format!("is the deprecated name of {}; set only one of them", new.0);
+            Err(fields.refused(&format!("{path}.{}", old.0), reason))
+        }
+        (None, Some(_)) => Ok(old),
+        _ => Ok(new),
+    }
 }
 
 fn is_span(text: &str) -> bool {

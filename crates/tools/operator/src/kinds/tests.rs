@@ -421,3 +421,15 @@ fn every_field_of_the_native_kind_has_a_description() {
         check(part, schema);
     }
 }
+
+#[test]
+fn backup_fields_are_accepted_under_their_deprecated_names() {
+    let read = |fields: &str| {
+        of_kind("redoubt.io/v1", "RedoubtCluster", &format!("{{backup: {{{fields}}}}}"))
+    };
+    let new = "persistentVolumeClaim: c, path: p, credentialsSecret: s, caSecret: {secret: ca}, snapshotInterval: 1h, retention: 2d";
+    let old = "claim: c, folder: p, access: s, authority: {secret: ca}, every: 1h, keep: 2d";
+    assert_eq!(read(new).unwrap(), read(old).unwrap());
+    assert_ne!(read(new).unwrap(), read("persistentVolumeClaim: c").unwrap());
+    assert_eq!(read(&format!("{new}, keep: 3d")).unwrap_err().path, "spec.backup.keep");
+}
