@@ -19,7 +19,7 @@ const GAP_MS_MAX: u64 = 1_000;
 /// # Errors
 /// Returns an error if a step of the manual fails, or data is lost.
 pub fn quick_start(namespace: &Namespace) -> Outcome {
-    let manual = fs::read_to_string(workspace::root().join("docs/kubernetes.md"))?;
+    let manual = fs::read_to_string(workspace::root().join("docs/kubernetes/quick-start.md"))?;
     namespace.apply(manual.split("```").nth(1).unwrap_or_default().trim_start_matches("yaml"))?;
     namespace.condition("redoubt/shop", "Ready", "True")?;
     let login = namespace.login("shop")?;

@@ -6,7 +6,7 @@ use resp::value::Value;
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
 
-const MANUAL: &str = include_str!("../../../../docs/security.md");
+const MANUAL: &str = include_str!("../../../../docs/security/authentication.md");
 const FORWARDING: &[&str] = &["--cluster-forward", "yes", "--cluster-node-timeout", "30000"];
 const READONLY: &str = "READONLY You can't write against a read only replica.";
 const APP: &str = "acl setuser app reset on >pw ~app:* +@all -@dangerous +sort";
