@@ -187,8 +187,8 @@ impl AppliedConfig {
         if passwords.are_settled() {
             return passwords;
         }
-        let others = mounted.facts.servers.iter().filter(|peer| peer.name != agent.options.pod);
-        let agree = others.map(|peer| {
+        let peers = || mounted.facts.servers.iter().filter(|peer| peer.name != agent.options.pod);
+        let agree = peers().map(|peer| {
             if passwords.toggles_auth() {
                 let report = peers::report(&peer.host)?;
                 return Some(report.wants_password == Some(!passwords.wanted.is_empty()));
@@ -200,6 +200,13 @@ impl AppliedConfig {
             (PeerReadiness::Unresponsive, _) | (_, None) => PeerReadiness::Unresponsive,
             _ => PeerReadiness::Agree,
         });
+        // A server that has toggled has reached all others, even one whose DNS name is still stale for this pod.
+        let has_toggled =
+            |host| connector.accepts(host, "", TIMEOUT) == Some(passwords.wanted.is_empty());
+        let is_confirmed = others == PeerReadiness::Unresponsive
+            && passwords.toggles_auth()
+            && peers().any(|peer| has_toggled(&peer.host));
+        let others = if is_confirmed { PeerReadiness::Agree } else { others };
         let now = base::clock::monotonic();
         let step = passwords.next(others, now.since(self.stepped), agent.options.old_password);
         let Some(step) = step else { return passwords };
