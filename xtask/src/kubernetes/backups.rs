@@ -15,7 +15,8 @@ const RESTORED_MS: u64 = 480_000;
 /// The maximum write gap of an undisturbed group.
 const GAP_MS_MAX: u64 = 1_000;
 /// The maximum write gap during a shard failover.
-const SHARD_GAP_MS_MAX: u64 = 10_000;
+/// With TLS, clients are redirected to host names, so this includes the 30 s for which DNS caches a replaced pod.
+const SHARD_GAP_MS_MAX: u64 = 40_000;
 /// The label selector for the pods of the group that is backed up.
 const SHOP: &str = "redoubt.io/group=shop";
 
