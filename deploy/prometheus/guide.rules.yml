@@ -1,5 +1,5 @@
 # Nine widely copied alert rules, unmodified, to show that existing rules keep working. Some of their expressions do not
-# match their intent (docs/metrics.md); redis.rules.yml has corrected versions of all nine. Load only one of the two
+# match their intent (docs/operate/monitoring.md); redis.rules.yml has corrected versions of all nine. Load only one of the two
 # files.
 groups:
   - name: redis-availability

@@ -1,6 +1,6 @@
 # Alerts for Redis, Valkey and Redoubt: single servers, groups under Sentinel, and clusters. They work with the metrics of
 # a Redoubt server, of `redoubt exporter` and of redis_exporter. To monitor several groups with one Prometheus, add a
-# `group` label to their series (docs/metrics.md).
+# `group` label to their series (docs/operate/monitoring.md).
 groups:
   - name: redis-availability
     rules:

@@ -5,7 +5,7 @@
 //! threads, from the scheduler statistics, divided by the number of replies. It does not depend on the speed of the
 //! generator. Rounds are interleaved and aggregated, so that other activity on the host affects all servers equally.
 //!
-//! An option selects the benchmark ([`BENCHMARKS`]). Each has its own block in `docs/performance.md`.
+//! An option selects the benchmark ([`BENCHMARKS`]). Each has its own block in `docs/benchmarks.md`.
 
 mod client_latency;
 mod comparisons;
@@ -83,7 +83,7 @@ pub struct BenchContext<'a> {
     pub argv: &'a [String],
 }
 
-/// A benchmark. Its name is both the option that selects it and its block in `docs/performance.md`.
+/// A benchmark. Its name is both the option that selects it and its block in `docs/benchmarks.md`.
 struct Benchmark {
     name: &'static str,
     keys: u64,
@@ -149,7 +149,7 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     fs::remove_dir_all(&measuring.directory)?;
     println!("{text}");
     if write_docs {
-        report::write_docs(&workspace::root().join("docs/performance.md"), measure.name, &text)?;
+        report::write_docs(&workspace::root().join("docs/benchmarks.md"), measure.name, &text)?;
     }
     verdicts.finish()
 }

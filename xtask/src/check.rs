@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_file_outside_the_crates_selects_those_that_are_built_from_it() {
-        check(&["docs/tls.md"], &[]);
+        check(&["docs/security/tls.md"], &[]);
         check(&["packaging/sentinel.conf"], &["crates/base64"]);
         check(&["Cargo.lock"], &["crates/base", "crates/base64", "crates/engine", "crates/server"]);
     }

@@ -22,8 +22,8 @@ enum Source {
 
 /// The generated files and their paths.
 const DOCUMENTS: [(Source, &str); 5] = [
-    (Source::Server("settings"), "docs/settings.md"),
-    (Source::Server("commands"), "docs/commands.md"),
+    (Source::Server("settings"), "docs/reference/settings.md"),
+    (Source::Server("commands"), "docs/reference/commands.md"),
     (Source::Server("redoubt.conf"), "packaging/redoubt.conf"),
     (Source::Operator("crds"), "deploy/helm/redoubt-operator/definitions.yaml"),
     (Source::Alerts, "deploy/kubernetes/alerts.yaml"),

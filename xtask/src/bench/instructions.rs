@@ -80,7 +80,7 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     }
     println!("{text}");
     if docs {
-        write_docs(&workspace::root().join("docs/performance.md"), "instructions", &text)?;
+        write_docs(&workspace::root().join("docs/benchmarks.md"), "instructions", &text)?;
     }
     let mut verdicts = Verdicts::default();
     check_target(&counts, &reference, &mut verdicts);

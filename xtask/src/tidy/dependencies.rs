@@ -1,4 +1,4 @@
-//! Checks that every third-party dependency of the workspace is used, and is justified in `docs/dependencies.md`.
+//! Checks that every third-party dependency of the workspace is used, and is justified in `docs/internals/dependencies.md`.
 
 use crate::failure::{During, Outcome};
 use crate::workspace;
@@ -6,7 +6,7 @@ use std::fs;
 use toml::{Table, Value};
 
 /// The document with one row per dependency.
-const DOCUMENT: &str = "docs/dependencies.md";
+const DOCUMENT: &str = "docs/internals/dependencies.md";
 
 /// Reports dependencies that are undocumented or unused.
 pub fn check() -> Outcome<Vec<String>> {
@@ -51,6 +51,6 @@ mod tests {
         let manifest =
             "[workspace.dependencies]\nbase = { path = 'x' }\none = '1'\ntwo = { version = '2' }";
         let found = without_reason(&manifest.parse().unwrap(), "| `one` | because |");
-        assert_eq!(found, ["two: no reason in docs/dependencies.md"]);
+        assert_eq!(found, ["two: no reason in docs/internals/dependencies.md"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that a setting that no code reads is documented as such. `docs/settings.md` is generated from these entries.
+//! Checks that a setting that no code reads is documented as such. `docs/reference/settings.md` is generated from these entries.
 
 use super::File;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Command metadata: name, flags, keys, arguments and reply.
 //!
 //! A row is the only description of its command. Arity, `COMMAND INFO`, `COMMAND DOCS`, key routing, ACL categories and
-//! `docs/commands.md` are all derived from it, so they cannot disagree. This crate implements no commands and is
+//! `docs/reference/commands.md` are all derived from it, so they cannot disagree. This crate implements no commands and is
 //! independent of the server.
 
 mod argument;

@@ -3,7 +3,7 @@
 //! Each reply has a *tag*, which is an offset in the replication log. It is the end of the connection's last write or,
 //! while reads must be as durable as writes, the end of the log when the reply was created. The reply may be sent once
 //! every *watermark* has passed its tag. Each watermark has one publisher. One is the offset sent to a replica that is
-//! keeping up (docs/design.md). The other is the offset written or synced to the append-only file, depending on
+//! keeping up (docs/internals/design.md). The other is the offset written or synced to the append-only file, depending on
 //! `appendfsync`; it is reset to 0 when the replication history is replaced. An inactive watermark has the maximum
 //! offset.
 //!

@@ -1,5 +1,5 @@
 //! Thread scheduling: CPU affinity from `server-cpulist` and related settings, and scheduler time slices
-//! (docs/design.md).
+//! (docs/internals/design.md).
 
 use base::CpuList;
 use conf::Text;

@@ -1,7 +1,7 @@
 //! The connections of all replicas, and sending the log to them.
 //!
 //! An event loop sends its writes itself before it replies. For small amounts, this is cheaper than waking the replicas
-//! thread and being woken by it (docs/design.md). The replicas thread handles larger amounts, data that a socket does
+//! thread and being woken by it (docs/internals/design.md). The replicas thread handles larger amounts, data that a socket does
 //! not accept, and all data while another thread is sending.
 //!
 //! Invariant: data read from the log is sent only after checking, after the read, that the replication history is still
