@@ -158,12 +158,23 @@ fn main() -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-fn print_docs(which: Option<&str>) -> i32 {
-    match which {
-        Some("settings") => print_output(&conf::markdown()),
-        Some("commands") => print_output(&commands::markdown()),
-        Some("redoubt.conf") => print_output(&conf::sample()),
-        _ => print_error("redoubt: internal-docs takes 'settings', 'commands' or 'redoubt.conf'\n"),
+/// Prints a document for `cargo xtask gen`.
+fn print_docs(name: Option<&str>) -> i32 {
+    let name = name.unwrap_or_default();
+    let text = match name {
+        "settings" => Some(conf::markdown()),
+        "ignored-settings" => Some(conf::ignored_markdown()),
+        "redoubt.conf" => Some(conf::sample()),
+        "commands" => Some(commands::markdown()),
+        "info" => Some(commands::server::info_markdown()),
+        "sentinel" => Some(sentinel::markdown()),
+        "server-metrics" => Some(exporter::catalog()),
+        "backup-metrics" => Some(backup::metric_catalog()),
+        _ => name.strip_prefix("commands/").and_then(commands::group_markdown),
+    };
+    match text {
+        Some(text) => print_output(&text),
+        None => print_error(&format!("redoubt internal-docs: unknown document '{name}'\n")),
     }
 }
 

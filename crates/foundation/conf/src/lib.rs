@@ -37,7 +37,7 @@ pub use choice::{
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
     ShutdownOn, Supervised, SyslogFacility, TlsAuthClients, TlsClientUser,
 };
-pub use docs::markdown;
+pub use docs::{ignored_markdown, markdown};
 pub use load::{ForeignLine, LineError, LoadError, LoadRequest, Loaded, Origin, RawLine, Warning};
 pub use plain::parse::bytes as parse_bytes;
 pub use plain::{Plain, ValueError};

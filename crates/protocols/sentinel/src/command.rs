@@ -8,6 +8,7 @@ mod control;
 mod show;
 mod subcommands;
 
+pub(crate) use subcommands::descriptions as subcommand_descriptions;
 pub use subcommands::names as subcommand_names;
 
 use crate::action::{Action, ClientId, Reply};

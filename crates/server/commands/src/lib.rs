@@ -57,7 +57,7 @@ mod waiting;
 
 use engine::Command;
 
-pub use docs::markdown;
+pub use docs::{group_markdown, markdown};
 
 /// Returns all commands, ordered by group.
 pub fn all() -> Vec<&'static Command> {

@@ -45,6 +45,8 @@ mod verification;
 mod watermark;
 mod writer;
 
+pub use status::metric_catalog;
+
 use client::ConnectionConfig;
 use gather::{Goal, Source};
 use maps::Map;

@@ -150,6 +150,11 @@ fn respond(path: &str, all: &ShardStatus, now: Millis) -> Response {
     }
 }
 
+/// Returns every metric in the Prometheus text format, with the value 0.
+pub fn metric_catalog() -> String {
+    metrics(&ShardStatus::default())
+}
+
 /// Formats the metrics. They are timestamps, so their age keeps growing if the process hangs or loses its servers.
 fn metrics(all: &ShardStatus) -> String {
     let series = |name: &str, help: &str, time: Millis| {

@@ -14,7 +14,7 @@ pub(crate) struct ClientSelection {
 }
 
 /// The numeric fields of a client, with their series.
-const NUMBERS: [(&str, &str); 9] = [
+pub(crate) const NUMBERS: [(&str, &str); 9] = [
     ("omem", "output_buffer_memory_usage_bytes"),
     ("tot-mem", "total_memory_consumed_bytes"),
     ("sub", "channel_subscriptions_count"),
@@ -27,7 +27,7 @@ const NUMBERS: [(&str, &str); 9] = [
 ];
 
 /// The fields that only newer servers report.
-const NEWER: [(&str, &str, Kind); 4] = [
+pub(crate) const NEWER: [(&str, &str, Kind); 4] = [
     ("watch", "shard_channel_watched_keys", Kind::Gauge),
     ("read-events", "read_events_total", Kind::Counter),
     ("avg-pipeline-len-sum", "pipeline_commands_total", Kind::Counter),

@@ -4,7 +4,7 @@ use crate::connection::find;
 use crate::page::Page;
 
 /// The settings that always have their own series.
-const ALWAYS: [&str; 4] = ["io-threads", "maxclients", "maxmemory", "repl-backlog-size"];
+pub(crate) const ALWAYS: [&str; 4] = ["io-threads", "maxclients", "maxmemory", "repl-backlog-size"];
 
 /// The optional configuration metrics to collect.
 #[derive(Clone, Copy, Debug, Default)]

@@ -16,6 +16,12 @@ pub(crate) fn series(field: &str) -> Option<(Kind, &'static str)> {
     gauge.map(|name| (Kind::Gauge, name)).or_else(|| counter().map(|name| (Kind::Counter, name)))
 }
 
+/// Returns the type and the name of every series in the tables.
+pub(crate) fn all() -> impl Iterator<Item = (Kind, &'static str)> {
+    let renamed = RENAMED_GAUGES.iter().chain(RENAMED_COUNTERS).map(|(field, _)| field);
+    GAUGES.iter().chain(COUNTERS).chain(renamed).copied().filter_map(series)
+}
+
 /// Returns the INFO field of the series `name`, if there is one.
 pub(crate) fn field(name: &str) -> Option<&'static str> {
     let same = GAUGES.iter().chain(COUNTERS).find(|field| **field == name).copied();

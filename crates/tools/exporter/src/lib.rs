@@ -7,6 +7,7 @@
 //! Invariants: a scrape scans keys only if configured to; every wait is bounded; input from servers and users is
 //! escaped before it becomes part of a page; no page contains a password.
 
+mod catalog;
 mod clients;
 mod cluster;
 mod collect;
@@ -28,6 +29,7 @@ mod sentinel;
 mod service;
 mod target;
 
+pub use catalog::catalog;
 pub use connection::{Connection, reason};
 pub use page::CONTENT_TYPE;
 

@@ -7,7 +7,7 @@ use crate::page::Page;
 use resp::Value;
 
 /// The INFO fields about the sentinel itself.
-const OWN: [&str; 5] = [
+pub(crate) const OWN: [&str; 5] = [
     "sentinel_masters",
     "sentinel_tilt",
     "sentinel_running_scripts",

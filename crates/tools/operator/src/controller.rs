@@ -47,6 +47,7 @@ use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, ResourceExt};
 use leader::Leader;
 use metrics::Metrics;
+pub use metrics::metric_catalog;
 pub use options::main;
 use std::collections::HashMap;
 use std::convert::Infallible;

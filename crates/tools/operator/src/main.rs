@@ -22,6 +22,21 @@ Usage: redoubt-operator COMMAND
 Run `redoubt-operator COMMAND --help` for details.
 ";
 
+const CRDS_HELP: &str = "\
+Print the CRDs, for `kubectl apply --server-side -f -`.
+
+Usage: redoubt-operator crds
+";
+
+const RENDER_HELP: &str = "\
+Print the objects that the operator generates from manifests, without a cluster.
+
+Usage: redoubt-operator render [FILE...]
+
+Reads standard input if no file is given. Pass related objects together, along with the config maps that they
+reference. Unsupported fields are listed on standard error. The exit code is 1 if a manifest is rejected.
+";
+
 fn main() -> ExitCode {
     let mut args = env::args_os();
     let program = args.next().unwrap_or_default();
@@ -33,13 +48,18 @@ fn main() -> ExitCode {
         _ => {}
     }
     let command = if args.is_empty() { "--help".into() } else { args.remove(0) };
+    let is_help = args.iter().any(|word| word == "--help" || word == "-h");
     match command.to_str().unwrap_or_default() {
+        "crds" if is_help => print_text(CRDS_HELP),
         "crds" => print_text(&kinds::definitions::stream()),
         "run" => controller::main(&args),
         "restore" => instance::restore(&args),
         "instance" => instance::main(&args),
+        "render" if is_help => print_text(RENDER_HELP),
         "render" => render::run(&args),
         "kubectl" => kubectl::run(&args),
+        // Used by `cargo xtask gen`.
+        "internal-metrics" => print_text(&controller::metric_catalog()),
         "-h" | "--help" | "help" => print_text(HELP),
         "-V" | "--version" => {
             print_text(concat!("redoubt-operator ", env!("CARGO_PKG_VERSION"), "\n"))

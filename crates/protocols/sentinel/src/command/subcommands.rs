@@ -39,6 +39,12 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     SUBCOMMANDS.iter().flat_map(|row| row.names).copied()
 }
 
+/// Returns the names and the HELP lines of each subcommand.
+pub(crate) fn descriptions()
+-> impl Iterator<Item = (&'static [&'static str], &'static [&'static str])> {
+    SUBCOMMANDS.iter().map(|row| (row.names, row.help))
+}
+
 static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         names: &["ckquorum"],

@@ -18,7 +18,7 @@ mod slowlog;
 mod time;
 
 use engine::Command;
-pub use info::{cpu_times, kilobytes, os, stats_names};
+pub use info::{cpu_times, info_markdown, kilobytes, os, stats_names};
 
 /// The group's commands.
 pub const COMMANDS: &[&Command] = &[

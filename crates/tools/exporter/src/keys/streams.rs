@@ -6,7 +6,7 @@ use crate::page::{Kind, Page};
 use resp::Value;
 
 /// The fields of XINFO STREAM and their series, without the prefix `stream_`. Older servers omit some fields.
-const FIELDS: [(&str, &str, Kind); 11] = [
+pub(crate) const FIELDS: [(&str, &str, Kind); 11] = [
     ("length", "length", Kind::Gauge),
     ("radix-tree-keys", "radix_tree_keys", Kind::Gauge),
     ("radix-tree-nodes", "radix_tree_nodes", Kind::Gauge),

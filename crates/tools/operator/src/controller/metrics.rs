@@ -81,6 +81,11 @@ impl Metrics {
     }
 }
 
+/// Returns the help text and the type of every metric in the Prometheus text format.
+pub fn metric_catalog() -> String {
+    Metrics::default().text(false)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@
 mod clients;
 mod counters;
 mod cpu;
+mod docs;
 pub(super) mod facts;
 mod keysizes;
 mod keyspace;
@@ -17,6 +18,7 @@ mod stats;
 mod tls;
 
 pub use cpu::times as cpu_times;
+pub use docs::markdown as info_markdown;
 use engine::{Args, Command, CommandResult, Context};
 use facts::Facts;
 pub use server::os;
@@ -52,8 +54,8 @@ enum Field {
     Later(&'static str, fn(&Facts<'_>) -> String),
     /// A field that is present if its function returns a value.
     When(&'static str, fn(&Facts<'_>) -> Option<String>),
-    /// Lines that the function writes.
-    Lines(fn(&Facts<'_>, &mut String)),
+    /// Lines that the function writes, and their formats for the reference.
+    Lines(&'static [&'static str], fn(&Facts<'_>, &mut String)),
 }
 
 /// One section.
@@ -88,23 +90,32 @@ const SECTIONS: &[Section] = &[
     Section { by_default: false, fields: tls::FIELDS, ..Section::new(&["tls"], "TLS") },
     Section {
         by_default: false,
-        fields: &[Field::Lines(counters::commands)],
+        fields: &[Field::Lines(
+            &["cmdstat_<command>:calls=,usec=,usec_per_call=,rejected_calls=,failed_calls="],
+            counters::commands,
+        )],
         ..Section::new(&["commandstats"], "Commandstats")
     },
     Section {
-        fields: &[Field::Lines(counters::errors)],
+        fields: &[Field::Lines(&["errorstat_<code>:count="], counters::errors)],
         ..Section::new(&["errorstats"], "Errorstats")
     },
     Section {
         by_default: false,
-        fields: &[Field::Lines(counters::latencies)],
+        fields: &[Field::Lines(
+            &["latency_percentiles_usec_<command>:p<percentile>=,..."],
+            counters::latencies,
+        )],
         ..Section::new(&["latencystats"], "Latencystats")
     },
     Section {
         fields: &[Field::Always("cluster_enabled", |facts| facts::flag(facts.node.slots.is_on()))],
         ..Section::new(&["cluster"], "Cluster")
     },
-    Section { fields: &[Field::Lines(keyspace::dbs)], ..Section::new(&["keyspace"], "Keyspace") },
+    Section {
+        fields: &[Field::Lines(&["db<n>:keys=,expires=,avg_ttl="], keyspace::dbs)],
+        ..Section::new(&["keyspace"], "Keyspace")
+    },
     Section {
         by_default: false,
         by_name_only: true,
@@ -114,7 +125,10 @@ const SECTIONS: &[Section] = &[
     Section {
         by_default: false,
         by_name_only: true,
-        fields: &[Field::Lines(keysizes::distributions)],
+        fields: &[Field::Lines(
+            &["db<n>_distrib_<type>_<measure>:<length>=<keys>,..."],
+            keysizes::distributions,
+        )],
         ..Section::new(&["keysizes"], "Keysizes")
     },
 ];
@@ -156,7 +170,7 @@ fn show(section: &Section, facts: &Facts<'_>, text: &mut String) {
         let (name, value) = match field {
             Field::Always(name, value) | Field::Later(name, value) => (name, Some(value(facts))),
             Field::When(name, value) => (name, value(facts)),
-            Field::Lines(write) => {
+            Field::Lines(_, write) => {
                 write(facts, text);
                 continue;
             }

@@ -43,7 +43,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("rdb_last_load_keys_expired", |facts| facts.node.saves.state().loaded.1.to_string()),
     Always("rdb_last_load_keys_loaded", |facts| facts.node.saves.state().loaded.0.to_string()),
     Always("rdb_last_load_keys_dropped", |facts| facts.node.saves.state().dropped_keys.to_string()),
-    Lines(opaque_keys),
+    Lines(&["opaque_keys", "opaque_types:<type>=<keys>,..."], opaque_keys),
     Always("opaque_module_aux_records", |facts| {
         facts.node.retained_module_data().len().to_string()
     }),

@@ -90,7 +90,7 @@ pub(super) const FIELDS: &[Field] = &[
             settings.min_replicas_to_write.get() > 0 && settings.min_replicas_max_lag.get() > 0;
         counts.then(|| facts.replication().good_replicas.to_string())
     }),
-    Lines(replicas),
+    Lines(&["slave<n>:ip=,port=,state=,offset=,lag=[,type=]"], replicas),
     // From Valkey 8.
     Always("replicas_waiting_psync", |facts| facts.replication().awaited_replicas.to_string()),
     Always("master_failover_state", |facts| facts.replication().failover.into()),
