@@ -3,31 +3,21 @@
 //! Most of them are printed by the binaries. `--check` compares instead of writing, so that a stale file fails the
 //! tests.
 
+mod command_line;
+mod crd;
+mod metrics;
+
 use crate::failure::{During, Outcome, ensure};
 use crate::verdicts::Verdicts;
 use crate::{alerts, build, run, workspace};
 use std::fs;
 use std::process::Command;
 
-/// The source of a generated file.
-#[derive(Clone, Copy)]
-enum Source {
-    /// The output of `redoubt internal-docs` with this argument.
-    Server(&'static str),
-    /// The output of `redoubt-operator` with this argument.
-    Operator(&'static str),
-    /// The Prometheus alerting rules.
-    Alerts,
-}
+/// The directory of the manual's reference.
+const REFERENCE: &str = "docs/reference";
 
-/// The generated files and their paths.
-const DOCUMENTS: [(Source, &str); 5] = [
-    (Source::Server("settings"), "docs/reference/settings.md"),
-    (Source::Server("commands"), "docs/reference/commands.md"),
-    (Source::Server("redoubt.conf"), "packaging/redoubt.conf"),
-    (Source::Operator("crds"), "deploy/helm/redoubt-operator/definitions.yaml"),
-    (Source::Alerts, "deploy/kubernetes/alerts.yaml"),
-];
+/// The pages of the reference that `redoubt internal-docs` prints as Markdown.
+const PRINTED_PAGES: [&str; 5] = ["commands", "settings", "ignored-settings", "sentinel", "info"];
 
 /// Writes all generated files.
 ///
@@ -35,8 +25,9 @@ const DOCUMENTS: [(Source, &str); 5] = [
 /// Returns an error if the build fails or a file cannot be generated.
 pub fn write() -> Outcome {
     build::binaries()?;
-    for (source, path) in DOCUMENTS {
-        fs::write(workspace::root().join(path), printed(source)?).during(|| path.to_owned())?;
+    fs::create_dir_all(workspace::root().join(REFERENCE).join("commands"))?;
+    for (path, text) in documents()? {
+        fs::write(workspace::root().join(&path), text).during(|| path.clone())?;
         println!("wrote {path}");
     }
     Ok(())
@@ -44,20 +35,65 @@ pub fn write() -> Outcome {
 
 /// Compares every document with the output of the development binaries, which the caller has built.
 pub fn check(verdicts: &mut Verdicts) {
-    for (source, path) in DOCUMENTS {
-        let outcome = printed(source).and_then(|wanted| {
-            let found = fs::read_to_string(workspace::root().join(path)).unwrap_or_default();
-            ensure(found == wanted, || "is stale; run `cargo xtask gen`".to_owned())
-        });
-        verdicts.outcome(&format!("gen: {path}"), outcome);
+    match documents() {
+        Ok(documents) => {
+            for (path, expected) in documents {
+                let found = fs::read_to_string(workspace::root().join(&path)).unwrap_or_default();
+                let outcome =
+                    ensure(found == expected, || "is stale; run `cargo xtask gen`".to_owned());
+                verdicts.outcome(&format!("gen: {path}"), outcome);
+            }
+        }
+        Err(failure) => {
+            verdicts.outcome("gen", Err(failure));
+        }
     }
 }
 
-fn printed(source: Source) -> Outcome<String> {
-    let (program, arguments) = match source {
-        Source::Server(name) => ("redoubt", vec!["internal-docs", name]),
-        Source::Operator(name) => ("redoubt-operator", vec![name]),
-        Source::Alerts => return alerts::object(),
+/// Returns the path and the contents of every generated file.
+fn documents() -> Outcome<Vec<(String, String)>> {
+    let definitions = output("redoubt-operator", &["crds"])?;
+    let page = |name: &str, text: String| (format!("{REFERENCE}/{name}.md"), text);
+    let mut documents = vec![
+        page("command-line", command_line::page()?),
+        page("metrics", metrics::page()?),
+        page("crd", crd::page(&definitions)?),
+        ("packaging/redoubt.conf".to_owned(), internal_docs("redoubt.conf")?),
+        ("deploy/helm/redoubt-operator/definitions.yaml".to_owned(), definitions),
+        ("deploy/kubernetes/alerts.yaml".to_owned(), alerts::object()?),
+    ];
+    for name in PRINTED_PAGES {
+        documents.push(page(name, internal_docs(name)?));
+    }
+    // The index of commands links to the page of each group.
+    let index = internal_docs("commands")?;
+    for (group, _) in index.split("](commands/").skip(1).filter_map(|rest| rest.split_once(".md)"))
+    {
+        let name = format!("commands/{group}");
+        documents.push(page(&name, internal_docs(&name)?));
+    }
+    Ok(documents)
+}
+
+fn internal_docs(name: &str) -> Outcome<String> {
+    output("redoubt", &["internal-docs", name])
+}
+
+fn output(program: &str, arguments: &[&str]) -> Outcome<String> {
+    run::output(binary(program).args(arguments))
+}
+
+/// Returns a command that runs a development binary.
+fn binary(program: &str) -> Command {
+    Command::new(workspace::target().join("debug").join(program))
+}
+
+/// Escapes text for a cell of a Markdown table. Outside of code spans, `<` would start an HTML tag.
+fn cell(text: &str) -> String {
+    let escape = |(at, part): (usize, &str)| match at % 2 {
+        0 => part.replace('<', "&lt;"),
+        _ => part.to_owned(),
     };
-    run::output(Command::new(workspace::target().join("debug").join(program)).args(arguments))
+    let parts: Vec<String> = text.split('`').enumerate().map(escape).collect();
+    parts.join("`").replace('|', "\\|").replace('\n', " ")
 }
