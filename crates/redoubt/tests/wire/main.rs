@@ -20,6 +20,7 @@ mod drill;
 mod durable;
 mod failover;
 mod failures;
+mod formats;
 mod forward_rights;
 mod forwards;
 mod groups;
