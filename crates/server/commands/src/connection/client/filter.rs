@@ -152,11 +152,11 @@ impl Filter {
         if args.left() == 0 {
             return Err(CommandError::Syntax);
         }
-        let (terms, option) = match option.strip_prefix(b"not-") {
-            Some(option) => (&mut self.without, option),
+        let (terms, name) = match option.strip_prefix(b"not-") {
+            Some(name) => (&mut self.without, name),
             None => (&mut self.with, &option[..]),
         };
-        match option {
+        match name {
             b"id" => terms.ids.get_or_insert_default().extend(ids(args)?),
             b"type" => terms.class = Some(class_of(args.bytes()?)?),
             b"user" => terms.user = Some(args.bytes()?.to_vec()),
@@ -172,7 +172,8 @@ impl Filter {
                 let db = u32::try_from(args.integer()?);
                 terms.db = Some(db.map_err(|_| CommandError::DbOutOfRange)?);
             }
-            _ => return self.take_once(option, args),
+            // These options cannot be negated.
+            _ => return self.take_once(&option, args),
         }
         Ok(())
     }

@@ -169,6 +169,8 @@ fn kill_takes_several_ids_and_capabilities() {
         ("client kill id 2 3", ":2\r\n"),
         ("client kill id 2 9999 3 4 skipme yes", ":3\r\n"),
         ("client kill not-id 2 3", ":2\r\n"),
+        ("client kill not-maxage 0", "-ERR syntax error\r\n"),
+        ("client kill not-skipme no", "-ERR syntax error\r\n"),
         ("client kill not-id 2 9999 id 2 3", ":1\r\n"),
         ("client kill id 2 id 3", ":2\r\n"),
         ("client kill id 2 0", "-ERR client-id should be greater than 0\r\n"),
