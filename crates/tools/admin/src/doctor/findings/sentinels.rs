@@ -15,7 +15,10 @@ pub(super) fn no_quorum(topology: &Topology, findings: &mut Vec<Finding>) {
         let Some(((sentinel, group), text)) = no_quorum_view else { continue };
         let known = group.sentinels.len() + 1;
         let mut fix = vec![Step::manual("restart the failed sentinels")];
-        if group.quorum > known as u64 {
+        if known < 3 {
+            // A quorum of 1 would hide the cause, and allow a split brain.
+            fix.push(Step::manual("run at least 3 sentinels, and check that they announce addresses at which they reach each other (sentinel announce-ip)"));
+        } else if group.quorum > known as u64 {
             let most = known / 2 + 1;
             let steps = views.iter().map(|(sentinel, _)| {
                 let description = format!("lower the quorum to {most} of {known}");
@@ -131,6 +134,14 @@ mod tests {
         }
         let expected = [11, 12, 13].map(|port| format!("{port}: SENTINEL SET g quorum 2"));
         assert_eq!(words(&found(no_quorum, &topology)[0]), expected);
+        for sentinel in &mut topology.sentinels {
+            sentinel.groups[0].sentinels.clear();
+        }
+        let isolated = format!("{:?}", found(no_quorum, &topology));
+        assert!(
+            isolated.contains("announce-ip") && !isolated.contains("SENTINEL SET"),
+            "{isolated}"
+        );
         let mut topology = watched();
         for server in &mut topology.servers {
             server.info.push_str("slave_priority:0\r\n");
