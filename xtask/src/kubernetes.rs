@@ -102,8 +102,9 @@ const EXCLUSIVE: [Scenario; 15] = [
     ("operator-killed", operator_crashes::survived),
     ("silent-node", drills::node_silent),
     ("node-lost", drills::node_lost),
-    ("many-deployments", strict::many_deployments),
     (UPGRADE, clients::upgrade),
+    // Last, because the Deployment controller stays busy for minutes afterwards.
+    ("many-deployments", strict::many_deployments),
 ];
 
 /// Runs the task.

@@ -61,6 +61,15 @@ pub fn restart() -> Outcome {
     scale(PODS)
 }
 
+/// Deletes the operator's pods and waits for their replacements.
+///
+/// # Errors
+/// Returns an error if the new pods do not become ready in time.
+pub fn replace_pods() -> Outcome {
+    kubectl(&[SPACE, "delete", "pods", "--all"])?;
+    running(PODS)
+}
+
 fn scale(count: usize) -> Outcome {
     kubectl(&[SPACE, "scale", "deployment", NAME, &format!("--replicas={count}")])?;
     running(count)

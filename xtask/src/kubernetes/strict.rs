@@ -99,8 +99,8 @@ pub fn many_deployments(namespace: &Namespace) -> Outcome {
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": (0..DEPLOYMENTS).map(deployment).collect::<Vec<_>>() });
     let file = namespace.file("deployments.json", &list.to_string())?.display().to_string();
     other.kubectl(&["create", "--validate=false", "--filename", &file])?;
-    operator::stop()?;
-    operator::restart()?;
+    // Scaling would wait until the Deployment controller has processed all of them.
+    operator::replace_pods()?;
     namespace.object(
         "databases.spotahome.com/v1",
         "RedisFailover",
