@@ -2,11 +2,12 @@
 //!
 //! Cargo rebuilds only what a change affects, so the whole workspace is built; the selection applies to running the tests.
 
-use crate::arguments::Arguments;
-use crate::build::{self, TestBinary};
-use crate::failure::Outcome;
-use crate::verdicts::Verdicts;
-use crate::{everything, jobs, run, tidy, workspace};
+use crate::{everything, tidy};
+use harness::arguments::Arguments;
+use harness::build::{self, TestBinary};
+use harness::failure::Outcome;
+use harness::verdicts::Verdicts;
+use harness::{jobs, run, workspace};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -4,13 +4,14 @@
 //! during the unit and integration tests, and clippy and the simulator run during the suites. A failure does not stop
 //! the run.
 
-use crate::arguments::Arguments;
-use crate::build::{self, TestBinary};
-use crate::failure::{Failure, Outcome, ensure};
-use crate::jobs::{self, Job, Report};
 use crate::suites::{self, Suite};
-use crate::verdicts::Verdicts;
-use crate::{parallel, run, setup, tidy};
+use crate::tidy;
+use harness::arguments::Arguments;
+use harness::build::{self, TestBinary};
+use harness::failure::{Failure, Outcome, ensure};
+use harness::jobs::{self, Job, Report};
+use harness::verdicts::Verdicts;
+use harness::{parallel, run, setup};
 use std::{env, thread};
 
 /// The name of the long run that repeats the unit tests with more cases of each property.

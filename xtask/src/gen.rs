@@ -7,9 +7,10 @@ mod command_line;
 mod crd;
 mod metrics;
 
-use crate::failure::{During, Outcome, ensure};
-use crate::verdicts::Verdicts;
-use crate::{alerts, build, run, workspace};
+use blackbox::alerts;
+use harness::failure::{During, Outcome, ensure};
+use harness::verdicts::Verdicts;
+use harness::{build, run, workspace};
 use std::fs;
 use std::process::Command;
 

@@ -1,56 +1,28 @@
 //! `cargo xtask TASK`: the development and CI tasks.
 //!
-//! Tasks operate on the source tree and on processes that they start. The program under test is always a parameter, so
-//! that each black-box task can first be validated against Redis.
+//! This crate checks the source tree, generates files, builds packages and schedules the tests. It dispatches the suites
+//! to `blackbox` and the benchmarks to `bench`.
 
 #![allow(clippy::print_stdout, reason = "printing is what the tasks are for")]
 
-mod alerts;
-mod arguments;
-mod backups;
-mod bench;
-mod build;
-mod certificates;
 mod check;
-mod crash;
-mod differential;
-mod drill;
 mod everything;
-mod failure;
 mod r#gen;
-mod group;
-mod http;
-mod interop;
-mod jobs;
-mod kubernetes;
-mod linearizability;
-mod losses;
-mod lua_replies;
-mod node;
 mod package;
-mod parallel;
-mod partitions;
-mod process;
-mod program;
-mod proxy;
-mod run;
-mod setup;
-mod shards;
 mod simulate;
 mod source;
 mod suites;
 mod tidy;
-mod trio;
-mod verdicts;
-mod wait;
-mod wire;
-mod workers;
-mod workspace;
 
-use arguments::Arguments;
-use failure::{EXIT_SKIPPED, Failure, Outcome};
+use blackbox::{
+    alerts, backups, crash, differential, drill, interop, kubernetes, linearizability, lua_replies,
+    workers,
+};
+use harness::arguments::Arguments;
+use harness::failure::{EXIT_SKIPPED, Failure, Outcome};
+use harness::verdicts::Verdicts;
+use harness::{build, process, setup};
 use std::process::ExitCode;
-use verdicts::Verdicts;
 
 /// The output of `cargo xtask help`.
 const HELP: &str = "\

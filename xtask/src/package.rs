@@ -8,32 +8,22 @@ mod build;
 mod completion;
 mod help;
 pub mod image;
-pub mod layout;
 mod man;
 pub mod profile;
-pub mod tree;
 
-use crate::arguments::Arguments;
-use crate::failure::{During, Outcome};
-use crate::{run, workspace};
 use completion::Command;
+use harness::arguments::Arguments;
+use harness::failure::{During, Outcome};
+use harness::image::tree::Tree;
+use harness::image::{LINKS, metadata};
+use harness::{run, workspace};
 use help::{Block, Help};
 use man::Page;
 use std::fs;
 use std::path::{Path, PathBuf};
-use tree::Tree;
 
 /// The default of `--target`.
 const TARGET: &str = "x86_64-unknown-linux-musl";
-/// The names of the symlinks to the binary, with the subcommand that each runs.
-const LINKS: [(&str, &str); 6] = [
-    ("redis-server", "server"),
-    ("redis-sentinel", "sentinel"),
-    ("redis-cli", "cli"),
-    ("redis-benchmark", "benchmark"),
-    ("redis-check-rdb", "check-rdb"),
-    ("redis-check-aof", "check-aof"),
-];
 /// The subcommand whose binary is shipped only in images. It cannot print its usage without that binary.
 const ELSEWHERE: &str = "operator";
 /// The systemd units. The common settings are appended to each.
@@ -49,7 +39,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     arguments.finish()?;
     let program = build::program(&target, "redoubt")?;
     let texts = HelpTexts::query(&build::runnable(&target, &program)?)?;
-    let time = build::commit_time()?;
+    let time = metadata::commit_time()?;
     let directory = workspace::target().join("package");
     fs::create_dir_all(&directory)?;
     let architecture = target.split('-').next().unwrap_or_default();
@@ -139,7 +129,7 @@ impl HelpTexts {
     }
 
     fn pages(&self, tree: &Tree, time: u64) -> Outcome {
-        let day = build::day(time)?;
+        let day = metadata::day(time)?;
         let version = format!("redoubt {}", self.version);
         let write = |name: &str, section: u8, summary: &str, help: &Help| {
             let page = Page { name, section, summary, version: &version, day: &day };
@@ -176,7 +166,7 @@ impl HelpTexts {
         time: u64,
         architecture: &str,
     ) -> Outcome<Vec<PathBuf>> {
-        let architecture = build::architecture(architecture)?;
+        let architecture = metadata::architecture(architecture)?;
         let control = |name: &str, size: u64| -> Outcome<String> {
             let text = source(name)?.replace("{version}", &self.version);
             Ok(text.replace("{architecture}", architecture).replace("{size}", &size.to_string()))

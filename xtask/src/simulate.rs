@@ -1,9 +1,9 @@
 //! `cargo xtask simulate`: runs the simulator on all cores, and checks that it detects deliberately broken protocol rules.
 
-use crate::arguments::Arguments;
-use crate::failure::Outcome;
-use crate::verdicts::Verdicts;
-use crate::{build, parallel, run, workspace};
+use harness::arguments::Arguments;
+use harness::failure::Outcome;
+use harness::verdicts::Verdicts;
+use harness::{build, parallel, run, workspace};
 use std::process::Command;
 
 /// The number of failovers that one process of the simulator runs.

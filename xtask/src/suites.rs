@@ -3,9 +3,9 @@
 //! `cargo xtask test` runs all short runs concurrently. `cargo xtask soak` runs long runs one at a time; each is sized to
 //! take less than 10 minutes on two cores.
 
-use crate::failure::Outcome;
-use crate::jobs::Job;
-use crate::workspace;
+use harness::failure::Outcome;
+use harness::jobs::Job;
+use harness::workspace;
 use std::env;
 
 /// The placeholder for the path of the release build in the arguments of a suite.

@@ -11,10 +11,11 @@ mod length;
 mod settings;
 mod words;
 
-use crate::failure::{Failure, Outcome};
-use crate::verdicts::Verdicts;
-use crate::workspace;
-use crate::{build, run, source};
+use crate::source;
+use harness::failure::{Failure, Outcome};
+use harness::verdicts::Verdicts;
+use harness::workspace;
+use harness::{build, run};
 use std::fs;
 use std::path::PathBuf;
 

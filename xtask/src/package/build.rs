@@ -1,13 +1,12 @@
 //! Builds the static binaries reproducibly, and installs the prerequisites.
 
 use super::profile;
-use crate::failure::{During, Failure, Outcome, ensure};
-use crate::program::Program;
-use crate::{run, setup, workspace};
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::program::Program;
+use harness::{run, setup, workspace};
 use serde_json::Value;
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The cargo profile of shipped binaries.
 const PROFILE: &str = "dist";
@@ -133,51 +132,4 @@ pub fn runnable(target: &str, program: &Path) -> Outcome<PathBuf> {
     }
     Program::redoubt()?;
     Ok(workspace::target().join("release/redoubt"))
-}
-
-/// Returns the name that Debian and container engines use for the architecture of `target`.
-///
-/// # Errors
-/// Returns an error if the architecture is not supported.
-pub fn architecture(target: &str) -> Outcome<&'static str> {
-    match target.split('-').next() {
-        Some("x86_64") => Ok("amd64"),
-        Some("aarch64") => Ok("arm64"),
-        _ => Err(Failure::new(format!("no Debian architecture is known for {target}"))),
-    }
-}
-
-/// Returns the timestamp for packaged files: `SOURCE_DATE_EPOCH`, or the time of the last commit.
-///
-/// # Errors
-/// Returns an error if neither is available.
-pub fn commit_time() -> Outcome<u64> {
-    let time = match env::var("SOURCE_DATE_EPOCH") {
-        Ok(time) => time,
-        Err(_) => run::output(&mut run::command("git", &["log", "-1", "--format=%ct"]))
-            .during(|| "without git, set SOURCE_DATE_EPOCH".to_owned())?,
-    };
-    time.trim().parse().during(|| format!("the time of the last commit, {time}"))
-}
-
-/// Formats a Unix time as `YYYY-MM-DDTHH:MM:SSZ`.
-///
-/// # Errors
-/// Returns an error if `date` fails.
-pub fn written(time: u64) -> Outcome<String> {
-    let mut date = Command::new("date");
-    let date =
-        run::output(date.args(["--utc", "+%Y-%m-%dT%H:%M:%SZ", &format!("--date=@{time}")]))?;
-    ensure(date.trim().len() == "YYYY-MM-DDTHH:MM:SSZ".len(), || {
-        format!("unexpected output from date: {date}")
-    })?;
-    Ok(date.trim().to_owned())
-}
-
-/// Formats a Unix time as `YYYY-MM-DD`.
-///
-/// # Errors
-/// Returns an error if `date` fails.
-pub fn day(time: u64) -> Outcome<String> {
-    Ok(written(time)?[.."YYYY-MM-DD".len()].to_owned())
 }

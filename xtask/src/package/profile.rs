@@ -9,11 +9,11 @@
 //! is compiled without profile data.
 
 use super::build;
-use crate::arguments::Arguments;
-use crate::bench::training;
-use crate::failure::{During, Failure, Outcome};
-use crate::program::{Kind, Program};
-use crate::{run, workspace};
+use bench::training;
+use harness::arguments::Arguments;
+use harness::failure::{During, Failure, Outcome};
+use harness::program::{Kind, Program};
+use harness::{run, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! Checks that every third-party dependency of the workspace is used, and is justified in `docs/internals/dependencies.md`.
 
-use crate::failure::{During, Outcome};
-use crate::workspace;
+use harness::failure::{During, Outcome};
+use harness::workspace;
 use std::fs;
 use toml::{Table, Value};
 

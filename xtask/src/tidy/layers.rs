@@ -1,7 +1,7 @@
 //! Checks that every dependency between crates points to a lower layer of `layers.toml`.
 
-use crate::failure::{During, Failure, Outcome};
-use crate::workspace;
+use harness::failure::{During, Failure, Outcome};
+use harness::workspace;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

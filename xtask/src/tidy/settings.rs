@@ -12,7 +12,8 @@ const EXCUSES: [&str; 3] = ["has no effect", ".not_built(", ".refused("];
 pub fn check(files: &[File]) -> Vec<String> {
     let is_shipped = |file: &&File| {
         let name = &file.name;
-        !name.starts_with(TABLE) && !name.starts_with("xtask/") && !name.contains("/tests")
+        let is_tooling = ["xtask/", "crates/testing/"].iter().any(|top| name.starts_with(top));
+        !name.starts_with(TABLE) && !is_tooling && !name.contains("/tests")
     };
     let code = files.iter().filter(is_shipped).filter_map(|file| file.masked.as_deref());
     let read: BTreeSet<&str> = code.flat_map(|code| code.split('.').skip(1)).map(word).collect();

@@ -1,0 +1,212 @@
+//! `cargo xtask bench --memory`: measures the bytes per key or member, as reported by the server and by the kernel.
+//!
+//! Each dataset is loaded into a new server. `used` is the growth of `used_memory`, and RSS is the growth of the
+//! resident set. Both are divided by the number of keys, or by the number of members if the dataset is a single key.
+
+use super::BenchContext;
+use super::report::machine;
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::node::Node;
+use harness::program::Program;
+use harness::verdicts::Verdicts;
+use harness::wire::Wire;
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+
+/// The pipeline depth.
+const BATCH: u64 = 500;
+/// The page size in bytes.
+const PAGE: u64 = 4096;
+
+/// A dataset and its memory target.
+struct Shape {
+    name: &'static str,
+    /// The number of commands that create the dataset.
+    commands: u64,
+    /// The number of keys or members that each command adds.
+    things: u64,
+    /// Returns the arguments of the command with the given number.
+    argv: fn(u64) -> Vec<String>,
+    /// The maximum value of `used`, if the dataset has a target.
+    target: Option<f64>,
+}
+
+/// All datasets.
+const SHAPES: [Shape; 10] = [
+    Shape {
+        name: "string: key 16, value 64",
+        commands: 500_000,
+        things: 1,
+        argv: |n| vec!["SET".into(), format!("key:{n:012}"), "v".repeat(64)],
+        target: Some(108.0),
+    },
+    Shape {
+        name: "the same with an expiry",
+        commands: 500_000,
+        things: 1,
+        argv: |n| {
+            let key = format!("key:{n:012}");
+            vec!["SET".into(), key, "v".repeat(64), "EX".into(), "100000".into()]
+        },
+        target: None,
+    },
+    Shape {
+        name: "integer: key 16",
+        commands: 500_000,
+        things: 1,
+        argv: |n| vec!["SET".into(), format!("key:{n:012}"), n.to_string()],
+        target: None,
+    },
+    Shape {
+        name: "hash: 10 fields with values of 16",
+        commands: 100_000,
+        things: 1,
+        argv: |n| {
+            let mut argv = vec!["HSET".into(), format!("key:{n:012}")];
+            argv.extend((0..10).flat_map(|at| [format!("f{at}"), format!("value:{:010}", n + at)]));
+            argv
+        },
+        target: Some(330.0),
+    },
+    Shape {
+        name: "sorted set: 10 members of 8",
+        commands: 100_000,
+        things: 1,
+        argv: |n| {
+            let mut argv = vec!["ZADD".into(), format!("key:{n:012}")];
+            argv.extend((0..10).flat_map(|at| [(n + at).to_string(), format!("mem:{at:04}")]));
+            argv
+        },
+        target: Some(225.0),
+    },
+    Shape {
+        name: "list: 10 elements of 16",
+        commands: 100_000,
+        things: 1,
+        argv: |n| {
+            let mut argv = vec!["RPUSH".into(), format!("key:{n:012}")];
+            argv.extend((0..10).map(|at| format!("value:{:010}", n + at)));
+            argv
+        },
+        target: None,
+    },
+    Shape {
+        name: "set: 10 integers",
+        commands: 100_000,
+        things: 1,
+        argv: |n| {
+            let mut argv = vec!["SADD".into(), format!("key:{n:012}")];
+            argv.extend((0..10).map(|at| (n + at).to_string()));
+            argv
+        },
+        target: None,
+    },
+    Shape {
+        name: "one set of 1M members of 19, a member",
+        commands: 100_000,
+        things: 10,
+        argv: |n| {
+            let mut argv = vec!["SADD".into(), "members".into()];
+            argv.extend((0..10).map(|at| format!("member:{:012}", 10 * n + at)));
+            argv
+        },
+        target: Some(34.0),
+    },
+    Shape {
+        name: "one sorted set of 1M members of 19, a member",
+        commands: 100_000,
+        things: 10,
+        argv: |n| {
+            let mut argv = vec!["ZADD".into(), "members".into()];
+            let pair = |at: u64| [(10 * n + at).to_string(), format!("member:{:012}", 10 * n + at)];
+            argv.extend((0..10).flat_map(pair));
+            argv
+        },
+        target: None,
+    },
+    Shape {
+        name: "one stream of 500k entries of 2 fields, an entry",
+        commands: 500_000,
+        things: 1,
+        argv: |n| {
+            let id = format!("{}-0", n + 1);
+            let argv = ["XADD", "stream", &id, "sensor", "12", "value", "3.14159"];
+            argv.map(str::to_owned).to_vec()
+        },
+        target: None,
+    },
+];
+
+/// Bytes per key or member.
+struct Measurements {
+    used: f64,
+    resident: f64,
+}
+
+/// Loads each dataset into each program, checks the targets and returns the report.
+///
+/// # Errors
+/// Returns an error if a server fails to start or rejects a command.
+pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
+    let BenchContext { programs, directory, argv, .. } = with;
+    let command = argv.join(" ");
+    let mut text = format!("Machine: {}. Command: `cargo xtask {command}`.\n", machine());
+    let labels: Vec<String> =
+        programs.iter().map(|(label, _)| format!("{label}: used / RSS")).collect();
+    let _ = writeln!(text, "\n| bytes | {} | target |", labels.join(" | "));
+    let _ = writeln!(text, "|{}", "---|".repeat(2 + labels.len()));
+    for shape in &SHAPES {
+        eprintln!("{}", shape.name);
+        let mut cells = Vec::new();
+        for (place, (_, program)) in programs.iter().enumerate() {
+            let results = fill(program, &directory.join("memory"), shape)?;
+            cells.push(format!("{:.1} / {:.1}", results.used, results.resident));
+            if let Some(target) = shape.target.filter(|_| place == 0) {
+                let verdict = ensure(results.used <= target, || format!("{:.1}", results.used));
+                verdicts.outcome(&format!("memory: {} at most {target}", shape.name), verdict);
+            }
+        }
+        let bar = shape.target.map(|target| target.to_string()).unwrap_or_default();
+        let _ = writeln!(text, "| {} | {} | {bar} |", shape.name, cells.join(" | "));
+    }
+    Ok(text)
+}
+
+fn fill(program: &Program, directory: &Path, shape: &Shape) -> Outcome<Measurements> {
+    let mut node = Node::server(program, directory, ports::free(1)?, &["io-threads 1".to_owned()])?;
+    let mut wire = node.wire()?;
+    let (used, resident) = (used(&mut wire)?, resident(&mut node)?);
+    let mut next = 0;
+    while next < shape.commands {
+        let end = (next + BATCH).min(shape.commands);
+        let commands: Vec<Vec<String>> = (next..end).map(shape.argv).collect();
+        wire.pipeline(&commands)?;
+        next = end;
+    }
+    let things = shape.commands * shape.things;
+    let results = Measurements {
+        used: each(self::used(&mut wire)?.saturating_sub(used), things),
+        resident: each(self::resident(&mut node)?.saturating_sub(resident), things),
+    };
+    node.kill();
+    fs::remove_dir_all(directory)?;
+    Ok(results)
+}
+
+fn used(wire: &mut Wire) -> Outcome<u64> {
+    wire.info("memory", "used_memory")?.parse().during(|| "used_memory".to_owned())
+}
+
+fn resident(node: &mut Node) -> Outcome<u64> {
+    let id = node.process().map(|process| process.id());
+    let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
+    let text = fs::read_to_string(format!("/proc/{id}/statm"))?;
+    let pages = text.split_whitespace().nth(1).unwrap_or_default();
+    Ok(pages.parse::<u64>().during(|| "statm".to_owned())? * PAGE)
+}
+
+#[allow(clippy::cast_precision_loss, reason = "reported values, far below 2^53")]
+fn each(bytes: u64, things: u64) -> f64 {
+    bytes as f64 / things as f64
+}

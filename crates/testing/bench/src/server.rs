@@ -1,0 +1,205 @@
+//! A benchmark server: pinned to a CPU, suspended between its measurements, with CPU time accounting.
+
+use super::generator::{Generator, Load};
+use base::CpuList;
+use harness::failure::{During, Failure, Outcome};
+use harness::node::Node;
+use harness::program::Program;
+use harness::{certificates, wait};
+use rustix::process::Signal;
+use std::fs;
+use std::path::Path;
+use transport::tls::Connector;
+
+/// Runs a process with its fair share of a CPU but without wake-up preemption. Otherwise a replica would preempt the
+/// generator at each write.
+const AS_BATCH: [&str; 3] = ["chrt", "--batch", "0"];
+/// The timeout for a replica to catch up after a measurement.
+const CATCH_UP_MS: u64 = 120_000;
+
+/// The configuration of a benchmark server.
+#[derive(Clone, Debug)]
+pub struct ServerConfig<'a> {
+    /// The label in tables.
+    pub label: String,
+    /// The program to run.
+    pub program: &'a Program,
+    /// The CPU to pin all threads to, or `None` for all CPUs.
+    pub cpu: Option<usize>,
+    /// Settings in addition to the test defaults, including the number of event loops.
+    pub settings: Vec<String>,
+    /// If set, a replica of the same program runs on this CPU.
+    pub replica_cpu: Option<usize>,
+    /// Whether load generators connect over TLS.
+    pub is_encrypted: bool,
+}
+
+impl<'a> ServerConfig<'a> {
+    /// Configures one event loop on `cpu`, without an append-only file or a replica.
+    pub fn new(label: impl Into<String>, program: &'a Program, cpu: usize) -> ServerConfig<'a> {
+        let settings = vec!["io-threads 1".to_owned(), "appendonly no".to_owned()];
+        ServerConfig {
+            label: label.into(),
+            program,
+            cpu: Some(cpu),
+            settings,
+            replica_cpu: None,
+            is_encrypted: false,
+        }
+    }
+}
+
+/// A running server.
+pub struct Server {
+    /// The label in tables.
+    pub label: String,
+    node: Node,
+    replica: Option<Node>,
+    /// The TLS port and connector for load generators, if TLS is enabled.
+    encrypted: Option<(u16, Connector)>,
+}
+
+/// Pins the calling thread, and the threads and processes that it starts later, to one CPU.
+///
+/// # Errors
+/// Returns an error if the CPU does not exist.
+pub fn pin(cpu: usize) -> Outcome {
+    bind(&cpu.to_string())
+}
+
+/// Allows the calling thread, and the threads and processes that it starts later, to run on any CPU.
+///
+/// # Errors
+/// Returns an error if the kernel rejects the affinity mask.
+pub fn unpin() -> Outcome {
+    bind("0-1023")
+}
+
+fn bind(list: &str) -> Outcome {
+    let cpus = CpuList::parse(list.as_bytes());
+    let cpus = cpus.ok_or_else(|| Failure::new(format!("invalid CPU list: {list}")))?;
+    cpus.bind_thread().during(|| format!("cannot pin to CPU {list}; two CPUs are required"))
+}
+
+fn place(cpu: Option<usize>) -> Outcome {
+    cpu.map_or_else(unpin, pin)
+}
+
+impl Server {
+    /// Starts a server in `directory`, and its replica if it has one.
+    ///
+    /// # Errors
+    /// Returns an error if a server fails to start.
+    pub fn start(start: ServerConfig<'_>, directory: &Path) -> Outcome<Server> {
+        place(start.cpu)?;
+        let mut settings = start.settings;
+        let mut encrypted = None;
+        if start.is_encrypted {
+            let port = ports::free(1)?;
+            fs::create_dir_all(directory)?;
+            certificates::certify(directory)?;
+            settings.extend(certificates::settings(directory, port));
+            encrypted = Some((port, certificates::unverified_connector(directory, "redis")?));
+        }
+        let node = Node::server(start.program, directory, ports::free(1)?, &settings)?;
+        let mut server = Server { label: start.label, node, replica: None, encrypted };
+        if let Some(cpu) = start.replica_cpu {
+            pin(cpu)?;
+            let settings = ["io-threads 1".to_owned(), "appendonly no".to_owned()];
+            let directory = directory.join("replica");
+            let program = start.program.under(AS_BATCH.map(str::to_owned).into());
+            let replica = Node::server(&program, &directory, ports::free(1)?, &settings)?;
+            replica.follow(server.node.port)?;
+            server.replica = Some(replica);
+        }
+        Ok(server)
+    }
+
+    /// Returns the server's port.
+    pub fn port(&self) -> u16 {
+        self.node.port
+    }
+
+    /// Returns a load generator that is connected to the server.
+    ///
+    /// # Errors
+    /// Returns an error if a connection fails.
+    pub fn generator(&self, load: &Load) -> Outcome<Generator> {
+        match &self.encrypted {
+            Some((port, connector)) => Generator::connect(*port, Some(connector), load),
+            None => Generator::connect(self.node.port, None, load),
+        }
+    }
+
+    /// Returns the TLS port and connector, if TLS is enabled.
+    pub fn encrypted(&self) -> Option<&(u16, Connector)> {
+        self.encrypted.as_ref()
+    }
+
+    /// Returns the server's node.
+    pub fn node(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    /// Waits for the replica to catch up, then suspends both processes until [`Server::resume`].
+    ///
+    /// # Errors
+    /// Returns an error if the replica does not catch up.
+    pub fn pause(&mut self) -> Outcome {
+        self.caught_up()?;
+        self.signal(Signal::STOP);
+        Ok(())
+    }
+
+    /// Resumes the server and its replica.
+    pub fn resume(&mut self) {
+        self.signal(Signal::CONT);
+    }
+
+    /// Shuts down the server gracefully, and then its replica.
+    ///
+    /// # Errors
+    /// Returns an error if a process does not exit in time.
+    pub fn end(mut self) -> Outcome {
+        self.resume();
+        for node in [Some(&mut self.node), self.replica.as_mut()].into_iter().flatten() {
+            if let Some(process) = node.process() {
+                process.terminate()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn caught_up(&self) -> Outcome {
+        let Some(replica) = &self.replica else { return Ok(()) };
+        wait::until("the replica to catch up", CATCH_UP_MS, || {
+            let offset = |node: &Node| node.info("replication", "master_repl_offset");
+            let end = offset(&self.node);
+            (!end.is_empty() && end == offset(replica)).then_some(())
+        })
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        for node in [Some(&mut self.node), self.replica.as_mut()].into_iter().flatten() {
+            if let Some(process) = node.process() {
+                process.signal(signal);
+            }
+        }
+    }
+
+    /// Returns the total CPU time of the server's threads in nanoseconds.
+    ///
+    /// # Errors
+    /// Returns an error if the kernel has no scheduler statistics or the server has exited.
+    pub fn cpu_ns(&mut self) -> Outcome<u64> {
+        let id = self.node.process().map(|process| process.id());
+        let id = id.ok_or_else(|| Failure::new("the server has exited"))?;
+        let mut sum = 0;
+        for task in fs::read_dir(format!("/proc/{id}/task"))? {
+            let text = fs::read_to_string(task?.path().join("schedstat"))?;
+            let ran = text.split_whitespace().next().unwrap_or_default();
+            sum += ran.parse::<u64>().during(|| "schedstat".to_owned())?;
+        }
+        Ok(sum)
+    }
+}

@@ -1,0 +1,283 @@
+//! `cargo xtask backups`: kills the server, the store and the backup process with SIGKILL while clients write.
+//!
+//! Each client increments its own key and records when each write was acknowledged. At a random time the backup process
+//! or the store may be killed, and may be restarted. Finally the server is killed and its disk is discarded. The newest
+//! listed backup is then restored into a new server, which must contain every write that was acknowledged more than 1 s
+//! before the fault. The next cycle uses that server. Snapshots are created and pruned throughout.
+
+mod memory;
+mod mocks;
+pub mod store;
+
+use base::random::Random;
+use base::{Millis, clock};
+use harness::arguments::Arguments;
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::node::Node;
+use harness::process::Process;
+use harness::program::Program;
+use harness::verdicts::Verdicts;
+use harness::wire::{ValueExt, Wire};
+use harness::{run, wait, workspace};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use std::{fs, sync::Arc};
+use store::{Kind, Store};
+
+/// The number of writing connections.
+const CLIENTS: usize = 8;
+/// The default number of cycles for each kind of store.
+const SHORT: u32 = 4;
+/// The kinds of store, by their names in `--store`.
+const STORES: [(Kind, &str); 3] =
+    [(Kind::Directory, "directory"), (Kind::S3, "s3"), (Kind::Azure, "azure")];
+/// The maximum delay between two faults.
+const PAUSE_MS_MAX: u64 = 1_500;
+/// The documented recovery point objective: writes this recent at the time of a fault may be lost.
+const LOST_MS_MAX: u64 = 1_000;
+/// The timeout for a new backup to catch up with the server.
+const CATCH_UP_MS: u64 = 60_000;
+/// The number of filler keys. Saving them takes about 500 ms, so that kills occur during snapshots.
+const KEYS: &str = "20000";
+const SETTINGS: [&str; 3] = ["appendonly yes", "rdb-key-save-delay 20", "enable-debug-command yes"];
+/// Frequent snapshots, retained for longer than a restore takes.
+const OPTIONS: [&str; 4] = ["--every", "3s", "--keep", "20s"];
+
+/// Runs the task.
+///
+/// # Errors
+/// Returns an error if a backup cannot be restored or is missing writes.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    let path = arguments.text("--program")?;
+    let cycles = arguments.number("--cycles", SHORT)?;
+    let seed = arguments.number("--seed", 1)?;
+    let gigabytes = arguments.number("--gigabytes", 0)?;
+    let only = arguments.text("--store")?;
+    let uses_mocks = arguments.flag("--mocks");
+    arguments.finish()?;
+    let is_selected = |(_, name): &(Kind, &str)| only.as_deref().is_none_or(|only| only == *name);
+    let stores: Vec<_> = STORES.into_iter().filter(is_selected).collect();
+    ensure(!stores.is_empty(), || "--store must be directory, s3 or azure".to_owned())?;
+    let program = Program::chosen(path.as_deref(), "redoubt")?;
+    if uses_mocks {
+        return mocks::run(&program);
+    }
+    if gigabytes > 0 {
+        return memory::execute(&program, gigabytes);
+    }
+    let mut verdicts = Verdicts::default();
+    execute(&program, &stores, cycles, seed, &mut verdicts);
+    verdicts.finish()
+}
+
+/// Runs `cycles` cycles with each of the `stores`.
+fn execute(
+    program: &Program,
+    stores: &[(Kind, &str)],
+    cycles: u32,
+    seed: u64,
+    verdicts: &mut Verdicts,
+) {
+    for &(kind, name) in stores {
+        let result = workspace::scratch(&format!("backups-{name}")).and_then(|directory| {
+            let mut drill = Drill::start(program, kind, &directory, seed)?;
+            (0..cycles).try_for_each(|cycle| {
+                let context = || format!("cycle {cycle} of seed {seed}, {}", directory.display());
+                drill.cycle(cycle).during(context)
+            })?;
+            let Totals { acknowledged, lost_ms, early } = drill.totals;
+            println!(
+                "  {name}: {cycles} restores, {early} of them from before a snapshot was complete; \
+                 {acknowledged} writes acknowledged; at most {lost_ms} ms of them missing"
+            );
+            Ok(())
+        });
+        verdicts.outcome(&format!("backups survive kill -9: {name}"), result);
+    }
+}
+
+/// The totals over all cycles.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    acknowledged: usize,
+    /// The age of the oldest lost write at the time of its fault.
+    lost_ms: u64,
+    /// The number of kills that occurred before the cycle's backup was complete.
+    early: u32,
+}
+
+struct Drill {
+    program: Program,
+    directory: PathBuf,
+    store: Store,
+    server: Node,
+    backup_process: Option<Process>,
+    random: Random,
+    /// The value of each client's key at the start of the cycle.
+    counts: Vec<u64>,
+    totals: Totals,
+}
+
+/// A client thread. It returns the time at which each of its writes was acknowledged.
+type Client = JoinHandle<Vec<Millis>>;
+
+impl Drill {
+    fn start(program: &Program, kind: Kind, directory: &Path, seed: u64) -> Outcome<Drill> {
+        let store = Store::start(kind, &directory.join("store"))?;
+        let settings = SETTINGS.map(str::to_owned);
+        let server = Node::server(program, &directory.join("server"), ports::free(1)?, &settings)?;
+        server.query(&["DEBUG", "POPULATE", KEYS])?;
+        let mut drill = Drill {
+            program: program.clone(),
+            directory: directory.to_path_buf(),
+            store,
+            server,
+            backup_process: None,
+            random: Random::from_seed(seed),
+            counts: vec![0; CLIENTS],
+            totals: Totals::default(),
+        };
+        // A backup must exist before the first server is lost.
+        drill.start_backup()?;
+        drill.await_backup()?;
+        Ok(drill)
+    }
+
+    fn backup(&self, arguments: &[&str]) -> std::process::Command {
+        let mut command = self.program.command();
+        command.args(["backup", arguments[0], &self.store.name()]).args(&arguments[1..]);
+        command.envs(self.store.variables());
+        command
+    }
+
+    /// Starts the backup process unless it is running.
+    fn start_backup(&mut self) -> Outcome {
+        if self.backup_process.is_none() {
+            let address = format!("127.0.0.1:{}", self.server.port);
+            let mut command = self.backup(&["run", &address]);
+            command.args(OPTIONS);
+            self.backup_process =
+                Some(Process::start(command, &self.directory.join("backup.log"))?);
+        }
+        Ok(())
+    }
+
+    /// Waits until all writes are in the store.
+    fn await_backup(&self) -> Outcome {
+        let mut wire = self.server.wire()?;
+        wait::until("the backup to catch up", CATCH_UP_MS, || {
+            wire.ok(&["SET", "probe", "1"]).ok()?;
+            (wire.ok(&["WAIT", "1", "1000"]).ok()?.text() == "1").then_some(())
+        })
+    }
+
+    fn pause(&mut self) {
+        wait::pause(Duration::from_millis(self.random.below(PAUSE_MS_MAX)));
+    }
+
+    /// Runs one cycle: writes, injects faults, and restores the backup into a new server.
+    fn cycle(&mut self, cycle: u32) -> Outcome {
+        let ends = Arc::new(AtomicBool::new(false));
+        let clients: Vec<Client> = (0..CLIENTS)
+            .map(|client| {
+                let (wire, ends) = (self.server.wire()?, Arc::clone(&ends));
+                let count = self.counts[client];
+                Ok(thread::spawn(move || count_up(wire, client, count, &ends)))
+            })
+            .collect::<Outcome<_>>()?;
+        self.start_backup()?;
+        let is_early = self.random.one_in(4);
+        if !is_early {
+            self.await_backup()?;
+        }
+        self.pause();
+        let wrong_since = self.inject_fault(is_early)?;
+        self.server.kill();
+        ends.store(true, Ordering::SeqCst);
+        // Otherwise the backup process has to reconnect to the next server by itself.
+        if self.random.one_in(2) {
+            self.backup_process = None;
+        }
+        let acknowledged = clients
+            .into_iter()
+            .map(|client| client.join().map_err(|_| Failure::new("a client's thread panicked")))
+            .collect::<Outcome<Vec<_>>>()?;
+        self.store.ensure_running()?;
+        self.restore(cycle)?;
+        let found = read_counters(&self.server)?;
+        for (client, (found, times)) in found.iter().zip(&acknowledged).enumerate() {
+            let begin = self.counts[client];
+            ensure(*found >= begin, || {
+                format!("client {client} started at {begin}, but {found} was restored")
+            })?;
+            self.totals.acknowledged += times.len();
+            let missing = usize::try_from(found - begin).ok().and_then(|count| times.get(count));
+            if let Some(missing) = missing.filter(|_| !is_early) {
+                let lost_ms = wrong_since.since(*missing).0;
+                self.totals.lost_ms = self.totals.lost_ms.max(lost_ms);
+                ensure(lost_ms <= LOST_MS_MAX, || {
+                    format!("client {client} lost a write that was {lost_ms} ms old")
+                })?;
+            }
+        }
+        self.totals.early += u32::from(is_early);
+        self.counts = found;
+        Ok(())
+    }
+
+    /// Randomly kills the backup process or the store, and randomly restarts it. Returns the time after which writes
+    /// may not have been backed up.
+    fn inject_fault(&mut self, is_early: bool) -> Outcome<Millis> {
+        let fault = self.random.below(3);
+        let dies = clock::monotonic();
+        match fault {
+            0 => return Ok(dies),
+            1 => self.backup_process = None,
+            _ => self.store.kill(),
+        }
+        self.pause();
+        if self.random.one_in(2) {
+            return Ok(dies);
+        }
+        self.store.ensure_running()?;
+        self.start_backup()?;
+        if !is_early {
+            self.await_backup()?;
+        }
+        self.pause();
+        Ok(clock::monotonic())
+    }
+
+    /// Replaces the killed server with one that is restored from the newest backup.
+    fn restore(&mut self, cycle: u32) -> Outcome {
+        let directory = self.directory.join(format!("restored-{cycle}"));
+        run::output(self.backup(&["restore"]).arg(&directory))?;
+        let settings = SETTINGS.map(str::to_owned);
+        let old = self.server.directory.clone();
+        self.server = Node::server(&self.program, &directory, self.server.port, &settings)?;
+        Ok(fs::remove_dir_all(old)?)
+    }
+}
+
+/// Increments a key until the server is killed. Returns the time at which each write was acknowledged.
+fn count_up(mut wire: Wire, client: usize, mut count: u64, ends: &AtomicBool) -> Vec<Millis> {
+    let (key, mut times) = (format!("client:{client}"), Vec::new());
+    while !ends.load(Ordering::SeqCst) {
+        count += 1;
+        if wire.ok(&["SET", &key, &count.to_string()]).is_err() {
+            break;
+        }
+        times.push(clock::monotonic());
+    }
+    times
+}
+
+/// Returns the value of each client's key.
+fn read_counters(server: &Node) -> Outcome<Vec<u64>> {
+    let mut wire = server.wire()?;
+    let get = |client: usize| Ok(wire.ok(&["GET", &format!("client:{client}")])?.text());
+    let texts: Vec<String> = (0..CLIENTS).map(get).collect::<Outcome<_>>()?;
+    Ok(texts.iter().map(|text| text.parse().unwrap_or(0)).collect())
+}

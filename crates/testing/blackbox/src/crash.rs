@@ -1,0 +1,185 @@
+//! `cargo xtask crash`: kills a server that has `appendfsync always` with SIGKILL while 50 clients write.
+//!
+//! Each client increments its own key with pipelined writes and records what was acknowledged. The kill occurs at a
+//! random time, sometimes during an AOF rewrite or a full sync. The server then restarts from its files, and every key
+//! must have at least the last acknowledged value. The replica is killed too, and must also restart.
+//!
+//! Killing a process preserves the page cache. Power loss is simulated with an in-memory disk in
+//! `crates/server/commands/tests/durability.rs`.
+
+use crate::interop::CaseContext;
+use base::random::Random;
+use harness::arguments::Arguments;
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::node::Node;
+use harness::program::Program;
+use harness::wire::{ValueExt, Wire};
+use harness::{wait, workspace};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// The number of writing connections.
+const CLIENTS: usize = 50;
+/// The pipeline depth of each connection.
+const DEPTH: u64 = 8;
+/// The number of kills in `cargo xtask test`.
+const SHORT: u32 = 30;
+/// The maximum duration of writing before a kill.
+const WRITE_MS_MAX: u64 = 400;
+
+/// The settings of both servers. A snapshot takes about 500 ms, so that kills occur during snapshots.
+const SETTINGS: [&str; 4] =
+    ["appendonly yes", "appendfsync always", "rdb-key-save-delay 20", "enable-debug-command yes"];
+/// The number of filler keys.
+const KEYS: &str = "20000";
+
+/// The totals over all cycles.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    acknowledged: u64,
+    rewriting: u32,
+    syncing: u32,
+}
+
+/// Runs the task.
+///
+/// # Errors
+/// Returns an error if the program is missing, a server fails to start, or an acknowledged write is lost.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    let path = arguments.text("--program")?;
+    let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
+    let cycles = arguments.number("--cycles", SHORT)?;
+    let seed = arguments.number("--seed", 1)?;
+    arguments.finish()?;
+    cycles_of(&Program::chosen(path.as_deref(), &kind)?, cycles, seed)
+}
+
+/// Runs the short version for `cargo xtask test`.
+///
+/// # Errors
+/// See [`task`].
+pub fn short(context: &CaseContext) -> Outcome {
+    cycles_of(&context.redoubt, SHORT, 1)
+}
+
+/// Runs `cycles` cycles on the same files.
+fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
+    let directory = workspace::scratch("crash")?;
+    let port = ports::free(2)?;
+    let settings = SETTINGS.map(str::to_owned);
+    let mut primary = Node::server(program, &directory.join("primary"), port, &settings)?;
+    let mut replica = Node::server(program, &directory.join("replica"), port + 1, &settings)?;
+    let mut random = Random::from_seed(seed);
+    primary.query(&["DEBUG", "POPULATE", KEYS])?;
+    primary.query(&["BGREWRITEAOF"])?;
+    let (mut counts, mut totals) = (vec![0; CLIENTS], Totals::default());
+    for cycle in 0..cycles {
+        let context = || format!("cycle {cycle} of seed {seed}, {}", primary_log(&directory));
+        let acknowledged = one(&primary, &mut replica, &counts, &mut random, &mut totals);
+        let acknowledged = acknowledged.during(context)?;
+        primary.kill();
+        replica.kill();
+        primary.start().during(context)?;
+        replica.start().during(context)?;
+        counts = held(&primary).during(context)?;
+        for (client, (held, acknowledged)) in counts.iter().zip(&acknowledged).enumerate() {
+            ensure(held >= acknowledged, || {
+                format!("{}: client {client} wrote {acknowledged}, found {held}", context())
+            })?;
+        }
+        totals.acknowledged += acknowledged.iter().sum::<u64>();
+    }
+    ensure(totals.acknowledged > 0 && (totals.rewriting > 0 || cycles < SHORT), || {
+        "no kill occurred during a write or a rewrite, so nothing was tested".to_owned()
+    })?;
+    println!(
+        "{cycles} kills of seed {seed}: 0 of {} acknowledged counts lost, every start succeeded; {} kills \
+         were in a rewrite, {} in a full sync",
+        totals.acknowledged, totals.rewriting, totals.syncing
+    );
+    Ok(())
+}
+
+fn primary_log(directory: &std::path::Path) -> String {
+    format!("log {}", directory.join("primary/server.log").display())
+}
+
+/// Writes for a random time and kills the server during the writes. Returns each client's last acknowledged value.
+fn one(
+    primary: &Node,
+    replica: &mut Node,
+    counts: &[u64],
+    random: &mut Random,
+    totals: &mut Totals,
+) -> Outcome<Vec<u64>> {
+    let span = Duration::from_millis(random.below(WRITE_MS_MAX));
+    let (rewrites, syncs) = (random.one_in(2), random.one_in(3));
+    let ends = AtomicBool::new(false);
+    let process_id =
+        primary.info("server", "process_id").parse().during(|| "a process id".to_owned())?;
+    thread::scope(|scope| {
+        let clients: Vec<_> = counts
+            .iter()
+            .enumerate()
+            .map(|(client, &count)| {
+                let ends = &ends;
+                let opened = primary.wire();
+                scope.spawn(move || count_up(opened.ok(), client, count, ends))
+            })
+            .collect();
+        if syncs {
+            // A replica with an unknown replication history needs a full sync.
+            replica.query(&["REPLICAOF", "NO", "ONE"])?;
+            replica.query(&["SET", "stray", "1"])?;
+            replica.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
+        }
+        wait::pause(span);
+        if rewrites {
+            // This fails harmlessly if a rewrite is already running.
+            primary.wire()?.call(&["BGREWRITEAOF"])?;
+            wait::pause(Duration::from_millis(random.below(30)));
+            totals.rewriting +=
+                u32::from(primary.info("persistence", "aof_rewrite_in_progress") == "1");
+        }
+        if syncs {
+            let syncs_now = replica.info("replication", "master_sync_in_progress") == "1";
+            totals.syncing += u32::from(syncs_now);
+        }
+        harness::process::signal_process(process_id, rustix::process::Signal::KILL);
+        ends.store(true, Ordering::SeqCst);
+        let joined = clients
+            .into_iter()
+            .map(|client| client.join().map_err(|_| Failure::new("a client's thread panicked")));
+        joined.collect()
+    })
+}
+
+/// Increments a key until the server is killed. Returns the last acknowledged value.
+fn count_up(wire: Option<Wire>, client: usize, count: u64, ends: &AtomicBool) -> u64 {
+    let (mut acknowledged, Some(mut wire)) = (count, wire) else { return count };
+    while !ends.load(Ordering::SeqCst) {
+        let commands: Vec<Vec<String>> = (1..=DEPTH)
+            .map(|step| {
+                let value = (acknowledged + step).to_string();
+                vec!["SET".to_owned(), format!("client:{client}"), value]
+            })
+            .collect();
+        match wire.pipeline(&commands) {
+            Ok(_) => acknowledged += DEPTH,
+            Err(_) => break,
+        }
+    }
+    acknowledged
+}
+
+/// Returns the value of each client's key.
+fn held(primary: &Node) -> Outcome<Vec<u64>> {
+    let mut wire = primary.wire()?;
+    (0..CLIENTS)
+        .map(|client| {
+            let text = wire.ok(&["GET", &format!("client:{client}")])?.text();
+            Ok(text.parse().unwrap_or(0))
+        })
+        .collect()
+}

@@ -1,0 +1,125 @@
+//! Compares the data of two servers: digests, expiry times, types, and DUMP payloads that each restores from the other.
+
+use harness::failure::Outcome;
+use harness::wire::{ValueExt, Wire, shown};
+use resp::Value;
+
+/// The key to which the other server's payload is restored.
+const TRIAL: &[u8] = b"trial";
+
+/// The databases that generated MOVE and SWAPDB commands use.
+const DATABASES: [&str; 4] = ["0", "1", "2", "7"];
+/// The tolerance for expiry times that were set as relative TTLs.
+const CLOCKS_MS_MAX: u64 = 5_000;
+
+/// Returns the first difference between the data of two servers, if any. Each server also restores the other's
+/// payloads, so the datasets should be small.
+///
+/// # Errors
+/// Returns an error if a connection fails.
+pub fn difference(redoubt: &mut Wire, redis: &mut Wire) -> Outcome<Option<String>> {
+    compare(redoubt, redis, true)
+}
+
+/// Returns the first difference between the data of a primary and its replica, if any.
+///
+/// # Errors
+/// Returns an error if a connection fails.
+pub fn replica_difference(primary: &mut Wire, replica: &mut Wire) -> Outcome<Option<String>> {
+    compare(primary, replica, false)
+}
+
+fn compare(redoubt: &mut Wire, redis: &mut Wire, exchange: bool) -> Outcome<Option<String>> {
+    if exchange {
+        take_out_expired(redoubt)?;
+        take_out_expired(redis)?;
+    }
+    let digest = [b"DEBUG".to_vec(), b"DIGEST".to_vec()];
+    let (left, right) = (redoubt.bytes(&digest)?, redis.bytes(&digest)?);
+    for database in DATABASES {
+        redoubt.ok(&["SELECT", database])?;
+        redis.ok(&["SELECT", database])?;
+        let found = in_database(redoubt, redis, exchange)?;
+        if found.is_some() {
+            return Ok(found.map(|text| format!("in database {database}: {text}")));
+        }
+    }
+    Ok((left != right)
+        .then(|| format!("DEBUG DIGEST: Redoubt {}, Redis {}", shown(&left), shown(&right))))
+}
+
+/// Deletes expired keys by scanning them. Until then they are included in the digest.
+fn take_out_expired(server: &mut Wire) -> Outcome {
+    for database in DATABASES {
+        server.ok(&["SELECT", database])?;
+        server.bytes(&["SCAN", "0", "COUNT", "1000000"].map(|word| word.as_bytes().to_vec()))?;
+    }
+    Ok(())
+}
+
+fn in_database(redoubt: &mut Wire, redis: &mut Wire, exchange: bool) -> Outcome<Option<String>> {
+    let keys = [b"KEYS".to_vec(), b"*".to_vec()];
+    let mut names: Vec<Vec<u8>> = redis.bytes(&keys)?.items().iter().map(bytes).collect();
+    names.extend(redoubt.bytes(&keys)?.items().iter().map(bytes));
+    names.sort();
+    names.dedup();
+    for name in names {
+        let mut found = of_key(redoubt, redis, &name)?;
+        if exchange && found.is_none() {
+            found =
+                moved(redoubt, redis, &name)?.map(|text| format!("from Redoubt to Redis: {text}"));
+        }
+        if exchange && found.is_none() {
+            found =
+                moved(redis, redoubt, &name)?.map(|text| format!("from Redis to Redoubt: {text}"));
+        }
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+fn of_key(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
+    for question in [&["TYPE"][..], &["PEXPIRETIME"], &["DEBUG", "DIGEST-VALUE"]] {
+        let mut arguments: Vec<Vec<u8>> =
+            question.iter().map(|word| word.as_bytes().to_vec()).collect();
+        arguments.push(name.to_vec());
+        let (left, right) = (redoubt.bytes(&arguments)?, redis.bytes(&arguments)?);
+        let both = left.as_integer().zip(right.as_integer());
+        let alike = both.is_some_and(|(left, right)| left.abs_diff(right) < CLOCKS_MS_MAX);
+        if left != right && !alike {
+            let (question, name) = (question.join(" "), String::from_utf8_lossy(name).into_owned());
+            let (left, right) = (shown(&left), shown(&right));
+            return Ok(Some(format!("{question} {name}: Redoubt {left}, Redis {right}")));
+        }
+    }
+    Ok(None)
+}
+
+/// Dumps the key `name` from one server and restores it to a scratch key on the other. Returns the problem, if any.
+fn moved(from: &mut Wire, to: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
+    let payload = from.bytes(&[b"DUMP".to_vec(), name.to_vec()])?;
+    let Some(payload) = payload.as_bytes() else {
+        return Ok(Some(format!("DUMP returned {}", shown(&payload))));
+    };
+    let trial = || TRIAL.to_vec();
+    let restored = to.bytes(&[b"RESTORE".to_vec(), trial(), b"0".to_vec(), payload.to_vec()])?;
+    if restored.is_error() {
+        let name = String::from_utf8_lossy(name);
+        return Ok(Some(format!("RESTORE of {name}: {}", shown(&restored))));
+    }
+    let question = |name: Vec<u8>| [b"DEBUG".to_vec(), b"DIGEST-VALUE".to_vec(), name];
+    let found = to.bytes(&question(trial()))?;
+    to.bytes(&[b"DEL".to_vec(), trial()])?;
+    // The digest of a key includes whether it has an expiry time.
+    let value = from.bytes(&question(name.to_vec()))?;
+    let expires = from.bytes(&[b"PEXPIRETIME".to_vec(), name.to_vec()])?;
+    let same = found == value || expires.as_integer() != Some(-1);
+    let name = String::from_utf8_lossy(name);
+    Ok((!same).then(|| format!("{name} has a different value after RESTORE")))
+}
+
+fn bytes(value: &Value) -> Vec<u8> {
+    value.as_bytes().unwrap_or_default().to_vec()
+}

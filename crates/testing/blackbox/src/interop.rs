@@ -1,0 +1,216 @@
+//! `cargo xtask interop`: tests interoperability with Redis 7.0, Redis 8.8 and Valkey 9.1.
+//!
+//! A case is a named function that starts its servers on free ports in its own directory, so cases run concurrently.
+//! `--program` may name a Redis server, which verifies that a case expects only what Redis does. Cases for Redoubt's
+//! own subcommands are then skipped.
+
+mod append_only;
+mod benchmark;
+mod client;
+mod cluster;
+mod cluster_migration;
+mod clustered;
+mod compare;
+mod directives;
+mod doctor;
+mod failover;
+mod forward;
+mod functions;
+mod group_migration;
+mod load;
+mod migrate;
+mod pitfalls;
+mod protocol;
+mod replication;
+mod replies;
+mod saved_files;
+mod scenarios;
+mod sentinel_auth;
+mod settings;
+mod snapshot;
+mod switchover;
+mod tables;
+mod tls;
+mod up;
+mod usage;
+
+use crate::{crash, differential, linearizability};
+use base::clock;
+use harness::arguments::Arguments;
+use harness::failure::{Outcome, ensure};
+use harness::program::{Kind, Program};
+use harness::setup::peers::Peer;
+use harness::verdicts::Verdicts;
+use harness::{parallel, workspace};
+use std::path::PathBuf;
+
+/// The inputs of a test case.
+#[derive(Clone)]
+pub struct CaseContext {
+    /// The program under test.
+    pub redoubt: Program,
+    /// The release of Redis or Valkey that the case runs against.
+    pub peer: Peer,
+    /// The server of `peer`.
+    pub redis: Program,
+    /// The case's own scratch directory.
+    pub directory: PathBuf,
+}
+
+impl CaseContext {
+    /// Creates the context of a case. If the peer cannot be fetched, cases that start it are skipped.
+    pub fn new(redoubt: &Program, peer: Peer, directory: PathBuf) -> CaseContext {
+        let redis = peer.program().unwrap_or_else(|_| Program::absent(peer.name()));
+        CaseContext { redoubt: redoubt.clone(), peer, redis, directory }
+    }
+}
+
+/// The function that runs a case.
+type CaseFn = fn(&CaseContext) -> Outcome;
+
+/// Cases that run once with each peer.
+const WITH_EACH_PEER: &[(&str, CaseFn)] = &[
+    ("group-migrates-and-returns", group_migration::there_and_back),
+    ("aof-moves-to-peer", append_only::to_peer),
+    ("aof-comes-from-peer", append_only::from_peer),
+    ("directives-of-the-peer", directives::all_known),
+    ("stock-follows-redoubt", replication::redis_replica),
+    ("redoubt-follows-stock", replication::redis_primary),
+    ("stock-follows-redoubt-over-tls", tls::redis_replica),
+    ("redoubt-follows-stock-over-tls", tls::redis_primary),
+    ("chain-through-redoubt", replication::chain),
+    ("partial-resync-of-a-stock-replica", replication::partial_resync_redis_replica),
+    ("partial-resync-with-a-stock-primary", replication::partial_resync_redis_primary),
+    ("failover-to-and-fro", switchover::round_trip),
+    ("forward-to-a-peer-primary", forward::to_peer),
+    ("stock-sentinels-fail-over-redoubt", failover::redis_sentinels),
+    ("redoubt-sentinels-fail-over-stock", failover::redis_servers),
+    ("planned-failover-by-peer-sentinels", failover::planned_by_peer),
+    ("mixed-quorum", failover::mixed_quorum),
+    ("protected-sentinel-elections", sentinel_auth::elections),
+    ("saved-acl-files", saved_files::acl_files),
+    ("saved-server-configuration", saved_files::server_configuration),
+    ("saved-sentinel-configuration", saved_files::sentinel_configuration),
+    ("snapshot-moves-to-stock", snapshot::to_redis),
+    ("large-values-change-while-saved", snapshot::large_to_redis),
+    ("snapshot-comes-from-stock", snapshot::from_redis),
+    ("function-libraries-are-carried", functions::carried),
+    ("use-of-keys-moves-to-stock", usage::to_redis),
+    ("use-of-keys-comes-from-stock", usage::from_redis),
+    ("stock-and-redoubt-in-one-cluster", clustered::mixed),
+    ("stock-and-redoubt-in-one-cluster-over-tls", clustered::mixed_over_tls),
+    ("cluster-moves-to-redoubt-and-back", cluster_migration::there_and_back),
+    ("keys-migrate-to-stock", migrate::to_redis),
+    ("keys-migrate-from-stock", migrate::from_redis),
+];
+
+/// Cases that need no peer, or compare replies with those of Redis 7.0.
+const FOR_ALL: &[(&str, CaseFn)] = &[
+    ("replies-listed", replies::listed),
+    ("replies-drawn", differential::short),
+    ("replication-of-drawn-effects", differential::short_replicated),
+    ("replies-have-an-order", linearizability::short),
+    ("kills-lose-nothing", crash::short),
+    ("sentinel-replies", replies::sentinel),
+    ("malformed-requests", protocol::requests),
+    ("requests-in-pieces", protocol::pieces),
+    ("publish-between-connections", protocol::publish),
+    ("sockets-and-limits", protocol::sockets),
+    ("info-fields", tables::info),
+    ("settings-names", tables::settings),
+    ("client-list-fields", tables::client_list),
+    ("command-rows", tables::commands),
+    ("redoubt-follows-redoubt", replication::redoubt_only),
+    ("full-sync-over-a-slow-link", replication::slow_link),
+    ("partial-resync-after-a-cut", replication::partial_resync),
+    ("guide-primary-fails", scenarios::primary_fails),
+    ("guide-split-brain", scenarios::split_brain),
+    ("guide-full-resync-storm", scenarios::resync_storm),
+    ("guide-clients-with-two-passwords", failover::two_passwords),
+    ("restart-after-kill-loads-the-snapshot", snapshot::after_kill),
+    ("clients-of-a-cluster-whose-primary-dies", clustered::clients),
+    ("clients-of-a-cluster-whose-slots-move", clustered::clients_of_moving_slots),
+    ("benchmark-lines", benchmark::lines),
+    ("client-lines", client::lines),
+    ("bad-settings-are-fatal", settings::bad),
+    ("guide-settings-load", settings::guide),
+    ("settings-of-charts-and-images", settings::samples),
+    ("settings-keep-the-password", settings::password),
+    ("sentinel-settings-of-charts-and-images", settings::sentinels),
+];
+
+/// Cases that run only when selected by name. They take minutes, and their outcome with Redis depends on gossip timing.
+const BY_NAME: &[(&str, CaseFn)] =
+    &[("cluster-manager-lines", cluster::lines), ("traps-of-clusters", pitfalls::all)];
+
+/// Cases for subcommands that only Redoubt has.
+const FOR_UP: &[(&str, CaseFn)] = &[
+    ("client-on-a-terminal", client::prompt),
+    ("up-port-in-use", up::port_in_use),
+    ("up-sentinel-port-in-use", up::sentinel_port_in_use),
+    ("up-folder-not-writable", up::directory_not_writable),
+    ("up-twice-on-one-folder", up::twice),
+    ("up-keeps-data-and-roles", up::resumes),
+    ("up-stops-all-nodes", up::stops),
+    ("fast-restart-keeps-data", up::fast_restart),
+    ("doctor-finds-nothing-wrong", doctor::finds_nothing_wrong),
+    ("doctor-mends-redoubt", doctor::fixes_redoubt),
+    ("doctor-mends-stock", doctor::fixes_redis),
+    ("clients-fail-over-with-tls-and-users", tls::clients),
+];
+
+/// The default number of concurrent cases. Cases mostly wait for servers.
+const JOBS: usize = 4;
+
+/// Runs the task.
+///
+/// # Errors
+/// Returns an error if the program does not exist, no case matches the options, or a case fails.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    let path = arguments.text("--program")?;
+    let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
+    let only = arguments.text("--only")?.unwrap_or_default();
+    let peer = arguments.text("--peer")?.as_deref().map(Peer::named).transpose()?;
+    let jobs = arguments.number("--jobs", JOBS)?;
+    let list = arguments.flag("--list");
+    arguments.finish()?;
+    if list {
+        let tables = [WITH_EACH_PEER, FOR_ALL, FOR_UP, BY_NAME];
+        tables.concat().iter().for_each(|(name, _)| println!("{name}"));
+        return Ok(());
+    }
+    let redoubt = Program::chosen(path.as_deref(), &kind)?;
+    let cases = select(&redoubt, &only, peer)?;
+    ensure(!cases.is_empty(), || format!("no case matches \"{only}\"; see --list"))?;
+    let mut verdicts = Verdicts::default();
+    let run = |(name, execute, context): (String, CaseFn, CaseContext)| {
+        let start = clock::monotonic();
+        let outcome = execute(&context);
+        (format!("interop: {name} ({} s)", clock::monotonic().since(start).0 / 1000), outcome)
+    };
+    parallel::run(cases, jobs.max(1), run, |(name, outcome)| verdicts.outcome(&name, outcome));
+    verdicts.finish()
+}
+
+/// Prepares the cases whose name contains `only`, for one peer or for all.
+fn select(
+    redoubt: &Program,
+    only: &str,
+    only_peer: Option<Peer>,
+) -> Outcome<Vec<(String, CaseFn, CaseContext)>> {
+    let up = if redoubt.kind == Kind::Redoubt { FOR_UP } else { &[] };
+    let by_name = if only.is_empty() { &[] } else { BY_NAME };
+    let with_peers = WITH_EACH_PEER.iter().flat_map(|&(name, execute)| {
+        Peer::ALL.map(|peer| (format!("{name}-{}", peer.name()), execute, peer))
+    });
+    let others = by_name.iter().chain(up).chain(FOR_ALL);
+    let others = others.map(|&(name, execute)| (name.to_owned(), execute, Peer::Redis7));
+    others
+        .chain(with_peers)
+        .filter(|(name, _, peer)| name.contains(only) && only_peer.is_none_or(|only| only == *peer))
+        .map(|(name, execute, peer)| {
+            let directory = workspace::scratch(&format!("interop-{name}"))?;
+            Ok((name, execute, CaseContext::new(redoubt, peer, directory)))
+        })
+        .collect()
+}

@@ -1,0 +1,209 @@
+//! A live cluster of a peer moves to Redoubt and back, by the steps of "Migrating a cluster" in `docs/cluster.md`.
+//!
+//! A client writes to every shard throughout. After each direction, the new primaries must have every acknowledged write.
+
+use super::CaseContext;
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::node::{Node, REPLY_MS};
+use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
+use harness::wire::{ValueExt, Wire, shown};
+use harness::{run, wait};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// The pause between two writes to a shard.
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// Writes that each shard must acknowledge between two steps.
+const WRITES_PER_STEP: usize = 10;
+/// Long enough that a busy host causes no automatic failover, which may lose writes with any product.
+const NODE_TIMEOUT: &str = "5000";
+/// The wait for one manual failover. Nodes do not vote twice for one shard within two node timeouts.
+const FAILOVER_MS: u64 = 12_000;
+/// Data that exists before the migration: a command that writes a key, and a command that reads it. `KEY` is its name.
+const SAMPLES: [(&str, &str); 5] = [
+    ("SET KEY value EXAT 4000000000", "EXPIRETIME KEY"),
+    ("HSET KEY field value", "HGETALL KEY"),
+    ("RPUSH KEY a b 3", "LRANGE KEY 0 -1"),
+    ("ZADD KEY 1 a 2.5 b", "ZRANGE KEY 0 -1 WITHSCORES"),
+    ("XADD KEY 1-1 field value", "XRANGE KEY - +"),
+];
+
+/// The progress of the client that writes to one shard. It adds 0, 1, 2 and so on to a set, and repeats a write until it is
+/// acknowledged.
+#[derive(Default)]
+struct Writer {
+    acknowledged: AtomicUsize,
+    stops: AtomicBool,
+}
+
+/// Runs the case.
+pub fn there_and_back(context: &CaseContext) -> Outcome {
+    let mut old = shards::start(&context.directory, [&context.redis; 2 * SHARDS], false)?;
+    let start = |shard: usize| {
+        let port = ports::free(2)?;
+        let directory = context.directory.join(format!("redoubt-{shard}"));
+        Node::server(&context.redoubt, &directory, port, &shards::settings(port + 1))
+    };
+    let new = (0..SHARDS).map(start).collect::<Outcome<Vec<Node>>>()?;
+    for node in old.iter().chain(&new) {
+        node.query(&["CONFIG", "SET", "cluster-node-timeout", NODE_TIMEOUT])?;
+    }
+    samples(&old, |(write, _)| write)?;
+    let expected = samples(&old, |(_, read)| read)?;
+    let seeds: Vec<u16> = old.iter().chain(&new).map(|node| node.port).collect();
+    let writers: [Writer; SHARDS] = Default::default();
+    thread::scope(|scope| {
+        for (shard, writer) in writers.iter().enumerate() {
+            let seeds = &seeds;
+            scope.spawn(move || writer.run(shard, seeds));
+        }
+        let outcome = (|| {
+            migrate(context, &old, &new, &writers).during(|| "to Redoubt".to_owned())?;
+            verify(&new, &writers, &expected).during(|| "on Redoubt".to_owned())?;
+            old.truncate(SHARDS);
+            for node in &old {
+                node.query(&["CLUSTER", "RESET", "HARD"])?;
+            }
+            migrate(context, &new, &old, &writers).during(|| "back".to_owned())?;
+            verify(&old, &writers, &expected).during(|| "after the way back".to_owned())
+        })();
+        for writer in &writers {
+            writer.stops.store(true, Ordering::Relaxed);
+        }
+        outcome
+    })
+}
+
+/// Replaces the nodes `old`, of which the primaries come first, with `new`.
+fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]) -> Outcome {
+    let id = |node: &Node| node.query(&["CLUSTER", "MYID"]);
+    let primaries = &old[..SHARDS];
+    // Step 1: check the cluster.
+    manage(context, &["check", &address(&old[0])])?;
+    // Step 2: add the new nodes as replicas.
+    for (primary, replica) in primaries.iter().zip(new) {
+        let (joining, member, primary) = (address(replica), address(primary), id(primary)?);
+        let role = ["--cluster-slave", "--cluster-master-id", &primary];
+        manage(context, &[&["add-node", &joining, &member], &role[..]].concat())?;
+    }
+    for (primary, replica) in primaries.iter().zip(new) {
+        // Step 3: wait until the replica has the data and every primary lists it.
+        replica.linked()?;
+        let (primary_id, replica_id) = (id(primary)?, id(replica)?);
+        let lists = |node: &Node| {
+            let reply =
+                node.wire().and_then(|mut wire| wire.ok(&["CLUSTER", "REPLICAS", &primary_id]));
+            reply.is_ok_and(|reply| shown(&reply).contains(&replica_id))
+        };
+        let voters = || old.iter().chain(new).filter(|node| is_primary(node));
+        wait::until("primaries that list the replica", LIMIT_MS, || {
+            voters().all(lists).then_some(())
+        })?;
+        // Step 4: fail over, one shard at a time.
+        await_writes(writers)?;
+        promote(replica)?;
+        primary.linked()?;
+    }
+    // Step 5: check again, then remove the old nodes.
+    manage(context, &["check", &address(&new[0])])?;
+    for node in old {
+        manage(context, &["del-node", &address(&new[0]), &id(node)?])?;
+    }
+    shards::serve_everything(new)?;
+    await_writes(writers)
+}
+
+/// Sends CLUSTER FAILOVER, and again if it times out.
+fn promote(replica: &Node) -> Outcome {
+    let attempt = || {
+        replica.query(&["CLUSTER", "FAILOVER"])?;
+        wait::until("a promoted replica", FAILOVER_MS, || is_primary(replica).then_some(()))
+    };
+    attempt().or_else(|_| attempt())
+}
+
+fn is_primary(node: &Node) -> bool {
+    node.info("replication", "role") == "master"
+}
+
+fn address(node: &Node) -> String {
+    format!("127.0.0.1:{}", node.port)
+}
+
+/// Runs `redoubt cli --cluster`.
+fn manage(context: &CaseContext, arguments: &[&str]) -> Outcome {
+    let missing = || Failure::new("the program under test has no client");
+    let mut command = context.redoubt.client().ok_or_else(missing)?;
+    run::output(command.arg("--cluster").args(arguments)).map(drop)
+}
+
+/// Runs one of the two commands of each sample on each primary, and returns the replies.
+fn samples(
+    primaries: &[Node],
+    choose: fn((&'static str, &'static str)) -> &'static str,
+) -> Outcome<Vec<String>> {
+    let mut replies = Vec::new();
+    for (node, (_, _, tag)) in primaries.iter().zip(SLOTS) {
+        let mut wire = node.wire()?;
+        for (number, sample) in SAMPLES.into_iter().enumerate() {
+            let line = choose(sample).replace("KEY", &format!("{{{tag}}}{number}"));
+            replies.push(shown(&wire.ok(&line.split(' ').collect::<Vec<_>>())?));
+        }
+    }
+    Ok(replies)
+}
+
+/// Requires the samples and all acknowledged writes to be on `primaries`.
+fn verify(primaries: &[Node], writers: &[Writer], expected: &[String]) -> Outcome {
+    let found = samples(primaries, |(_, read)| read)?;
+    ensure(found == expected, || format!("{expected:?} became {found:?}"))?;
+    for (shard, (node, writer)) in primaries.iter().zip(writers).enumerate() {
+        let acknowledged = writer.acknowledged();
+        let reply = node.wire()?.ok(&["SMEMBERS", &key(shard)])?;
+        let members: BTreeSet<String> = reply.items().iter().map(ValueExt::text).collect();
+        let lost =
+            (0..acknowledged).filter(|number| !members.contains(&number.to_string())).count();
+        ensure(lost == 0, || format!("shard {shard} lost {lost} of {acknowledged} writes"))?;
+    }
+    Ok(())
+}
+
+/// Waits until every shard has acknowledged more writes.
+fn await_writes(writers: &[Writer]) -> Outcome {
+    let goals: Vec<usize> =
+        writers.iter().map(|one| one.acknowledged() + WRITES_PER_STEP).collect();
+    let is_reached = || writers.iter().zip(&goals).all(|(one, &goal)| one.acknowledged() >= goal);
+    wait::until("writes to every shard", LIMIT_MS, || is_reached().then_some(()))
+}
+
+fn key(shard: usize) -> String {
+    format!("{{{}}}written", SLOTS[shard].2)
+}
+
+impl Writer {
+    fn acknowledged(&self) -> usize {
+        self.acknowledged.load(Ordering::Relaxed)
+    }
+
+    /// Writes until it is stopped. Follows MOVED, and tries the next seed node after any other error.
+    fn run(&self, shard: usize, seeds: &[u16]) {
+        let (key, mut seeds) = (key(shard), seeds.iter().copied().cycle());
+        let mut wire: Option<Wire> = None;
+        while !self.stops.load(Ordering::Relaxed) {
+            wait::pause(WRITE_INTERVAL);
+            let request = ["SADD", &key, &self.acknowledged().to_string()];
+            let reply = wire.as_mut().and_then(|wire| wire.call(&request).ok());
+            if reply.as_ref().is_some_and(|reply| reply.as_integer().is_some()) {
+                self.acknowledged.fetch_add(1, Ordering::Relaxed);
+                continue;
+            }
+            let error = reply.as_ref().and_then(resp::Value::as_error).unwrap_or_default();
+            let moved =
+                error.strip_prefix("MOVED ").and_then(|to| to.rsplit(':').next()?.parse().ok());
+            let port = moved.or_else(|| seeds.next());
+            wire = port.and_then(|port| Wire::open(port, REPLY_MS, None).ok());
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Starts and stops the test cluster of `tests/kubernetes`, and injects faults into its nodes.
+//!
+//! The cluster has real kubelets, containerd, kube-proxy and `CoreDNS`. It runs in its own namespaces and cgroup, and
+//! changes none of the host's kernel parameters, mounts or other cgroups.
+
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::process::{Process, is_alive, signal_process};
+use harness::{run, setup, wait, workspace};
+use rustix::process::Signal;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+/// The address of the control plane, where the scenarios run.
+pub const ADDRESS: &str = "172.30.0.1";
+const CONTROLLERS: [&str; 9] =
+    ["blkio", "cpu", "cpuacct", "cpuset", "devices", "freezer", "memory", "pids", "systemd"];
+/// The name of a cluster's cgroup, before the ID of the process that created it.
+const PREFIX: &str = "redoubt-";
+const MEMORY_LIMIT: &str = "12G";
+/// The CPU weight of four processes.
+const CPU_SHARES: &str = "4096";
+
+/// The cluster's cgroup in each hierarchy. Dropping it removes them.
+pub struct Cgroups(Vec<PathBuf>);
+
+impl Cgroups {
+    /// Creates the cgroups below those of this process.
+    ///
+    /// # Errors
+    /// Returns an error if this host cannot run the cluster, in which case the scenarios are skipped.
+    pub fn create() -> Outcome<Cgroups> {
+        let (own, mut cgroups) = (fs::read_to_string("/proc/self/cgroup")?, Cgroups(Vec::new()));
+        for controller in CONTROLLERS {
+            let parent = own.lines().find_map(|line| {
+                let (name, path) = line.split_once(':')?.1.split_once(':')?;
+                (name.trim_start_matches("name=") == controller).then_some(path)
+            });
+            let unsupported = || {
+                Failure::new(format!("the cluster needs a cgroup v1 hierarchy for {controller}"))
+                    .missing()
+            };
+            let parent = parent.ok_or_else(unsupported)?;
+            let path = PathBuf::from(format!(
+                "/sys/fs/cgroup/{controller}{parent}/{PREFIX}{}",
+                std::process::id()
+            ));
+            remove_abandoned(&path);
+            fs::create_dir(&path)
+                .during(|| format!("create {} as root", path.display()))
+                .map_err(Failure::missing)?;
+            cgroups.0.push(path.clone());
+            match controller {
+                "cpu" => fs::write(path.join("cpu.shares"), CPU_SHARES)?,
+                "memory" => fs::write(path.join("memory.limit_in_bytes"), MEMORY_LIMIT)?,
+                "cpuset" => {
+                    for name in ["cpuset.cpus", "cpuset.mems"] {
+                        fs::write(path.join(name), fs::read(path.with_file_name(name))?)?;
+                    }
+                    fs::write(path.join("cgroup.clone_children"), "1")?;
+                }
+                _ => {}
+            }
+        }
+        Ok(cgroups)
+    }
+}
+
+impl Drop for Cgroups {
+    fn drop(&mut self) {
+        for path in &self.0 {
+            // The kernel may still be terminating the cluster's processes.
+            if let Err(failure) = wait::until("an empty cgroup", 30_000, || remove(path).ok()) {
+                println!("  cannot remove {}: {failure}", path.display());
+            }
+        }
+    }
+}
+
+/// Removes a cgroup and its descendants. The kernel refuses while they have processes.
+fn remove(path: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(path)?.flatten().filter(|entry| entry.path().is_dir()) {
+        remove(&entry.path())?;
+    }
+    fs::remove_dir(path)
+}
+
+/// Removes the cgroups of interrupted runs next to `own`.
+fn remove_abandoned(own: &Path) {
+    for entry in
+        own.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten().flatten()
+    {
+        let id =
+            entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse().ok());
+        if id.is_some_and(|id| !is_alive(id)) {
+            // Removal fails for a cgroup that is still in use.
+            let _ = remove(&entry.path());
+        }
+    }
+}
+
+/// Starts the cluster, runs `command` in it, and stops it. The registry serves `images` by name.
+///
+/// # Errors
+/// Returns an error if the cluster does not start or the command fails.
+pub fn run(cgroups: &Cgroups, images: &[(String, PathBuf)], command: &[String]) -> Outcome {
+    setup::nftables()?;
+    let programs = setup::kubernetes::find()?;
+    let directories =
+        [programs.kubernetes, programs.debian.join("usr/bin"), programs.debian.join("usr/sbin")];
+    let path = env::var_os("PATH").unwrap_or_default();
+    let images: Vec<String> =
+        images.iter().map(|(name, path)| format!("{name}={}", path.display())).collect();
+    let cgroups: Vec<String> = cgroups.0.iter().map(|path| path.display().to_string()).collect();
+    let state = workspace::scratch("kubernetes")?;
+    let mut unshare = Command::new("unshare");
+    unshare.args([
+        "--net",
+        "--mount",
+        "--uts",
+        "--ipc",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+    ]);
+    unshare.arg(script("plane.sh")).args(command);
+    unshare.env("PATH", env::join_paths(directories.into_iter().chain(env::split_paths(&path)))?);
+    unshare.env("CNI_PLUGINS", programs.debian.join("usr/lib/cni")).env("IMAGES", images.join(" "));
+    unshare
+        .env("KUBECACHEDIR", state.join("cache"))
+        .env("STATE", state)
+        .env("CGROUPS", cgroups.join(" "));
+    let status = Process::spawn(unshare)?.wait(u64::MAX)?;
+    ensure(status.success(), || format!("the scenarios or the cluster failed: {status}"))
+}
+
+fn script(name: &str) -> PathBuf {
+    workspace::root().join("tests/kubernetes").join(name)
+}
+
+/// Returns the directory with the cluster's logs and volumes.
+///
+/// # Errors
+/// Returns an error if called outside the cluster.
+pub fn state() -> Outcome<PathBuf> {
+    Ok(env::var("STATE")?.into())
+}
+
+fn process_id(file: &str) -> Outcome<i32> {
+    Ok(fs::read_to_string(state()?.join(file))?.trim().parse()?)
+}
+
+/// A fault of a node.
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    /// All processes of the node are killed. Its volumes survive.
+    Crash,
+    /// The node keeps running without a network.
+    Partition,
+    /// The node's pods cannot reach the API server.
+    NoApiServer,
+}
+
+/// Injects a fault into the nodes while `body` runs.
+///
+/// # Errors
+/// Returns an error if `body` fails, or the fault cannot be injected or repaired.
+pub fn with_fault(nodes: &[&str], fault: Fault, body: impl FnOnce() -> Outcome) -> Outcome {
+    const BLOCK: &str = "table ip fault { chain out { type filter hook forward priority 0; tcp dport 6443 drop; }; }";
+    let nft = |node: &str, rules: &str| {
+        let id = process_id(&format!("{node}/pid"))?.to_string();
+        run::quietly("nsenter", &["--target", &id, "--net", "nft", rules])
+    };
+    for node in nodes {
+        match fault {
+            Fault::Crash => {
+                let is_killed = signal_process(process_id(&format!("{node}/pid"))?, Signal::KILL);
+                ensure(is_killed, || format!("{node} is not running"))?;
+            }
+            Fault::Partition => run::quietly("ip", &["link", "set", node, "down"])?,
+            Fault::NoApiServer => nft(node, BLOCK)?,
+        }
+    }
+    let outcome = body();
+    for node in nodes {
+        match fault {
+            Fault::Crash => {
+                run::finish(Command::new(script("node.sh")).arg(node.trim_start_matches("node")))?;
+            }
+            Fault::Partition => run::quietly("ip", &["link", "set", node, "up"])?,
+            Fault::NoApiServer => nft(node, "delete table ip fault")?,
+        }
+    }
+    outcome
+}
+
+/// Makes the nodes hand out their lowest free pod addresses next.
+///
+/// # Errors
+/// Returns an error if called outside the cluster.
+pub fn reuse_addresses() -> Outcome {
+    for node in 1..=3 {
+        // A node that has had no pod has no such file.
+        let _ = fs::remove_file(
+            state()?.join(format!("node{node}/lib/cni/networks/pods/last_reserved_ip.0")),
+        );
+    }
+    Ok(())
+}
+
+/// Sends a signal to the API server.
+///
+/// # Errors
+/// Returns an error if the API server is not running.
+pub fn signal_api_server(signal: Signal) -> Outcome {
+    ensure(signal_process(process_id("apiserver.pid")?, signal), || {
+        "there is no API server".to_owned()
+    })
+}
+
+/// Sends a signal to the processes of a pod whose command line starts with `program`, without involving Kubernetes.
+///
+/// # Errors
+/// Returns an error if the pod has no such process.
+pub fn signal_pod(namespace: &str, pod: &str, program: &str, signal: Signal) -> Outcome {
+    let variables = [format!("POD_NAME={pod}"), format!("POD_NAMESPACE={namespace}")];
+    let mut count = 0;
+    for entry in fs::read_dir("/proc")?.flatten() {
+        let read = |name| fs::read(entry.path().join(name)).unwrap_or_default();
+        let environment = read("environ");
+        let has = |wanted: &String| {
+            environment.split(|byte| *byte == 0).any(|at| at == wanted.as_bytes())
+        };
+        let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
+        let is_meant = variables.iter().all(has) && read("cmdline").starts_with(program.as_bytes());
+        count += usize::from(is_meant && id.is_some_and(|id| signal_process(id, signal)));
+    }
+    ensure(count > 0, || format!("{pod} has no processes"))
+}

@@ -1,0 +1,101 @@
+//! Tests cross-site replication and the promotion of the standby site.
+
+use super::drills;
+use super::login::Login;
+use super::namespace::{Namespace, READY_MS};
+use super::writer::{Route, Writer};
+use harness::failure::{Failure, Outcome};
+use harness::wait;
+
+/// The maximum write gap during a failover.
+const GAP_MS_MAX: u64 = 10_000;
+
+/// Specs that the API server must reject, with part of the expected message.
+const REFUSED: [(&str, &str); 4] = [
+    ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "not supported for a group with shards"),
+    ("{backup: {store: 's3://a/b', claim: a}}", "either a store or a claim"),
+    ("{restore: {claim: a}, replicaOf: {addresses: ['a:1']}}", "mutually exclusive"),
+    ("{replicaOf: {addresses: [berlin]}}", "addresses"),
+];
+
+/// `paris` replicates from `berlin` through a failover in `berlin`. When `replicaOf` is removed, `paris` must have all
+/// data, accept writes and fail over by itself.
+///
+/// # Errors
+/// Returns an error if a step times out or a write is lost.
+pub fn followed(namespace: &Namespace) -> Outcome {
+    for (spec, why) in REFUSED {
+        let head = "apiVersion: redoubt.io/v1\nkind: RedoubtCluster\nmetadata: {name: refused}\n";
+        is_refused(namespace.apply(&format!("{head}spec: {spec}\n")), why)?;
+    }
+    namespace.apply(include_str!("manifests/sites.yaml"))?;
+    for site in ["berlin", "paris"] {
+        namespace.ready(&format!("redoubt.io/group={site}"), 3, READY_MS)?;
+    }
+    let berlin = Login { password: Some("berlin".to_owned()), ..Login::default() };
+    let written = Writer::start(&namespace.name, Route::Service("berlin", 6379), berlin.clone())?;
+    drills::kill(namespace, &primary(namespace, "berlin")?)?;
+    namespace.ready("redoubt.io/group=berlin", 3, READY_MS)?;
+    written.await_writes(READY_MS)?;
+    written.finish(GAP_MS_MAX * namespace.gap_factor)?;
+    let paris = Login {
+        password: Some(namespace.secret("paris-password", "password")?),
+        ..Login::default()
+    };
+    let count = |login: &Login, service: &str| {
+        login.query(&format!("{service}.{}.svc.cluster.local", namespace.name), &["DBSIZE"])
+    };
+    let all = count(&berlin, "berlin")?;
+    let mut last = String::new();
+    let followed = wait::until("all keys in paris", READY_MS, || {
+        last = count(&paris, "paris-replicas").unwrap_or_default();
+        (last == all).then_some(())
+    });
+    followed.map_err(|failure| Failure::new(format!("{failure}: {last} of {all}")))?;
+    let alone = r#"{"spec":{"replicaOf":null}}"#;
+    namespace.kubectl(&["patch", "redoubt", "paris", "--type=merge", "--patch", alone])?;
+    wait::until("a primary in paris", READY_MS, || primary(namespace, "paris").ok())?;
+    let again = r#"{"spec":{"replicaOf":{"addresses":["berlin:6379"]}}}"#;
+    let refused =
+        namespace.kubectl(&["patch", "redoubt", "paris", "--type=merge", "--patch", again]);
+    is_refused(refused.map(drop), "cannot be added to an existing group")?;
+    let written = Writer::start(&namespace.name, Route::Service("paris", 6379), paris.clone())?;
+    namespace.ready("redoubt.io/group=paris", 3, READY_MS)?;
+    drills::kill(namespace, &primary(namespace, "paris")?)?;
+    namespace.ready("redoubt.io/group=paris", 3, READY_MS)?;
+    written.await_writes(READY_MS)?;
+    written.finish(GAP_MS_MAX * namespace.gap_factor).map(drop)
+}
+
+/// A `RedisFailover` with `bootstrapNode` copies the data of a Redis server, and accepts writes once that field is
+/// removed.
+///
+/// # Errors
+/// Returns an error if data is missing.
+pub fn bootstrapped(namespace: &Namespace) -> Outcome {
+    namespace.apply(include_str!("manifests/stranger.yaml"))?;
+    namespace.ready("app=redis-enterprise", 1, READY_MS)?;
+    let writer =
+        Writer::start(&namespace.name, Route::Service("redis-ha-db", 6379), Login::default())?;
+    let spec = format!("spec: {{bootstrapNode: {{host: {}}}}}", namespace.host("redis-ha-db"));
+    namespace.object("databases.spotahome.com/v1", "RedisFailover", "copy", &spec)?;
+    namespace.condition("redisfailover/copy", "Ready", "True")?;
+    let written = writer.written();
+    writer.finish(GAP_MS_MAX)?;
+    namespace.patch("redisfailover/copy", "{spec: {bootstrapNode: null}}")?;
+    written.verify_at(Route::Service("rfrm-copy", 6379), Login::default(), READY_MS)?;
+    Writer::start(&namespace.name, Route::Sentinel("rfs-copy", "mymaster"), Login::default())?
+        .finish(GAP_MS_MAX)
+        .map(drop)
+}
+
+fn is_refused(answer: Outcome, why: &str) -> Outcome {
+    match answer {
+        Err(failure) if failure.to_string().contains(why) => Ok(()),
+        other => Err(Failure::new(format!("expected the API server error '{why}': {other:?}"))),
+    }
+}
+
+fn primary(namespace: &Namespace, site: &str) -> Outcome<String> {
+    namespace.pod(&format!("redoubt.io/group={site},redoubt.io/role=primary"))
+}

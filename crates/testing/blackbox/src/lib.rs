@@ -1,0 +1,19 @@
+//! The black-box test suites. Each public module has a `task` function that `cargo xtask` dispatches to.
+//!
+//! A suite tests processes that it starts, through their public interfaces. The program under test is a parameter, so
+//! that a suite can first be validated against Redis.
+
+#![allow(clippy::print_stdout, reason = "suites print their results")]
+
+pub mod alerts;
+pub mod backups;
+pub mod crash;
+pub mod differential;
+pub mod drill;
+pub mod interop;
+pub mod kubernetes;
+pub mod linearizability;
+mod losses;
+pub mod lua_replies;
+mod partitions;
+pub mod workers;

@@ -1,0 +1,101 @@
+//! `cargo xtask workers`: real Celery, RQ and `BullMQ` workers run through switchovers and a rolling restart.
+//!
+//! No worker may exit, every job that a producer has enqueued must run, and no application may receive `UNBLOCKED` or
+//! `READONLY`. The switchovers alternate between SENTINEL FAILOVER and FAILOVER. After each, every queue has to complete
+//! a new job, so that its worker is connected to the primary when the next one starts.
+
+mod application;
+
+use application::{Application, Framework};
+use harness::arguments::Arguments;
+use harness::failure::{During, Outcome};
+use harness::group::{Group, NODES, Options};
+use harness::process::Process;
+use harness::program::Program;
+use harness::verdicts::Verdicts;
+use harness::{failure, wait, workspace};
+use std::path::Path;
+
+/// The timeout for one switchover.
+const SWITCHOVER_MS: u64 = 30_000;
+/// The timeout for the rolling restart.
+const ROLL_MS: u64 = 180_000;
+/// Long enough that a busy host causes no unplanned failover, which may lose writes.
+const DOWN_AFTER_MS: u64 = 10_000;
+
+/// Runs the task from the command line.
+///
+/// # Errors
+/// Returns an error if an argument is invalid or a check fails.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    let switchovers = arguments.number("--switchovers", 20)?;
+    let path = arguments.text("--program")?;
+    arguments.finish()?;
+    let mut verdicts = Verdicts::default();
+    run(&Program::chosen(path.as_deref(), "redoubt")?, switchovers, &mut verdicts)?;
+    verdicts.finish()
+}
+
+/// Runs the workers through `switchovers` switchovers and one `redoubt up --roll`, with one verdict per framework.
+///
+/// # Errors
+/// Returns an error if the group does not start or does not complete a role change.
+pub fn run(program: &Program, switchovers: u32, verdicts: &mut Verdicts) -> Outcome {
+    let scratch = workspace::scratch("workers")?;
+    let directory = scratch.join("group");
+    let options = Options { down_after_ms: DOWN_AFTER_MS, ..Options::default() };
+    let group = Group::start(program, &directory, &options)?;
+    group.watch_closely()?;
+    let verdict = |framework: Framework| {
+        format!("workers: {} survives {switchovers} switchovers and a roll", framework.name())
+    };
+    let mut applications = Vec::new();
+    for framework in Framework::ALL {
+        match Application::start(framework, &group, &scratch) {
+            Ok(application) => applications.push(application),
+            Err(failure) => verdicts.outcome(&verdict(framework), Err(failure)),
+        }
+    }
+    let mut await_progress = |stage: &str| {
+        applications.retain_mut(|application| {
+            let Err(failure) = application.await_new_job().during(|| stage.to_owned()) else {
+                return true;
+            };
+            verdicts.outcome(&verdict(application.framework), Err(failure));
+            false
+        });
+    };
+    let logs = || format!("logs in {}", scratch.display());
+    await_progress("at the start");
+    for number in 1..=switchovers {
+        switch_over(&group, number).during(|| format!("switchover {number}, {}", logs()))?;
+        await_progress(&format!("after switchover {number}"));
+    }
+    group.ready().and_then(|_| roll(program, &directory)).during(logs)?;
+    await_progress("after the rolling restart");
+    applications.iter_mut().for_each(Application::stop_producer);
+    for application in applications {
+        verdicts.outcome(&verdict(application.framework), application.finish());
+    }
+    Ok(())
+}
+
+/// Moves the primary role, and waits until all sentinels report the new primary.
+fn switch_over(group: &Group, number: u32) -> Outcome {
+    let primary = group.ready()?;
+    if number.is_multiple_of(2) {
+        group.server(primary)?.ok(&["FAILOVER"])?;
+    } else {
+        group.sentinel((primary + 1) % NODES)?.ok(&["SENTINEL", "FAILOVER", "mymaster"])?;
+    }
+    wait::until("another primary", SWITCHOVER_MS, || {
+        group.ready().ok().filter(|&current| current != primary).map(drop)
+    })
+}
+
+fn roll(program: &Program, directory: &Path) -> Outcome {
+    let mut command = program.command();
+    command.args(["up", "--roll", "--dir"]).arg(directory);
+    let status = Process::start(command, &directory.with_file_name("roll.log"))?.wait(ROLL_MS)?;
+    failure::ensure(status.success(), || format!("`up --roll` failed with {status}"))
+}
