@@ -16,7 +16,7 @@ mod tidy;
 
 use blackbox::{
     alerts, backups, crash, differential, drill, interop, kubernetes, linearizability, lua_replies,
-    workers,
+    manual, workers,
 };
 use harness::arguments::Arguments;
 use harness::failure::{EXIT_SKIPPED, Failure, Outcome};
@@ -34,7 +34,8 @@ cargo xtask soak [SUITE...] [--list]
                                  long runs of the named suites, or of all; each takes under 10 minutes
 cargo xtask simulate [--failovers 5000] [--clusters 500] [--seed 1]
                                  seeded simulations of groups and clusters under faults
-cargo xtask tidy [--lint]        layers, lengths, file headers, banned words, formatting; --lint adds clippy
+cargo xtask tidy [--lint]        layers, lengths, file headers, banned words, Markdown links, formatting;
+                                 --lint adds clippy
 cargo xtask drill [--program PATH] [--kind redoubt|stock] [--runs 20] [--freeze]
                   [--mixed] [--against-stock] [--down-after 1000]
                                  clients write while the primary is killed; prints gaps and losses
@@ -60,6 +61,8 @@ cargo xtask backups --gigabytes 10 [--program PATH]
 cargo xtask alerts [--program PATH]
                                  runs Prometheus and triggers every alert in deploy/prometheus;
                                  no alert may fire for a healthy group
+cargo xtask manual [--program PATH] [--only PAGE]
+                                 runs the shell examples in README.md and docs/; requires root
 cargo xtask interop [--program PATH] [--kind redoubt|stock] [--only NAME] [--list]
                   [--peer redis7|redis8|valkey9] [--jobs 4]
                                  interoperability with Redis 7.0, Redis 8.8 and Valkey 9.1: replication,
@@ -149,6 +152,7 @@ fn perform(task: &str, mut arguments: Arguments, argv: &[String]) -> Outcome {
         "differential" => differential::task(arguments),
         "drill" => drill::task(arguments),
         "linearizability" => linearizability::task(arguments),
+        "manual" => manual::task(arguments),
         "workers" => workers::task(arguments),
         "interop" => interop::task(arguments),
         "kubernetes" => kubernetes::task(arguments),

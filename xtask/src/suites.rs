@@ -28,6 +28,7 @@ const fn suite(name: &'static str, arguments: &'static str) -> Suite {
 pub const SHORT: &[Suite] = &[
     suite("interop", "interop --program SERVER"),
     suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
+    suite("manual", "manual --program SERVER"),
     suite("alerts", "alerts --program SERVER"),
     suite("backups", "backups --cycles 1 --program SERVER"),
     suite("backups-mocks", "backups --mocks --program SERVER"),

@@ -1,13 +1,14 @@
 //! `cargo xtask tidy`: checks the repository rules that the compiler does not.
 //!
 //! It checks dependencies between crates (`layers.toml`), dependency cycles within crates, file and function lengths,
-//! file headers, banned words, unused settings and formatting. Each check reports all its findings, so one run shows
-//! everything that needs fixing.
+//! file headers, banned words, unused settings, Markdown links and formatting. Each check reports all its findings, so
+//! one run shows everything that needs fixing.
 
 mod cycles;
 mod dependencies;
 mod layers;
 mod length;
+mod links;
 mod settings;
 mod words;
 
@@ -44,6 +45,7 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: unsafe", &words::unsafe_code(&files));
     verdicts.findings("tidy: settings", &settings::check(&files));
     verdicts.findings("tidy: dependencies", &dependencies::check()?);
+    verdicts.findings("tidy: links", &links::check(&files));
     for warning in length::warnings(&files) {
         println!("  long: {warning}");
     }

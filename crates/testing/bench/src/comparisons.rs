@@ -72,7 +72,7 @@ pub fn hot(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> 
     match &valkey {
         Ok(program) => {
             peers.push(("Valkey", starts.len(), VALKEY_TARGETS));
-            starts.push(ServerConfig::new("valkey 9.1", program, SERVER_CPU));
+            starts.push(ServerConfig::new("Valkey 9.1", program, SERVER_CPU));
         }
         Err(failure) => println!("  without Valkey: {failure}"),
     }
@@ -95,8 +95,8 @@ pub fn hot(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> 
         let _ = writeln!(ratios, "- relative to {peer}: {}", found.join(", "));
     }
     let head = head(with.argv, with.plan, &how());
-    let ratios = format!("\nCPU time per operation\n\n{ratios}");
-    Ok([head, ratios, report.cpu_tables(), report.rate_tables()].concat())
+    let ratios = format!("\nRatios of CPU time per operation:\n\n{ratios}");
+    Ok([head, report.rate_tables(), report.cpu_tables(), ratios].concat())
 }
 
 /// Benchmarks commands of the other data types, and computes their geometric mean.
@@ -112,7 +112,7 @@ pub fn commands(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Str
     let _ = writeln!(text, "\nGeometric mean of the ratios, excluding the large sorted set\n");
     for pipeline in PIPELINES {
         let mean = report.mean_ratio(REDOUBT, &columns, pipeline);
-        let _ = writeln!(text, "- P{pipeline}: {mean:.2} (target {MEAN_TARGET})");
+        let _ = writeln!(text, "- P{pipeline}: {mean:.2}");
         check_target(
             verdicts,
             &format!("bench: mean of commands P{pipeline} vs Redis"),

@@ -23,7 +23,7 @@ const TARGET: f64 = 1.0;
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { programs, directory, argv, plan, .. } = with;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. Three shards, `cluster-node-timeout {NODE_TIMEOUT_MS}`, {} kills.\n\n\
+        "Host: {}. Command: `cargo xtask {}`. Three shards, `cluster-node-timeout {NODE_TIMEOUT_MS}`, {} kills.\n\n\
          | from the kill to the next write, ms | median | min | max |\n|---|---|---|---|\n",
         machine(),
         argv.join(" "),

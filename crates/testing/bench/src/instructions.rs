@@ -8,8 +8,9 @@
 //! The reference counts are in `instructions.toml` next to this crate's manifest. A commit that changes them must
 //! explain why.
 
+use super::document;
 use super::generator::{self, Generator, Load};
-use super::report::{self, float, machine, write_docs};
+use super::report::{self, float, machine};
 use super::workload::{GET, SET, Workload};
 use harness::arguments::Arguments;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -24,6 +25,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The name of the block in `docs/benchmarks.md`.
+const BLOCK: &str = "instructions";
 /// The measured workloads and pipeline depths.
 const ROWS: [(Workload, usize); 4] = [(GET, 1), (SET, 1), (GET, 16), (SET, 16)];
 /// The number of operations in the short and the long run.
@@ -50,6 +53,9 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     let path = arguments.text("--program")?;
     let is_check = arguments.flag("--check");
     arguments.finish()?;
+    if docs {
+        document::require_block(BLOCK)?;
+    }
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     if is_check {
         return check(&program);
@@ -67,20 +73,19 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let reference = reference()?;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. One connection, {KEYS} keys, values of 64 bytes, \
-         seed {SEED}.\n\n| instructions per operation, user space | now | reference | in a cluster |\n|---|---|---|---|\n",
+        "Host: {}. Command: `cargo xtask {}`. One connection, {KEYS} keys, values of 64 bytes, \
+         seed {SEED}.\n\n| Command | Pipeline | Single server | Cluster node |\n|---|--:|--:|--:|\n",
         machine(),
         argv.join(" ")
     );
     for (name, count) in &counts {
-        let known = reference.get(name).copied().unwrap_or(f64::NAN);
         let there = clustered.get(name).copied().unwrap_or(f64::NAN);
-        let more = there / count;
-        let _ = writeln!(text, "| {name} | {count:.0} | {known:.0} | {there:.0} ({more:.2}) |");
+        let (command, pipeline) = name.split_once(" P").unwrap_or((name, ""));
+        let _ = writeln!(text, "| {command} | {pipeline} | {count:.0} | {there:.0} |");
     }
     println!("{text}");
     if docs {
-        write_docs(&workspace::root().join("docs/benchmarks.md"), "instructions", &text)?;
+        document::write_block(BLOCK, &text)?;
     }
     let mut verdicts = Verdicts::default();
     check_target(&counts, &reference, &mut verdicts);

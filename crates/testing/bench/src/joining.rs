@@ -101,7 +101,7 @@ struct Round {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { argv, plan, only, .. } = with;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {CONNECTIONS} connections; medians.\n\n\
+        "Host: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {CONNECTIONS} connections; medians.\n\n\
          | replica | single full sync | join, s | maximum, k/s | offered, % | achieved, %: median, min | peak memory added, MB | peak replica buffer, MB | peak primary disk buffer, MB |\n\
          |---|---|---|---|---|---|---|---|---|\n",
         machine(),

@@ -5,12 +5,13 @@
 //! threads, from the scheduler statistics, divided by the number of replies. It does not depend on the speed of the
 //! generator. Rounds are interleaved and aggregated, so that other activity on the host affects all servers equally.
 //!
-//! An option selects the benchmark (`BENCHMARKS`). Each has its own block in `docs/benchmarks.md`.
+//! An option selects the benchmark (`BENCHMARKS`). `--write-docs` stores the results in `docs/benchmarks.md`.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 
 mod client_latency;
 mod comparisons;
+mod document;
 mod failovers;
 mod generator;
 mod handshakes;
@@ -85,7 +86,7 @@ pub struct BenchContext<'a> {
     pub argv: &'a [String],
 }
 
-/// A benchmark. Its name is both the option that selects it and its block in `docs/benchmarks.md`.
+/// A benchmark. Its name is the option that selects it, and that of its block, if any, in `docs/benchmarks.md`.
 struct Benchmark {
     name: &'static str,
     keys: u64,
@@ -138,6 +139,9 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     let idle = arguments.number("--connections", 10_000)?;
     let only = arguments.text("--only")?.unwrap_or_default();
     arguments.finish()?;
+    if write_docs {
+        document::require_block(measure.name)?;
+    }
     let redoubt = Program::chosen(path.as_deref(), &kind)?;
     let mut programs = vec![(redoubt.label().to_owned(), redoubt)];
     programs.push(("Redis 7.0.15".to_owned(), Program::redis()?));
@@ -151,7 +155,7 @@ pub fn task(mut arguments: Arguments, argv: &[String]) -> Outcome {
     fs::remove_dir_all(&measuring.directory)?;
     println!("{text}");
     if write_docs {
-        report::write_docs(&workspace::root().join("docs/benchmarks.md"), measure.name, &text)?;
+        document::write_block(measure.name, &text)?;
     }
     verdicts.finish()
 }

@@ -151,11 +151,11 @@ struct Measurements {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { programs, directory, argv, .. } = with;
     let command = argv.join(" ");
-    let mut text = format!("Machine: {}. Command: `cargo xtask {command}`.\n", machine());
+    let mut text = format!("Host: {}. Command: `cargo xtask {command}`.\n", machine());
     let labels: Vec<String> =
         programs.iter().map(|(label, _)| format!("{label}: used / RSS")).collect();
-    let _ = writeln!(text, "\n| bytes | {} | target |", labels.join(" | "));
-    let _ = writeln!(text, "|{}", "---|".repeat(2 + labels.len()));
+    let _ = writeln!(text, "\n| bytes | {} |", labels.join(" | "));
+    let _ = writeln!(text, "|{}", "---|".repeat(1 + labels.len()));
     for shape in &SHAPES {
         eprintln!("{}", shape.name);
         let mut cells = Vec::new();
@@ -167,8 +167,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
                 verdicts.outcome(&format!("memory: {} at most {target}", shape.name), verdict);
             }
         }
-        let bar = shape.target.map(|target| target.to_string()).unwrap_or_default();
-        let _ = writeln!(text, "| {} | {} | {bar} |", shape.name, cells.join(" | "));
+        let _ = writeln!(text, "| {} | {} |", shape.name, cells.join(" | "));
     }
     Ok(text)
 }

@@ -52,7 +52,7 @@ impl Measurements {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { programs, directory, argv, plan, .. } = with;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. Seed {}, {SLOTS} slots with {} keys of 64 bytes.\n\n\
+        "Host: {}. Command: `cargo xtask {}`. Seed {}, {SLOTS} slots with {} keys of 64 bytes.\n\n\
          | | seconds | reads p50, ms | p99 | max |\n|---|---|---|---|---|\n",
         machine(),
         argv.join(" "),

@@ -123,7 +123,7 @@ struct Measurements {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { programs, directory, argv, plan: amount, .. } = with;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. Seed {}, {} keys, medians of {} rounds.\n",
+        "Host: {}. Command: `cargo xtask {}`. Seed {}, {} keys, medians of {} rounds.\n",
         machine(),
         argv.join(" "),
         amount.seed,

@@ -4,13 +4,12 @@
 //! Throughput and latencies are medians.
 
 use super::Plan;
-use harness::failure::{During, Failure, Outcome, ensure};
+use harness::failure::ensure;
 use harness::run;
 use harness::verdicts::Verdicts;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 /// One measurement.
@@ -98,41 +97,42 @@ impl Report {
         (logs.sum::<f64>() / float(columns.len() as u64)).exp()
     }
 
-    /// Formats one table per pipeline depth with the CPU time per operation, its ratio to the baseline, and the
+    /// Formats a table with the CPU time per operation, its ratio to the baseline, and the
     /// percentage by which the upper quartile exceeds the lower one.
     pub fn cpu_tables(&self) -> String {
         let name = &self.labels[self.base];
         let mut text = format!(
-            "\nServer CPU microseconds per operation (ratio to {name}; upper quartile over lower quartile)\n"
+            "\nCPU time per operation in µs. In parentheses: the ratio to {name}, and how much higher the upper quartile is.\n"
         );
-        self.tables(&mut text, |cell| {
+        self.table(&mut text, |cell| {
             let low = self.cpu_us(cell);
             let more = quartile(&self.values(cell, Sample::cpu_us), 3) / low - 1.0;
-            format!("{low:.3} ({:.2}; {:.0} %)", self.ratio(cell), more * 100.0)
+            format!("{low:.3} ({:.2}; {:.0}%)", self.ratio(cell), more * 100.0)
         });
         text
     }
 
-    /// Formats one table per pipeline depth with throughput and latencies.
+    /// Formats a table of throughput and a table of latency.
     pub fn rate_tables(&self) -> String {
-        let mut text =
-            "\nOperations per second, p50 and p99 of a batch in microseconds\n".to_owned();
-        self.tables(&mut text, |cell| {
-            let rate = self.median(cell, Sample::rate) / 1000.0;
+        let mut text = "\nThousands of operations per second:\n".to_owned();
+        self.table(&mut text, |cell| format!("{:.0}", self.median(cell, Sample::rate) / 1000.0));
+        text.push_str("\nLatency in µs, p50 / p99:\n");
+        self.table(&mut text, |cell| {
             let p50 = self.median(cell, |sample| float(sample.p50_us));
             let p99 = self.median(cell, |sample| float(sample.p99_us));
-            format!("{rate:.0} k, {p50:.0}, {p99:.0}")
+            format!("{p50:.0} / {p99:.0}")
         });
         text
     }
 
-    fn tables(&self, text: &mut String, show: impl Fn(Cell) -> String) {
+    fn table(&self, text: &mut String, show: impl Fn(Cell) -> String) {
+        let _ = writeln!(text, "\n| Server | Pipeline | {} |", self.columns.join(" | "));
+        let _ = writeln!(text, "|---|{}", "--:|".repeat(1 + self.columns.len()));
         for &pipeline in &self.pipelines {
-            let _ = writeln!(text, "\n| P{pipeline} | {} |", self.columns.join(" | "));
-            let _ = writeln!(text, "|{}", "---|".repeat(1 + self.columns.len()));
             for (server, label) in self.labels.iter().enumerate() {
                 let cells = (0..self.columns.len()).map(|column| show((server, column, pipeline)));
-                let _ = writeln!(text, "| {label} | {} |", cells.collect::<Vec<_>>().join(" | "));
+                let cells = cells.collect::<Vec<_>>().join(" | ");
+                let _ = writeln!(text, "| {label} | {pipeline} | {cells} |");
             }
         }
     }
@@ -142,7 +142,7 @@ impl Report {
 pub fn head(argv: &[String], plan: Plan, how: &str) -> String {
     let Plan { seed, keys, rounds, window_ms, .. } = plan;
     format!(
-        "Machine: {}. Command: `cargo xtask {}`. Seed {seed}. {how}, {keys} keys of each kind, \
+        "Host: {}. Command: `cargo xtask {}`. Seed {seed}. {how}, {keys} keys of each kind, \
          {rounds} rounds of {window_ms} ms.\n",
         machine(),
         argv.join(" "),
@@ -186,19 +186,6 @@ pub fn machine() -> String {
     format!("{count} x {model}, kernel {kernel}, {}", day.trim())
 }
 
-/// Replaces the text between the markers `name` in the document at `path`.
-///
-/// # Errors
-/// Returns an error if the markers are missing.
-pub fn write_docs(path: &Path, name: &str, text: &str) -> Outcome {
-    let (begin, end) = (format!("<!-- {name}: begin -->"), format!("<!-- {name}: end -->"));
-    let document = fs::read_to_string(path).during(|| path.display().to_string())?;
-    let missing = || Failure::new(format!("{} has no {begin} and {end}", path.display()));
-    let (head, rest) = document.split_once(&begin).ok_or_else(missing)?;
-    let (_, tail) = rest.split_once(&end).ok_or_else(missing)?;
-    Ok(fs::write(path, format!("{head}{begin}\n\n{text}\n{end}{tail}"))?)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,6 +209,8 @@ mod tests {
         assert!((report.median((0, 0, 1), Sample::cpu_us) - 8.0).abs() < 1e-9);
         assert!((report.ratio((0, 0, 1)) - 0.5).abs() < 1e-9);
         assert!((report.mean_ratio(0, &[0, 1], 1) - 1.0).abs() < 1e-9);
-        assert!(report.cpu_tables().contains("| ours | 2.000 (0.50; 350 %) | 2.000 (2.00; 0 %) |"));
+        assert!(
+            report.cpu_tables().contains("| ours | 1 | 2.000 (0.50; 350%) | 2.000 (2.00; 0%) |")
+        );
     }
 }

@@ -203,7 +203,7 @@ fn median_at(rounds: &[Vec<u64>], thousandths: usize) -> u64 {
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let BenchContext { programs, directory, argv, plan: amount, only, .. } = with;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. Seed {}, {} keys, {} rounds.\n",
+        "Host: {}. Command: `cargo xtask {}`. Seed {}, {} keys, {} rounds.\n",
         machine(),
         argv.join(" "),
         amount.seed,

@@ -85,8 +85,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         }
     }
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {} rounds, {PACE} writes per second.\n\n\
-         | | full sync, s | lag p50, ms | lag p99, ms | catch-up rate, MB/s |\n|---|---|---|---|---|\n",
+        "Host: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {} rounds, {PACE} writes per second.\n\n\
+         | Server | Full sync | Lag, p50 | Lag, p99 | Catch-up rate |\n|---|--:|--:|--:|--:|\n",
         machine(),
         argv.join(" "),
         plan.keys,
@@ -96,7 +96,10 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
         node.kill();
         let (sync, half, most) = (median(&results.sync_s), results.lag(50), results.lag(99));
         let pace = median(&results.caught_up);
-        let _ = writeln!(text, "| {label} | {sync:.2} | {half:.2} | {most:.2} | {pace:.0} |");
+        let _ = writeln!(
+            text,
+            "| {label} | {sync:.2} s | {half:.2} ms | {most:.2} ms | {pace:.0} MB/s |"
+        );
     }
     let (redoubt, redis) = (&primaries[REDOUBT].1, &primaries[REDIS].1);
     let ratio = median(&redoubt.sync_s) / median(&redis.sync_s);

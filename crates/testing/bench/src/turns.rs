@@ -47,7 +47,7 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     server::pin(GENERATOR_CPU)?;
     server.node().query(&["DEBUG", "TURN-CPU", "1"])?;
     let mut text = format!(
-        "Machine: {}. Command: `cargo xtask {}`.\n\n| | longest iteration, CPU ms | iterations | above 2 ms \
+        "Host: {}. Command: `cargo xtask {}`.\n\n| | longest iteration, CPU ms | iterations | above 2 ms \
          |\n|---|---|---|---|\n",
         machine(),
         with.argv.join(" ")

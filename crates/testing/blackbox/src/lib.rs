@@ -15,5 +15,6 @@ pub mod kubernetes;
 pub mod linearizability;
 mod losses;
 pub mod lua_replies;
+pub mod manual;
 mod partitions;
 pub mod workers;

@@ -1,8 +1,10 @@
 //! `cargo xtask setup`: fetches what the tests need beyond Rust.
 //!
 //! Servers, tools and client libraries go into the target directory: from Debian's packages without installing them, from
-//! conda-forge, and from each language's registry. Only valgrind and nftables are installed on the host. Nothing is fetched
-//! twice. If something cannot be fetched (without root, apt-get, micromamba or a network), the tests that need it are skipped.
+//! conda-forge, and from each language's registry. Only valgrind, nftables, iproute2, openssl and curl are installed on the
+//! host. Nothing is fetched twice.
+//!
+//! If something cannot be fetched (without root, apt-get, micromamba or a network), the tests that need it are skipped.
 
 pub mod clients;
 mod conda;
@@ -31,6 +33,7 @@ pub fn everything(verdicts: &mut Verdicts) {
     }
     verdicts.outcome("setup: valgrind", valgrind::prepare());
     verdicts.outcome("setup: nftables", nftables());
+    verdicts.outcome("setup: openssl and curl", example_tools());
     verdicts.outcome("setup: kubernetes", kubernetes::find().map(drop));
     verdicts.outcome("setup: promtool", promtool::find().map(drop));
     verdicts.outcome("setup: seaweedfs", stores::seaweedfs().map(drop));
@@ -52,6 +55,17 @@ pub fn nftables() -> Outcome {
         return Ok(());
     }
     apt_install(&["iproute2", "nftables"])
+}
+
+/// Installs the tools that the examples in the manual need, unless they are present.
+///
+/// # Errors
+/// Returns an error if the packages cannot be installed.
+pub fn example_tools() -> Outcome {
+    let tools = [("openssl", "openssl"), ("curl", "curl"), ("ip", "iproute2")];
+    let missing = tools.into_iter().filter(|(program, _)| !run::exists(program));
+    let packages: Vec<_> = missing.map(|(_, package)| package).collect();
+    if packages.is_empty() { Ok(()) } else { apt_install(&packages) }
 }
 
 /// Runs `prepare` for the dependency `name`, unless it has failed before.

@@ -1,0 +1,116 @@
+//! `cargo xtask manual`: runs the shell examples in `README.md` and in the pages under `docs/`.
+//!
+//! Each page runs in its own network and PID namespace and in an empty directory. Examples can therefore use default
+//! ports, cannot reach other hosts, and leave no process running. The task starts itself again inside the namespaces.
+//! `manual/page.rs` describes the syntax of examples.
+
+mod page;
+mod shell;
+
+use harness::arguments::Arguments;
+use harness::failure::{During, Failure, Outcome, ensure};
+use harness::image::LINKS;
+use harness::process::Process;
+use harness::verdicts::Verdicts;
+use harness::{build, parallel, run, setup, workspace};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, iter};
+
+/// The internal option that runs one page in the current namespaces and directory.
+const INSIDE: &str = "--inside";
+/// The options of `unshare`. All processes in the namespace are killed when its first process exits.
+const NAMESPACES: [&str; 5] = ["--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
+/// The first process of the namespace. `exit` prevents an implicit `exec`, so the shell remains and reaps daemons.
+const INIT: &str = r#"ip link set lo up && "$@"; exit $?"#;
+/// The number of pages that run concurrently.
+const CONCURRENCY: usize = 2;
+/// The timeout for one page.
+const PAGE_MS: u64 = 300_000;
+
+/// Runs the task. Without `--program`, it uses the development build.
+///
+/// # Errors
+/// Returns an error if an example fails, or this host cannot create namespaces.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    if let Some(path) = arguments.text(INSIDE)? {
+        arguments.finish()?;
+        let is_isolated = std::os::unix::process::parent_id() == 1;
+        ensure(is_isolated, || format!("{INSIDE} is internal; use --only PAGE"))?;
+        return shell::execute(&page::parse(&fs::read_to_string(path)?)?);
+    }
+    let program = arguments.text("--program")?;
+    let only = arguments.text("--only")?.unwrap_or_default();
+    arguments.finish()?;
+    let pages = pages(&only)?;
+    run::output(Command::new("unshare").args(NAMESPACES).arg("true"))
+        .during(|| "creating namespaces requires root".to_owned())
+        .map_err(Failure::missing)?;
+    setup::example_tools()?;
+    let program = match program {
+        Some(path) => std::path::absolute(path)?,
+        None => build::binaries()?.join("redoubt"),
+    };
+    let links = link_programs(&program)?;
+    let mut verdicts = Verdicts::default();
+    let work = |page: PathBuf| (workspace::name_of(&page), run_page(&page, &links));
+    parallel::run(pages, CONCURRENCY, work, |(name, outcome)| {
+        verdicts.outcome(&format!("manual: {name}"), outcome);
+    });
+    verdicts.finish()
+}
+
+/// Returns the pages that have examples and whose path contains `only`.
+fn pages(only: &str) -> Outcome<Vec<PathBuf>> {
+    let mut pages = Vec::new();
+    for path in workspace::files()? {
+        let name = workspace::name_of(&path);
+        let is_markdown = path.extension().is_some_and(|extension| extension == "md");
+        if is_markdown && (name == "README.md" || name.starts_with("docs/")) && name.contains(only)
+        {
+            // A malformed page is selected too, so that it is reported with the other results.
+            let steps = page::parse(&fs::read_to_string(&path).during(|| name)?);
+            if !steps.is_ok_and(|steps| steps.is_empty()) {
+                pages.push(path);
+            }
+        }
+    }
+    ensure(!pages.is_empty(), || format!("no page with examples matches \"{only}\""))?;
+    Ok(pages)
+}
+
+/// Creates a directory with a symlink for each name under which the manual runs the binaries.
+fn link_programs(program: &Path) -> Outcome<PathBuf> {
+    let operator = workspace::target().join("debug/redoubt-operator");
+    ensure(program.is_file(), || format!("{} does not exist", program.display()))?;
+    ensure(operator.is_file(), || {
+        format!("{} does not exist; omit --program to build it", operator.display())
+    })?;
+    let directory = workspace::scratch("manual/bin")?;
+    for name in iter::once("redoubt").chain(LINKS.map(|(name, _)| name)) {
+        symlink(program, directory.join(name))?;
+    }
+    symlink(operator, directory.join("redoubt-operator"))?;
+    Ok(directory)
+}
+
+/// Runs the examples of `page` in new namespaces, with `links` first on the `PATH`.
+fn run_page(page: &Path, links: &Path) -> Outcome {
+    let directory = workspace::scratch(&format!("manual/{}", workspace::name_of(page)))?;
+    let (home, log) = (directory.join("home"), directory.join("log"));
+    fs::create_dir(&home)?;
+    let inherited = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths(iter::once(links.to_owned()).chain(env::split_paths(&inherited)))?;
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).args(["bash", "-c", INIT, "init"]);
+    command.arg(env::current_exe()?).args(["manual", INSIDE]).arg(page);
+    // FAKETTY makes redis-cli format replies as it does on a terminal.
+    command.current_dir(&home).env("HOME", &home).env("PATH", path).env("FAKETTY", "1");
+    let status = Process::start(command, &log)?.wait(PAGE_MS)?;
+    let output = fs::read_to_string(&log)?;
+    ensure(status.success(), || match output.trim_start_matches("xtask manual: ").trim_end() {
+        "" => status.to_string(),
+        message => message.to_owned(),
+    })
+}
