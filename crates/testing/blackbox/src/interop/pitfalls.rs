@@ -1,5 +1,5 @@
 //! Known pitfalls of Redis Cluster. Each is reproduced with Redis 7.0.15 to show that it exists, and with Redoubt to
-//! show that it is fixed. `docs/cluster.md` lists them.
+//! show that it is fixed.
 
 use super::CaseContext;
 use super::clustered::KEYS;
