@@ -103,7 +103,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} failed to write its RDB or AOF file"
       - alert: RedisBackupOld
-        expr: time() - (redoubt_backup_kept_timestamp_seconds > 0) > 120
+        expr: time() - (redoubt_backup_recovery_point_timestamp_seconds > 0) > 120
         for: 1m
         labels:
           severity: critical
@@ -111,7 +111,7 @@ groups:
           summary: "The recovery point of backup {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
       - alert: RedisBackupMissing
         # The first backup has to upload the whole dataset.
-        expr: redoubt_backup_kept_timestamp_seconds == 0
+        expr: redoubt_backup_recovery_point_timestamp_seconds == 0
         for: 1h
         labels:
           severity: critical

@@ -195,9 +195,9 @@ tests:
   - name: "stalled, missing and unverified backups"
     interval: 1m
     input_series:
-      - { series: 'redoubt_backup_kept_timestamp_seconds{instance="a"}', values: '60x70' }
-      - { series: 'redoubt_backup_kept_timestamp_seconds{instance="b"}', values: '60+60x70' }
-      - { series: 'redoubt_backup_kept_timestamp_seconds{instance="c"}', values: '0x70' }
+      - { series: 'redoubt_backup_recovery_point_timestamp_seconds{instance="a"}', values: '60x70' }
+      - { series: 'redoubt_backup_recovery_point_timestamp_seconds{instance="b"}', values: '60+60x70' }
+      - { series: 'redoubt_backup_recovery_point_timestamp_seconds{instance="c"}', values: '0x70' }
       - { series: 'redoubt_backup_verified_timestamp_seconds{instance="a"}', values: '0x70' }
     alert_rule_test:
       - eval_time: 10m

@@ -10,5 +10,5 @@ spec:
   password:
     enabled: false
   restore:
-    claim: backups
-    folder: shop
+    persistentVolumeClaim: backups
+    path: shop

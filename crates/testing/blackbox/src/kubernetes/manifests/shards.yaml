@@ -20,4 +20,4 @@ spec:
   tls:
     enabled: true
   backup:
-    claim: backups
+    persistentVolumeClaim: backups
