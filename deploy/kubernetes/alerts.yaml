@@ -9,7 +9,7 @@ spec:
     - name: redis-availability
       rules:
         - alert: RedisDown
-          # A server that shows its own metrics takes them along; then only Prometheus knows.
+          # A server that serves its own metrics cannot report that it is down, so also check the scrape status.
           expr: redis_up == 0 or up{job=~"redis.*"} == 0
           for: 30s
           labels:
@@ -22,14 +22,14 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: "No Redis instance has any metrics"
+            summary: "No Redis instance is reporting metrics"
         - alert: RedisPrimaryMissing
           expr: count by (group) (redis_instance_info{role="slave"}) unless on (group) redis_instance_info{role="master"}
           for: 30s
           labels:
             severity: critical
           annotations:
-            summary: "The group {{ $labels.group }} has replicas and no primary: nobody takes writes"
+            summary: "Group {{ $labels.group }} has replicas but no primary and cannot accept writes"
         - alert: RedisTwoPrimaries
           expr: |
             count by (group) (redis_instance_info{role="master", redis_mode="standalone"}) > 1
@@ -38,7 +38,7 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: "The group {{ $labels.group }} has {{ $value }} primaries: writes to one of them will be lost"
+            summary: "Split brain: group {{ $labels.group }} has {{ $value }} primaries, and writes to one of them will be lost"
         - alert: RedisReplicaMissing
           expr: |
             sum by (group) (redis_connected_slaves)
@@ -47,106 +47,106 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "The group {{ $labels.group }} has {{ $value }} replicas, fewer than within the last hour"
+            summary: "Group {{ $labels.group }} has {{ $value }} connected replicas, fewer than earlier in the last hour"
         - alert: RedisReplicaDisconnected
           expr: redis_master_link_up == 0
           for: 1m
           labels:
             severity: warning
           annotations:
-            summary: "The replica {{ $labels.instance }} has lost its primary {{ $labels.master_host }}:{{ $labels.master_port }}"
+            summary: "Replica {{ $labels.instance }} is disconnected from its primary {{ $labels.master_host }}:{{ $labels.master_port }}"
         - alert: RedisReplicationLagHigh
           expr: redis_connected_slave_lag_seconds > 5
           for: 1m
           labels:
             severity: warning
           annotations:
-            summary: "The replica {{ $labels.slave_ip }}:{{ $labels.slave_port }} is {{ $value }} s behind"
+            summary: "Replica {{ $labels.slave_ip }}:{{ $labels.slave_port }} is {{ $value }} s behind its primary"
         - alert: RedisFullSyncsRepeated
           expr: increase(redis_replica_resyncs_full[15m]) > 3
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.instance }} sends its whole data again and again: repl-backlog-size or the output limit of replicas is too small"
+            summary: "{{ $labels.instance }} is serving repeated full syncs; increase repl-backlog-size or the replica output buffer limit"
         - alert: RedisFailover
-          # The label of the address changes with a failover, the epoch of the group grows.
+          # A failover changes the address label and increases the configuration epoch.
           expr: |
             max by (group, master_name) (max_over_time(redis_sentinel_master_config_epoch[5m]))
             > min by (group, master_name) (min_over_time(redis_sentinel_master_config_epoch[5m]))
           labels:
             severity: info
           annotations:
-            summary: "The group {{ $labels.master_name }} has another primary"
+            summary: "Group {{ $labels.master_name }} failed over to a new primary"
         - alert: RedisSentinelSeesPrimaryDown
-          # Each status is a series of its own; without them the alert's time would begin again with each.
+          # Each status is a separate series. Aggregate them so that a status change does not reset the alert's timer.
           expr: max by (group, instance, master_name) (redis_sentinel_master_status) == 0
           for: 30s
           labels:
             severity: critical
           annotations:
-            summary: "The sentinel {{ $labels.instance }} finds the primary of {{ $labels.master_name }} down"
+            summary: "Sentinel {{ $labels.instance }} reports that the primary of {{ $labels.master_name }} is down"
         - alert: RedisSentinelQuorumLost
           expr: max by (group, instance, master_name) (redis_sentinel_master_ckquorum_status) == 0
           for: 1m
           labels:
             severity: critical
           annotations:
-            summary: "The sentinels of {{ $labels.master_name }} could not agree on a failover"
+            summary: "The sentinels of {{ $labels.master_name }} have no quorum and cannot fail over"
         - alert: RedisClusterDown
           expr: redis_cluster_state == 0
           for: 30s
           labels:
             severity: critical
           annotations:
-            summary: "The node {{ $labels.instance }} finds its cluster down"
+            summary: "Node {{ $labels.instance }} reports that the cluster is down"
         - alert: RedisNotSaved
           expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
           for: 1m
           labels:
             severity: critical
           annotations:
-            summary: "{{ $labels.instance }} cannot write its data to the disk"
+            summary: "{{ $labels.instance }} failed to write its RDB or AOF file"
         - alert: RedisBackupOld
-          expr: time() - (redoubt_backup_kept_timestamp_seconds > 0) > 120
+          expr: time() - (redoubt_backup_recovery_point_timestamp_seconds > 0) > 120
           for: 1m
           labels:
             severity: critical
           annotations:
-            summary: "What {{ $labels.instance }} backs up has not been kept for {{ $value | humanizeDuration }}"
+            summary: "The recovery point of backup {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
         - alert: RedisBackupMissing
-          # The first one takes as long as all data take to the store.
-          expr: redoubt_backup_kept_timestamp_seconds == 0
+          # The first backup has to upload the whole dataset.
+          expr: redoubt_backup_recovery_point_timestamp_seconds == 0
           for: 1h
           labels:
             severity: critical
           annotations:
-            summary: "{{ $labels.instance }} has not made its first backup yet"
+            summary: "{{ $labels.instance }} has not completed its first backup"
         - alert: RedisBackupUnverified
           expr: time() - redoubt_backup_verified_timestamp_seconds > 8 * 86400
           for: 1h
           labels:
             severity: warning
           annotations:
-            summary: "No backup of {{ $labels.instance }} was restored by way of trial within a week: redoubt backup verify"
+            summary: "No backup of {{ $labels.instance }} has been verified for more than 8 days; run redoubt backup verify"
     - name: redis-performance
       rules:
         - alert: RedisMemoryUsageHigh
-          # Without maxmemory there is no share of it.
+          # Skip servers without maxmemory.
           expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
           for: 5m
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its maxmemory"
+            summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of maxmemory"
         - alert: RedisEvictionsHigh
           expr: rate(redis_evicted_keys_total[5m]) > 100
           for: 5m
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.instance }} evicts {{ $value | humanize }} keys a second"
+            summary: "{{ $labels.instance }} is evicting {{ $value | humanize }} keys per second"
         - alert: RedisKeyspaceHitRateLow
-          # Of servers that are asked little the rate says nothing.
+          # The hit rate is not meaningful on servers with few reads.
           expr: |
             rate(redis_keyspace_hits_total[5m])
             / (rate(redis_keyspace_hits_total[5m]) + rate(redis_keyspace_misses_total[5m]) > 10) < 0.8
@@ -154,9 +154,9 @@ spec:
           labels:
             severity: info
           annotations:
-            summary: "{{ $labels.instance }} finds {{ $value | humanizePercentage }} of the keys that it is asked for"
+            summary: "The keyspace hit rate of {{ $labels.instance }} is {{ $value | humanizePercentage }}"
         - alert: RedisSlowlogGrowing
-          # The length of the log ends at slowlog-max-len, its ids do not.
+          # The length of the slow log is capped by slowlog-max-len, but its IDs keep growing.
           expr: increase(redis_slowlog_last_id[5m]) > 10
           for: 5m
           labels:
@@ -169,10 +169,10 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the clients that it may have"
+            summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of maxclients"
         - alert: RedisConnectionsRejected
           expr: increase(redis_rejected_connections_total[5m]) > 0
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.instance }} turns clients away, since it has maxclients of them"
+            summary: "{{ $labels.instance }} is rejecting connections because maxclients is reached"

@@ -87,10 +87,27 @@
                     "description": "Continuous backup, with point-in-time recovery.",
                     "properties": {
                       "access": {
-                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
+                        "description": "A deprecated name of credentialsSecret.",
                         "type": "string"
                       },
                       "authority": {
+                        "description": "A deprecated name of caSecret.",
+                        "properties": {
+                          "key": {
+                            "description": "The key in the secret.",
+                            "type": "string"
+                          },
+                          "secret": {
+                            "description": "The name of a secret in this namespace.",
+                            "type": "string"
+                          }
+                        },
+                        "required": [
+                          "secret"
+                        ],
+                        "type": "object"
+                      },
+                      "caSecret": {
                         "description": "The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is \"ca.crt\".",
                         "properties": {
                           "key": {
@@ -108,20 +125,24 @@
                         "type": "object"
                       },
                       "claim": {
-                        "description": "A PersistentVolumeClaim to use instead of an object store.",
+                        "description": "A deprecated name of persistentVolumeClaim.",
+                        "type": "string"
+                      },
+                      "credentialsSecret": {
+                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
                         "type": "string"
                       },
                       "every": {
-                        "description": "The interval between full snapshots, such as 30m, 12h or 7d. The default is 24h.",
+                        "description": "A deprecated name of snapshotInterval.",
                         "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
                       "folder": {
-                        "description": "The directory on the claim. The default is the name of the group.",
+                        "description": "A deprecated name of path.",
                         "type": "string"
                       },
                       "keep": {
-                        "description": "The retention period: how far back a restore can go. The default is 30d.",
+                        "description": "A deprecated name of retention.",
                         "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
@@ -142,6 +163,14 @@
                         ],
                         "type": "object"
                       },
+                      "path": {
+                        "description": "The directory on the claim. The default is the name of the group.",
+                        "type": "string"
+                      },
+                      "persistentVolumeClaim": {
+                        "description": "A PersistentVolumeClaim to use instead of an object store.",
+                        "type": "string"
+                      },
                       "podLabels": {
                         "additionalProperties": {
                           "type": "string"
@@ -154,8 +183,18 @@
                         "type": "object",
                         "x-kubernetes-preserve-unknown-fields": true
                       },
+                      "retention": {
+                        "description": "The retention period: how far back a restore can go. The default is 30d.",
+                        "pattern": "^[0-9]+[smhd]$",
+                        "type": "string"
+                      },
                       "serviceAccountName": {
                         "description": "The service account of the pod that accesses the store, for workload identity.",
+                        "type": "string"
+                      },
+                      "snapshotInterval": {
+                        "description": "The interval between full snapshots, such as 30m, 12h or 7d. The default is 24h.",
+                        "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
                       "store": {
@@ -291,7 +330,7 @@
                     "description": "Makes the group a read-only replica of another group. Remove the field to promote the group.",
                     "properties": {
                       "addresses": {
-                        "description": "Servers or sentinels of the other group, as HOST:PORT. The first one that answers is asked for the primary.",
+                        "description": "Servers or sentinels of the other group, as HOST:PORT. The first one that responds is queried for the primary.",
                         "items": {
                           "pattern": "^[^/ ]+:[0-9]+$",
                           "type": "string"
@@ -336,10 +375,27 @@
                     "description": "The backup that a new group starts from.",
                     "properties": {
                       "access": {
-                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
+                        "description": "A deprecated name of credentialsSecret.",
                         "type": "string"
                       },
                       "authority": {
+                        "description": "A deprecated name of caSecret.",
+                        "properties": {
+                          "key": {
+                            "description": "The key in the secret.",
+                            "type": "string"
+                          },
+                          "secret": {
+                            "description": "The name of a secret in this namespace.",
+                            "type": "string"
+                          }
+                        },
+                        "required": [
+                          "secret"
+                        ],
+                        "type": "object"
+                      },
+                      "caSecret": {
                         "description": "The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is \"ca.crt\".",
                         "properties": {
                           "key": {
@@ -357,11 +413,15 @@
                         "type": "object"
                       },
                       "claim": {
-                        "description": "A PersistentVolumeClaim to use instead of an object store.",
+                        "description": "A deprecated name of persistentVolumeClaim.",
+                        "type": "string"
+                      },
+                      "credentialsSecret": {
+                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
                         "type": "string"
                       },
                       "folder": {
-                        "description": "The directory on the claim. The default is the name of the group.",
+                        "description": "A deprecated name of path.",
                         "type": "string"
                       },
                       "passphrase": {
@@ -380,6 +440,14 @@
                           "secret"
                         ],
                         "type": "object"
+                      },
+                      "path": {
+                        "description": "The directory on the claim. The default is the name of the group.",
+                        "type": "string"
+                      },
+                      "persistentVolumeClaim": {
+                        "description": "A PersistentVolumeClaim to use instead of an object store.",
+                        "type": "string"
                       },
                       "podLabels": {
                         "additionalProperties": {
@@ -545,7 +613,7 @@
                 "description": "The observed state of the group.",
                 "properties": {
                   "conditions": {
-                    "description": "The conditions of the group. Ready is true when all pods serve and the Service routes to the primary.",
+                    "description": "The conditions of the group. Ready is true when all pods are ready and the Service routes to the primary.",
                     "items": {
                       "type": "object",
                       "x-kubernetes-preserve-unknown-fields": true
@@ -558,7 +626,7 @@
                     "type": "integer"
                   },
                   "lag": {
-                    "description": "The longest time, in seconds, since a replica heard from its primary.",
+                    "description": "The longest time, in seconds, since a replica was last in contact with its primary.",
                     "minimum": 0,
                     "type": "integer"
                   },
