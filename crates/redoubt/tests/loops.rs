@@ -1,5 +1,6 @@
-//! Runs one event loop in this process, with test commands in addition to the real ones. This tests what happens
-//! between two requests of one batch without depending on the timing of a second thread.
+//! Runs one event loop in this process, with test commands in addition to the real ones. This tests
+//! what happens between two requests of one batch without depending on the timing of a second
+//! thread.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use base::disk::Disk;
@@ -17,12 +18,20 @@ use persist::append_only;
 use spec::CommandSpec;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Barrier};
+use std::sync::{Arc, Barrier, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The timeout for every wait; only a failing test reaches it.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Serializes the tests that hold replies. The clock is shared by the process, so a test that
+/// advances it would make another test's held reply time out.
+#[allow(clippy::disallowed_types, reason = "held around ranked locks of every rank")]
+fn exclusive_clock() -> MutexGuard<'static, ()> {
+    static CLOCK: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    CLOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The barrier at which the event loop and its test synchronize, twice.
 static STALL: Barrier = Barrier::new(2);
@@ -200,6 +209,7 @@ fn earlier_acknowledgements_end_a_wait() {
 
 #[test]
 fn held_replies_are_not_sent_when_the_event_loop_stops() {
+    let _clock = exclusive_clock();
     let server = Server::start();
     server.node.barrier.publish(Watermark::Appended, Some(Offset(0)));
     let (mut writes, mut reads) = (server.connect(), server.connect());
@@ -226,6 +236,7 @@ fn ask(server: &Server, line: &str) -> String {
 fn a_full_disk_stops_only_writes() {
     const POLICIES: [AppendFsync; 3] =
         [AppendFsync::Always, AppendFsync::Everysec, AppendFsync::No];
+    let _clock = exclusive_clock();
     // If truncation and fsync fail as well, the file becomes unusable.
     for fault in [Fault::Full, Fault::From(1, std::io::ErrorKind::StorageFull)] {
         for policy in POLICIES {
@@ -251,6 +262,7 @@ fn a_full_disk_stops_only_writes() {
 
 #[test]
 fn a_write_that_never_reaches_the_disk_closes_its_connection_without_a_reply() {
+    let _clock = exclusive_clock();
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
     disk.set_fault(Some(Fault::Full));
@@ -269,6 +281,7 @@ fn a_write_that_never_reaches_the_disk_closes_its_connection_without_a_reply() {
 
 #[test]
 fn a_hung_disk_stops_only_writes() {
+    let _clock = exclusive_clock();
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
     let (mut reads, mut writes) = (server.connect(), server.connect());
