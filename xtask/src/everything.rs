@@ -60,6 +60,7 @@ pub fn test() -> Outcome {
         }
         let jobs = suites::SHORT.iter().map(|suite| suite.job()).collect::<Outcome<_>>()?;
         with_background(background, verdicts, |verdicts| {
+            suites::SHORT_FIRST.job()?.run().record(verdicts);
             jobs::run_all(jobs, test_concurrency(), verdicts);
             Ok(())
         })

@@ -1,6 +1,6 @@
 //! The suites: tasks that test the release build as a black box, with the arguments of a short and of a long run.
 //!
-//! `cargo xtask test` runs all short runs concurrently. `cargo xtask soak` runs long runs one at a time; each is sized to
+//! `cargo xtask test` runs the short runs concurrently. `cargo xtask soak` runs long runs one at a time; each is sized to
 //! take less than 10 minutes on two cores.
 
 use harness::failure::Outcome;
@@ -24,10 +24,14 @@ const fn suite(name: &'static str, arguments: &'static str) -> Suite {
     Suite { name, arguments }
 }
 
-/// The short runs, longest first. `interop` includes those of `crash`, `differential` and `linearizability`.
+/// The short run that precedes the others. Starting a Kubernetes cluster stalls the disk for long enough to fail the
+/// suites that measure time.
+pub const SHORT_FIRST: Suite =
+    suite("kubernetes", "kubernetes --quick --no-build --program SERVER");
+
+/// The other short runs, longest first. `interop` includes those of `crash`, `differential` and `linearizability`.
 pub const SHORT: &[Suite] = &[
     suite("interop", "interop --program SERVER"),
-    suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
     suite("manual", "manual --program SERVER"),
     suite("alerts", "alerts --program SERVER"),
     suite("backups", "backups --cycles 1 --program SERVER"),

@@ -13,7 +13,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
 /// The timeout for a client's first write.
-const READY_MS: u64 = 40_000;
+const READY_MS: u64 = 120_000;
 
 /// A running client application.
 pub struct Writer {
