@@ -28,3 +28,55 @@ pub fn place(lists: &[&Text]) {
         tracing::warn!("Failed to pin thread {name} to CPUs {list}: {error}");
     }
 }
+
+/// Yields the CPU for at most about half of a thread's time.
+///
+/// A yield forfeits the rest of the time slice. On a busy CPU, a thread with long slices that yielded at every
+/// opportunity would run hundreds of times slower than its fair share allows.
+#[derive(Debug, Default)]
+pub(crate) struct Yielder {
+    /// The monotonic time, in microseconds, before which the thread does not yield.
+    next_us: u64,
+}
+
+impl Yielder {
+    /// Calls `yield_now`, unless the previous yield ended less than its own duration ago.
+    pub(crate) fn yield_if_due(&mut self, now_us: impl Fn() -> u64, yield_now: impl FnOnce()) {
+        let before_us = now_us();
+        if before_us >= self.next_us {
+            yield_now();
+            let after_us = now_us();
+            self.next_us = after_us + after_us.saturating_sub(before_us);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// Runs 3,000 steps of 100 microseconds. Returns the number of yields and the total time.
+    fn simulate(yield_us: u64) -> (u64, u64) {
+        let (now_us, mut yields, mut yielder) = (Cell::new(0), 0, Yielder::default());
+        for _ in 0..3_000 {
+            now_us.set(now_us.get() + 100);
+            let yield_now = || {
+                now_us.set(now_us.get() + yield_us);
+                yields += 1;
+            };
+            yielder.yield_if_due(|| now_us.get(), yield_now);
+        }
+        (yields, now_us.get())
+    }
+
+    #[test]
+    fn cheap_yields_are_never_skipped() {
+        assert_eq!(simulate(50).0, 3_000);
+    }
+
+    #[test]
+    fn expensive_yields_take_at_most_half_of_the_time() {
+        assert_eq!(simulate(100_000), (3, 600_000));
+    }
+}

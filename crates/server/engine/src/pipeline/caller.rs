@@ -11,6 +11,7 @@ use crate::gates::{Admission, Verdict};
 use crate::interpreter::{self, ScriptHandle};
 use crate::keys::KeyLocation;
 use crate::long_scripts::{RunningGuard, RunningScript};
+use crate::placement::Yielder;
 use crate::slots::{SlotScope, error_for_script};
 use acl::{Context, Denial, Entry};
 use base::Millis;
@@ -56,6 +57,8 @@ pub(super) struct Caller<'c, 'n> {
     pub(super) began_us: u64,
     /// The monotonic time, in microseconds, at which the script exceeds its time limit.
     pub(super) late_us: u64,
+    /// Limits how often the script yields the CPU.
+    pub(super) yielder: Yielder,
     /// Set on the script thread, from the first check for whether the script must stop.
     pub(super) shown: Option<RunningGuard<'n>>,
     pub(super) end: Option<AbortReason>,
@@ -332,7 +335,7 @@ impl Host for Caller<'_, '_> {
         }
         self.call.worker.wait_while_halted();
         // Yield the CPU to threads that have just woken, such as an event loop.
-        std::thread::yield_now();
+        self.yielder.yield_if_due(base::clock::monotonic_us, std::thread::yield_now);
         self.end.is_some()
     }
 

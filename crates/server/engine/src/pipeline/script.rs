@@ -22,6 +22,7 @@ use crate::gates::{self, Admission};
 use crate::interpreter::{Interpreter, ScriptHandle};
 use crate::keys::KeyLocation;
 use crate::node::Node;
+use crate::placement::Yielder;
 use crate::session::Session;
 use crate::slots::SlotScope;
 use crate::stats::add;
@@ -244,13 +245,7 @@ impl Call<'_, '_> {
         let on_script_thread = self.program.is_some();
         let began_us =
             if on_script_thread { base::clock::monotonic_us() } else { self.worker.clock_us };
-        let timeout_us = match node.settings.busy_reply_threshold.get().unsigned_abs() {
-            _ if !on_script_thread => SPECULATION_US_MAX,
-            0 => u64::MAX,
-            // A script that works on copies blocks no other client.
-            _ if node.is_staging() => u64::MAX,
-            timeout_ms => timeout_ms.saturating_mul(1000),
-        };
+        let timeout_us = if on_script_thread { busy_after_us(node) } else { SPECULATION_US_MAX };
         let mut host = Caller {
             call: Call {
                 worker: self.worker,
@@ -269,6 +264,7 @@ impl Call<'_, '_> {
             refused: Vec::new(),
             began_us,
             late_us: began_us.saturating_add(timeout_us),
+            yielder: Yielder::default(),
             shown: None,
             end: None,
         };
@@ -347,4 +343,14 @@ fn count_keys(command: &CommandEntry, request: Request<'_>) -> Result<usize, Com
         return Err(CommandError::text("ERR Number of keys can't be greater than number of args"));
     }
     usize::try_from(count).map_err(|_| CommandError::text("ERR Number of keys can't be negative"))
+}
+
+/// Returns how long a script may run on the script thread before other clients receive `BUSY`, in microseconds.
+fn busy_after_us(node: &Node) -> u64 {
+    match node.settings.busy_reply_threshold.get().unsigned_abs() {
+        0 => u64::MAX,
+        // A script that works on copies blocks no other client.
+        _ if node.is_staging() => u64::MAX,
+        timeout_ms => timeout_ms.saturating_mul(1000),
+    }
 }
