@@ -18,6 +18,9 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// The extensions that the server is built with.
+static EXTENSIONS: &[&server::Extension] = &[];
+
 const USAGE: &str = "\
 Usage: redoubt COMMAND [arguments]
 
@@ -130,8 +133,8 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let code = match role {
-        Role::Server => server::main(&called_as, &texts, false),
-        Role::Sentinel => server::main(&called_as, &texts, true),
+        Role::Server => server::main(&called_as, &texts, false, EXTENSIONS),
+        Role::Sentinel => server::main(&called_as, &texts, true, EXTENSIONS),
         Role::Cli => cli::run(&name, &rest),
         Role::Benchmark => benchmark::run(&name, &rest),
         Role::CheckRdb => {

@@ -8,13 +8,13 @@ use std::collections::HashMap;
 pub struct Commands {
     all: Vec<CommandInfo>,
     indices: HashMap<String, usize>,
+    extension_categories: Vec<Category>,
 }
 
 #[derive(Clone, Debug)]
 struct CommandInfo {
     name: String,
-    /// One bit per [`Category`].
-    categories: u32,
+    categories: Vec<Category>,
     subcommands: Vec<usize>,
 }
 
@@ -24,8 +24,12 @@ impl Commands {
     pub fn new<'a>(rows: impl IntoIterator<Item = (&'a str, &'a CommandSpec)>) -> Commands {
         let mut commands = Commands::default();
         for (name, spec) in rows {
-            let categories =
-                spec::categories(spec).into_iter().fold(0, |bits, one| bits | bit(one));
+            let categories = spec::categories(spec);
+            for category in categories.iter().filter(|one| matches!(one, Category::Extension(_))) {
+                if !commands.extension_categories.contains(category) {
+                    commands.extension_categories.push(*category);
+                }
+            }
             commands.indices.insert(name.to_owned(), commands.all.len());
             commands.all.push(CommandInfo {
                 name: name.to_owned(),
@@ -69,19 +73,19 @@ impl Commands {
 
     /// Returns the indices of the commands in a category.
     pub(crate) fn of_category(&self, category: Category) -> impl Iterator<Item = usize> + '_ {
-        let belongs = move |info: &CommandInfo| info.categories & bit(category) != 0;
+        let belongs = move |info: &CommandInfo| info.categories.contains(&category);
         (0..).zip(&self.all).filter(move |(_, info)| belongs(info)).map(|(at, _)| at)
     }
-}
 
-fn bit(category: Category) -> u32 {
-    1 << category as u32
-}
+    /// Iterates over the built-in categories, and then those of the extensions.
+    pub fn categories(&self) -> impl Iterator<Item = Category> + '_ {
+        Category::ALL.into_iter().chain(self.extension_categories.iter().copied())
+    }
 
-/// Looks up a category by name, ignoring case.
-pub(crate) fn category(name: &[u8]) -> Option<Category> {
-    let is_named = |category: &&Category| category.name().as_bytes().eq_ignore_ascii_case(name);
-    Category::ALL.iter().find(is_named).copied()
+    /// Looks up a category by name, ignoring case.
+    pub fn category(&self, name: &[u8]) -> Option<Category> {
+        self.categories().find(|category| category.name().as_bytes().eq_ignore_ascii_case(name))
+    }
 }
 
 /// A set of commands, with one bit per table index.

@@ -3,7 +3,7 @@
 //! Every user has a root selector and may have additional selectors in parentheses. A single selector must allow the
 //! entire request.
 
-use crate::commands::{CommandSet, Commands, category};
+use crate::commands::{CommandSet, Commands};
 use crate::databases::Databases;
 use crate::permissions::{Access, AccessCheck, Denial, KeyPattern, KeyPatterns, Name, Pattern};
 use crate::rule::{RuleError, has_blanks};
@@ -147,7 +147,7 @@ impl Selector {
         allows: bool,
         commands: &Commands,
     ) -> Result<(), RuleError> {
-        let name = if let Some(category) = category(name) {
+        let name = if let Some(category) = commands.category(name) {
             for at in commands.of_category(category) {
                 self.set(at, allows, commands);
             }

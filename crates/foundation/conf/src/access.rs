@@ -8,7 +8,7 @@ use crate::cell::Cell;
 use crate::choice::ProtectedAction;
 use crate::plain::{Plain, ValueError, parse, show};
 use crate::row::{Kind, Mutability, Row};
-use crate::table::{ROWS, Settings, position};
+use crate::table::Settings;
 use base::glob;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Settings {
             })
         };
         let mut found = Vec::new();
-        for (row, cell) in ROWS.iter().zip(self.cells()) {
+        for (row, cell) in self.rows().zip(self.cells()) {
             let own = std::iter::once(&row.name).chain(row.aliases);
             let own = own.filter(|name| is_match(name, !row.hidden));
             let foreign = row.foreign.iter().filter(|name| is_match(name, false));
@@ -120,8 +120,7 @@ impl Settings {
         for (name, _) in pairs {
             let name = name.as_ref();
             let shown = || String::from_utf8_lossy(name).into_owned();
-            let at = position(name).ok_or_else(|| SetError::Unknown(shown()))?;
-            let row = ROWS.get(at).ok_or_else(|| SetError::Unknown(shown()))?;
+            let (at, row) = self.find(name).ok_or_else(|| SetError::Unknown(shown()))?;
             self.permit(row, caller).map_err(|refuse| refuse(shown()))?;
             if chosen.iter().any(|(other, _)| *other == at) {
                 return Err(SetError::Duplicate(shown()));

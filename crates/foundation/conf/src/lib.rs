@@ -16,6 +16,7 @@ mod action;
 mod cell;
 mod choice;
 mod docs;
+mod extension;
 mod load;
 mod plain;
 mod ports;

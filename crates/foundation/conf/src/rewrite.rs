@@ -16,7 +16,7 @@ use crate::plain::show::{self, bare};
 use crate::plain::{Plain, parse};
 use crate::row::Row;
 use crate::split;
-use crate::table::{ROWS, Settings, position};
+use crate::table::Settings;
 use std::io;
 use std::path::Path;
 
@@ -55,7 +55,7 @@ impl Settings {
     /// Returns any I/O error. The old file is then unchanged.
     pub fn rewrite(&self, path: &Path, context: &RewriteContext) -> io::Result<()> {
         let old = file::read(path)?;
-        let new = rewritten(&old, &replay(path), self, context);
+        let new = rewritten(&old, &replay(path, self.extensions.rows), self, context);
         if new == old && path.exists() {
             return Ok(());
         }
@@ -131,7 +131,7 @@ fn rewritten(old: &[u8], stored: &Settings, now: &Settings, context: &RewriteCon
     let both = stored.cells().into_iter().zip(now.cells());
     // In cluster mode, the cluster state determines the primary, not this file.
     let is_in_cluster = now.cluster_enabled.get();
-    for (at, (row, (stored, now))) in ROWS.iter().zip(both).enumerate() {
+    for (row, (stored, now)) in now.rows().zip(both) {
         let (stored, now) = (stored.plain(), now.plain());
         let needless = stored == now && !context.everything;
         let is_elsewhere = is_in_cluster && row.name == "replicaof";
@@ -139,7 +139,7 @@ fn rewritten(old: &[u8], stored: &Settings, now: &Settings, context: &RewriteCon
             continue;
         }
         let indices: Vec<usize> = (0..lines.lines.len())
-            .filter(|index| lines.lines.get(*index).is_some_and(|line| sets_row(line, at)))
+            .filter(|index| lines.lines.get(*index).is_some_and(|line| sets_row(line, row)))
             .collect();
         let force = includes || indices.is_empty() || context.everything;
         put(&mut lines, &indices, new_lines(row, &stored, &now, force));
@@ -185,11 +185,11 @@ fn is_directive(line: &Line, name: &[u8]) -> bool {
     line.words.first().is_some_and(|word| word.eq_ignore_ascii_case(name))
 }
 
-/// Returns whether a line sets the row at index `at` to a valid value.
-fn sets_row(line: &Line, at: usize) -> bool {
+/// Returns whether a line sets `row` to a valid value.
+fn sets_row(line: &Line, row: &Row) -> bool {
     let Some((name, arguments)) = line.words.split_first() else { return false };
-    let Some(row) = ROWS.get(at).filter(|_| position(name) == Some(at)) else { return false };
-    parse::value(row, &words_of_line(row, arguments), &row.default_value()).is_ok()
+    row.is_named(name)
+        && parse::value(row, &words_of_line(row, arguments), &row.default_value()).is_ok()
 }
 
 fn new_lines(row: &Row, stored: &Plain, now: &Plain, force: bool) -> Vec<Vec<u8>> {

@@ -218,27 +218,28 @@ impl Row {
         }
     }
 
-    pub(crate) const fn flag(name: &'static str, default: bool) -> Row {
+    /// Creates a `yes` or `no` setting.
+    pub const fn flag(name: &'static str, default: bool) -> Row {
         Row::new(name, Kind::Flag { default })
     }
 
-    pub(crate) const fn number(name: &'static str, default: i64, min: i64, max: i64) -> Row {
+    /// Creates an integer setting with inclusive bounds.
+    pub const fn number(name: &'static str, default: i64, min: i64, max: i64) -> Row {
         Row::new(name, Kind::Number { default, min, max, unit: Unit::Plain })
     }
 
-    pub(crate) const fn bytes(name: &'static str, default: i64, min: i64, max: i64) -> Row {
+    /// Creates a size in bytes with inclusive bounds.
+    pub const fn bytes(name: &'static str, default: i64, min: i64, max: i64) -> Row {
         Row::number(name, default, min, max).unit(Unit::Bytes)
     }
 
-    pub(crate) const fn text(name: &'static str, default: &'static str) -> Row {
+    /// Creates a string setting.
+    pub const fn text(name: &'static str, default: &'static str) -> Row {
         Row::new(name, Kind::Text { default, canon: parse::any_text })
     }
 
-    pub(crate) const fn choice(
-        name: &'static str,
-        words: &'static [&'static str],
-        default: u8,
-    ) -> Row {
+    /// Creates a setting whose value is one of `words`. `default` is an index.
+    pub const fn choice(name: &'static str, words: &'static [&'static str], default: u8) -> Row {
         Row::new(name, Kind::Choice { default, words })
     }
 
@@ -279,7 +280,9 @@ impl Row {
         self
     }
 
-    pub(crate) const fn immutable(mut self) -> Row {
+    /// Allows the setting only at startup.
+    #[must_use]
+    pub const fn immutable(mut self) -> Row {
         self.mutability = Mutability::Immutable;
         self
     }
@@ -317,6 +320,12 @@ impl Row {
     pub(crate) const fn refused(mut self, part: Part) -> Row {
         self.status = Status::Refused(part);
         self
+    }
+
+    /// Returns whether `name` is one of the setting's names, ignoring case.
+    pub(crate) fn is_named(&self, name: &[u8]) -> bool {
+        let mut names = std::iter::once(&self.name).chain(self.aliases).chain(self.foreign);
+        names.any(|own| own.as_bytes().eq_ignore_ascii_case(name))
     }
 
     /// Returns the default value.

@@ -52,6 +52,7 @@ use crate::choice::{
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
     Supervised, SyslogFacility, TlsAuthClients, TlsClientUser,
 };
+use crate::extension::ExtensionSettings;
 use crate::plain::{newer, parse};
 use crate::row::{Kind, Part, Row, Unit};
 use std::collections::HashMap;
@@ -75,6 +76,7 @@ macro_rules! settings {
         #[derive(Debug)]
         pub struct Settings {
             $($($(#[doc = $doc])+ pub $field: $type,)+)+
+            pub(crate) extensions: ExtensionSettings,
         }
 
         /// The metadata of each setting, in table order.
@@ -87,12 +89,15 @@ macro_rules! settings {
             pub fn new() -> Settings {
                 let mut defaults = ROWS.iter().map(Row::default_value);
                 let mut next = || defaults.next().expect("rows and fields come from one table");
-                Settings { $($($field: <$type>::new(&next()),)+)+ }
+                let extensions = ExtensionSettings::default();
+                Settings { $($($field: <$type>::new(&next()),)+)+ extensions }
             }
 
-            /// Returns the cells in the order of [`ROWS`].
+            /// Returns the cells in the order of [`ROWS`], followed by those of the extensions.
             pub(crate) fn cells(&self) -> Vec<&dyn Cell> {
-                vec![$($(&self.$field,)+)+]
+                let mut cells: Vec<&dyn Cell> = vec![$($(&self.$field,)+)+];
+                cells.extend(self.extensions.cells());
+                cells
             }
         }
     };

@@ -27,10 +27,11 @@ pub enum Category {
     Connection,
     Transaction,
     Scripting,
+    Extension(&'static str),
 }
 
 impl Category {
-    /// All categories, in the same order as in Redis.
+    /// The built-in categories, in the same order as in Redis.
     pub const ALL: [Category; 21] = [
         Category::Keyspace,
         Category::Read,
@@ -79,6 +80,7 @@ impl Category {
             Category::Connection => "connection",
             Category::Transaction => "transaction",
             Category::Scripting => "scripting",
+            Category::Extension(name) => name,
         }
     }
 }
@@ -103,6 +105,7 @@ pub fn categories(spec: &CommandSpec) -> Vec<Category> {
         Group::Connection => found.push(Category::Connection),
         Group::Transactions => found.push(Category::Transaction),
         Group::Scripting => found.push(Category::Scripting),
+        Group::Extension(name) => found.push(Category::Extension(name)),
         Group::Cluster | Group::Server => {}
     }
     if flags.has(Flag::Write) {

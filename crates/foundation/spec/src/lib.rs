@@ -59,6 +59,8 @@ pub enum Group {
     String,
     /// MULTI and related commands.
     Transactions,
+    /// A group that an extension defines. Its name is also that of an ACL category.
+    Extension(&'static str),
 }
 
 impl Group {
@@ -81,6 +83,7 @@ impl Group {
             Group::Stream => "stream",
             Group::String => "string",
             Group::Transactions => "transactions",
+            Group::Extension(name) => name,
         }
     }
 }

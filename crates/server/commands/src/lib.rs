@@ -56,10 +56,16 @@ pub mod transactions;
 mod waiting;
 
 use engine::Command;
+use engine::extension::Registry;
 
 pub use docs::{group_markdown, markdown};
 
-/// Returns all commands, ordered by group.
+/// Returns the built-in commands, followed by those of the extensions.
+pub fn with_extensions(registry: Registry) -> Vec<&'static Command> {
+    all().into_iter().chain(registry.commands()).collect()
+}
+
+/// Returns the built-in commands, ordered by group.
 pub fn all() -> Vec<&'static Command> {
     [
         bitmap::COMMANDS,

@@ -190,7 +190,7 @@ fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
         let before = fixture.server.line("debug digest");
         let node = fixture.server.node();
         if !has_auxiliary_data {
-            *node.module_data.lock() = std::sync::Arc::default();
+            node.set_aux_data(engine::AuxData::default());
         }
         node.settings.aof_use_rdb_preamble.set(false);
         node.settings.appendonly.set(true);

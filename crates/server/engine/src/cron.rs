@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 /// Updates derived state, rates and memory usage.
 pub fn tick(node: &Arc<Node>) {
-    if node.cron_paused.load(Ordering::Relaxed) {
+    if node.debug.cron_paused.load(Ordering::Relaxed) {
         return;
     }
     let was_paused = node.shut_gates() & (crate::gates::PAUSED | crate::gates::PAUSED_WRITES) != 0;

@@ -10,6 +10,8 @@ pub enum Event {
     Evicted,
     Expire,
     Expired,
+    /// An event of an extension, in the class of module events. The double reference keeps the enum small.
+    Extension(&'static &'static str),
     GeoRadiusStore,
     GeoSearchStore,
     HashDelete,
@@ -81,6 +83,7 @@ impl Event {
             Event::Evicted => ("evicted", b'e'),
             Event::Expire => ("expire", b'g'),
             Event::Expired => ("expired", b'x'),
+            Event::Extension(name) => (name, b'd'),
             Event::GeoRadiusStore => ("georadiusstore", b'z'),
             Event::GeoSearchStore => ("geosearchstore", b'z'),
             Event::HashDelete => ("hdel", b'h'),

@@ -83,7 +83,7 @@ impl Expirer {
     /// Runs for at most about 1 ms, inside a request batch of `worker`. Returns true if more work is ready.
     pub fn step(&mut self, worker: &mut Worker<'_>) -> bool {
         let node = worker.node();
-        let is_active = node.active_expire.load(Ordering::Relaxed);
+        let is_active = node.debug.active_expire.load(Ordering::Relaxed);
         if !node.expires() || !is_active {
             // On a primary, these keys expire like all others.
             if is_active && node.replication.is_replica() {

@@ -11,7 +11,7 @@ mod stream;
 
 pub use stream::rest as stream_rest;
 
-use crate::keys::{INLINE_BYTES_MAX, Text, edit, kind_of, new_entry, new_text, opaque, view};
+use crate::keys::{INLINE_BYTES_MAX, Text, edit, kind_of, module_entry, new_entry, new_text, view};
 use base::Millis;
 use conf::Settings;
 use keyspace::{Change, Entry};
@@ -122,9 +122,12 @@ pub fn saved(entry: &Entry) -> SavedValue<'_> {
         Kind::Hash => saved_as::<Hash>(entry),
         Kind::SortedSet => saved_as::<SortedSet>(entry),
         Kind::Stream => saved_as::<Stream>(entry),
-        Kind::Module => match opaque(entry) {
-            Some(value) => SavedValue::Opaque(value.kind(), value.bytes()),
-            None => SavedValue::String(StringRef::Bytes(b"")),
+        Kind::Module => match entry.value() {
+            ValueRef::Boxed(Object::Module(value)) => {
+                SavedValue::Opaque(value.kind(), value.bytes())
+            }
+            ValueRef::Boxed(Object::Extension(value)) => SavedValue::Extension(value),
+            _ => SavedValue::String(StringRef::Bytes(b"")),
         },
         Kind::String => saved_text(entry),
     }
@@ -196,7 +199,15 @@ pub fn digest(begun: ValueDigest, entry: &Entry) -> ValueDigest {
         Kind::Hash => digest_as::<Hash>(begun, entry),
         Kind::SortedSet => digest_as::<SortedSet>(begun, entry),
         Kind::Stream => digest_as::<Stream>(begun, entry),
-        Kind::Module => opaque(entry).map_or(begun, |value| begun.part(value.bytes())),
+        Kind::Module => match entry.value() {
+            ValueRef::Boxed(Object::Module(value)) => begun.part(value.bytes()),
+            ValueRef::Boxed(Object::Extension(value)) => {
+                let mut digest = begun;
+                value.each_field_bytes(|bytes| digest = digest.part(bytes));
+                digest
+            }
+            _ => begun,
+        },
         Kind::String => Text::of(entry).map_or(begun, |text| begun.part(&text.to_vec())),
     }
 }
@@ -216,6 +227,8 @@ pub fn entry(
     limits: &Limits,
 ) -> Result<LoadedEntry, BadValue> {
     let text = |value| Ok(LoadedEntry { entry: Entry::new(key, value, expire_at), repaired: None });
+    let module =
+        |value| Ok(LoadedEntry { entry: module_entry(key, value, expire_at), repaired: None });
     match value {
         LoadedValue::Int(number) => text(NewValue::Int(number)),
         LoadedValue::String(bytes) if bytes.len() <= INLINE_BYTES_MAX => text(new_text(&bytes)),
@@ -244,11 +257,8 @@ pub fn entry(
             collection(key, sorted_set::build_packed(bytes, limits.sorted_set), expire_at)
         }
         LoadedValue::Stream(image) => collection(key, stream::build(*image), expire_at),
-        LoadedValue::Opaque(value) => {
-            let mut built = text(NewValue::Boxed(Object::Module(Arc::new(value))))?;
-            built.entry.set_tag(Kind::Module.tag(0));
-            Ok(built)
-        }
+        LoadedValue::Opaque(value) => module(Object::Module(Arc::new(value))),
+        LoadedValue::Extension(value) => module(Object::Extension(value)),
         LoadedValue::Unreadable(what) => Err(BadValue::Damaged(what)),
     }
 }

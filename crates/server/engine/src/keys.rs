@@ -5,12 +5,15 @@
 //! specification.
 
 mod collection;
+mod extension;
 #[cfg(debug_assertions)]
 pub mod lookups;
 mod string;
 
 pub(crate) use collection::edit;
 pub use collection::{EditResult, new_entry, view};
+pub use extension::extension_value;
+pub(crate) use extension::module_entry;
 pub(crate) use string::new_value as new_text;
 pub use string::{INLINE_BYTES_MAX, StringChange, Text};
 
@@ -47,9 +50,10 @@ pub fn opaque(entry: &Entry) -> Option<&Opaque> {
 
 /// Returns the name that `TYPE` reports for an entry.
 pub fn type_name(entry: &Entry) -> Cow<'static, str> {
-    match opaque(entry) {
-        Some(value) => value.type_name().into(),
-        None => kind_of(entry).name().into(),
+    match entry.value() {
+        ValueRef::Boxed(Object::Module(value)) => value.type_name().into(),
+        ValueRef::Boxed(Object::Extension(value)) => value.module_type().name().into(),
+        _ => kind_of(entry).name().into(),
     }
 }
 

@@ -8,8 +8,10 @@ use crate::blocking::{Waiter, Waiters};
 use crate::client::{ClientInfo, Clients, Origin};
 use crate::command::{Command, CommandTable};
 use crate::commandlog::CommandLogs;
+use crate::debug_switches::DebugSwitches;
 use crate::defrag::Defrag;
 use crate::event::Event;
+use crate::extension_state::{Extensions, Modules};
 use crate::failure::Failure;
 use crate::functions::Functions;
 use crate::gates;
@@ -73,7 +75,9 @@ pub struct Node {
     /// The slots that this node serves, in cluster mode.
     pub slots: Slots,
     /// Auxiliary data of unavailable modules, as loaded with the dataset.
-    pub module_data: Mutex<Arc<[ModuleData]>>,
+    pub(crate) module_data: Mutex<Arc<Vec<ModuleData>>>,
+    /// The extensions and their states.
+    pub extensions: Extensions,
     /// Function libraries.
     pub functions: Functions,
     /// Scripts by SHA-1 digest.
@@ -149,16 +153,8 @@ pub struct Node {
     pub stops_at_ms: AtomicU64,
     /// Whether and why the dataset may be inconsistent.
     pub failure: Failure,
-    /// DEBUG SET-ACTIVE-EXPIRE.
-    pub active_expire: AtomicBool,
-    /// DEBUG PAUSE-CRON.
-    pub cron_paused: AtomicBool,
-    /// The size from which a list element gets its own node, or 0 to use the settings.
-    pub list_long_bytes_min: AtomicUsize,
-    /// DEBUG SET-DISABLE-DENY-SCRIPTS.
-    pub allows_all_in_scripts: AtomicBool,
-    /// DEBUG SET-SKIP-CHECKSUM-VALIDATION.
-    pub skip_checksums: AtomicBool,
+    /// The switches that DEBUG sets.
+    pub debug: DebugSwitches,
     /// This is a staging node, which builds a dataset and serves no clients.
     is_staging: bool,
     /// The active admission checks in the low 32 bits, and an update counter in the high 32 bits.
@@ -189,10 +185,16 @@ impl Node {
         Node::with_table(settings, config_path, table, loops, node_id)
     }
 
-    /// Creates an empty node with the same commands.
+    /// Starts the extensions in a new node, whose commands and settings must include theirs.
+    pub fn start_extensions(&mut self, modules: Modules) {
+        self.extensions = Extensions::start(modules, &self.keyspace);
+    }
+
+    /// Creates an empty node with the same commands and extensions.
     pub fn another(&self, settings: Arc<Settings>, disk: Arc<dyn Disk>, loops: usize) -> Node {
         let mut node = Node::with_table(settings, None, self.table.clone(), loops, None);
         node.disk = disk;
+        node.start_extensions(self.extensions.modules());
         node.enter_cluster_of(self);
         node
     }
@@ -226,6 +228,7 @@ impl Node {
             keyspace: Keyspace::new(loops + BACKGROUND_THREADS),
             slots: Slots::default(),
             module_data: Mutex::new(Rank::Leaf, Arc::default()),
+            extensions: Extensions::default(),
             functions: Functions::default(),
             scripts: Scripts::default(),
             long_scripts: LongScripts::default(),
@@ -264,11 +267,7 @@ impl Node {
             load: Loading::default(),
             stops_at_ms: AtomicU64::new(0),
             failure: Failure::none(),
-            active_expire: AtomicBool::new(true),
-            cron_paused: AtomicBool::new(false),
-            list_long_bytes_min: AtomicUsize::new(0),
-            allows_all_in_scripts: AtomicBool::new(false),
-            skip_checksums: AtomicBool::new(false),
+            debug: DebugSwitches::default(),
             is_staging: false,
             shut: AtomicU64::new(0),
             clock_s: AtomicU32::new(0),
@@ -486,15 +485,6 @@ impl Node {
         }
         let classes = self.settings.notify_keyspace_events.get();
         self.pubsub.notify_keyspace(&self.loops, &classes, (db, event, key));
-    }
-
-    /// Returns the module auxiliary data that snapshots contain: none with `rdb-keep-unknown-modules no`.
-    pub fn retained_module_data(&self) -> Arc<[ModuleData]> {
-        if self.settings.rdb_keep_unknown_modules.get() {
-            Arc::clone(&self.module_data.lock())
-        } else {
-            Arc::default()
-        }
     }
 
     /// Prepares the calling thread to write a snapshot: pins it to the CPUs in `list`, or those of the event loops, and

@@ -289,7 +289,7 @@ impl LoopState<'_> {
         self.cron_at = self.now + Millis(CRON_MS);
         self.change_listeners();
         self.listen();
-        if self.node.cron_paused.load(Ordering::Relaxed) {
+        if self.node.debug.cron_paused.load(Ordering::Relaxed) {
             return;
         }
         if self.home.index == 0 {

@@ -18,11 +18,10 @@ pub use records::{QUEUE_BYTES_MAX, SPILL_BYTES};
 pub use save::{SaveRefusal, dialect, options, save_at_exit, save_in_background, save_now};
 
 use base::{Millis, Offset, RunId};
-use engine::Node;
-use engine::functions::Libraries;
 use engine::memory::used_memory;
+use engine::{AuxData, Node};
 use keyspace::{Exclusive, Keyspace, Record, SnapshotScan, Step};
-use rdb::{Dialect, Encoder, ModuleData};
+use rdb::{Dialect, Encoder};
 use records::{Encoding, FLUSH_BYTES, LIMITS, RecordSink, Records};
 use spool::{Chunk, Limits};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,10 +57,9 @@ pub struct SnapshotPoint {
     is_aof_base: bool,
     /// Whether the node belongs to a cluster with multiple databases.
     has_cluster_databases: bool,
-    module_data: Arc<[ModuleData]>,
+    aux_data: AuxData,
     /// The reason why the keys must not be sent to the replicas of this snapshot.
     refusal: Option<String>,
-    functions: Arc<Libraries>,
     counts: Vec<(u32, u64, u64)>,
 }
 
@@ -113,9 +111,8 @@ impl SnapshotPoint {
             created: base::clock::unix(),
             is_aof_base: false,
             has_cluster_databases: node.has_cluster_databases(),
-            module_data: node.retained_module_data(),
+            aux_data: node.aux_data(),
             refusal: None,
-            functions: node.functions.libraries(),
             counts: counts(&node.keyspace),
         })
     }
@@ -132,7 +129,7 @@ impl SnapshotPoint {
 
     /// Whether the snapshot contains module auxiliary data.
     pub fn has_module_data(&self) -> bool {
-        !self.module_data.is_empty()
+        self.aux_data.needs_snapshot()
     }
 
     /// Returns the number of keys at the snapshot point.
@@ -176,7 +173,7 @@ impl SnapshotPoint {
     ) -> io::Result<()> {
         let mut written = self.write_info(writer);
         if has_functions && written.is_ok() {
-            written = self.functions.codes().try_for_each(|code| writer.function(code));
+            written = self.aux_data.write_functions(writer);
         }
         self.discard(node);
         written
@@ -235,7 +232,7 @@ impl SnapshotPoint {
             return Err(io::ErrorKind::Interrupted.into());
         }
         sink.finish()?;
-        self.module_data(writer, false)?;
+        self.aux_data.write_after_keys(writer)?;
         Ok(self.records.keys())
     }
 
@@ -244,8 +241,7 @@ impl SnapshotPoint {
             return Err(io::Error::new(io::ErrorKind::Unsupported, refusal.clone()));
         }
         self.write_info(writer)?;
-        self.module_data(writer, true)?;
-        self.functions.codes().try_for_each(|code| writer.function(code))
+        self.aux_data.write_before_keys(writer)
     }
 
     fn write_info<W: io::Write>(&self, writer: &mut rdb::Writer<W>) -> io::Result<()> {
@@ -264,16 +260,6 @@ impl SnapshotPoint {
             writer.aux(rdb::CLUSTER_DATABASES, rdb::StringRef::Int(1))?;
         }
         Ok(())
-    }
-
-    /// Writes the module auxiliary data that goes before or after the keys.
-    fn module_data<W: io::Write>(
-        &self,
-        writer: &mut rdb::Writer<W>,
-        is_before_keys: bool,
-    ) -> io::Result<()> {
-        let mut data = self.module_data.iter().filter(|data| data.is_before_keys == is_before_keys);
-        data.try_for_each(|data| writer.records(&data.bytes))
     }
 }
 

@@ -20,4 +20,5 @@ mod syslog;
 pub mod title;
 mod tls;
 
+pub use engine::Extension;
 pub use lifecycle::{interfaces, main};

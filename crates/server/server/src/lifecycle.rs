@@ -25,6 +25,7 @@ use base::output::{print_error, print_output};
 use conf::{LoadRequest, Loaded, Settings};
 use data::StartOptions;
 use engine::accounts::UserLine;
+use engine::extension::{Extension, Registry};
 pub use guard::interfaces;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -32,16 +33,22 @@ use std::sync::Arc;
 
 /// Runs the server, and returns its exit code.
 ///
-/// `name` is the name under which the binary was invoked.
-pub fn main(name: &str, arguments: &[String], sentinel: bool) -> i32 {
+/// `name` is the name under which the binary was invoked, and `extensions` are those that it is built with.
+pub fn main(
+    name: &str,
+    arguments: &[String],
+    sentinel: bool,
+    extensions: &'static [&'static Extension],
+) -> i32 {
+    let registry = Registry::new(extensions);
     match arguments.first().map(String::as_str) {
         Some("-v" | "--version") => return print_output(&banner::version_line()),
-        Some("--check-config") => return check_config(&arguments[1..], sentinel),
+        Some("--check-config") => return check_config(&arguments[1..], sentinel, registry),
         _ => {}
     }
     let mut arguments = arguments.to_vec();
     let prepared = StartOptions::take(&mut arguments).and_then(|start| {
-        let loaded = load(&arguments, sentinel)?;
+        let loaded = load(&arguments, sentinel, registry)?;
         prepare(name, loaded, start)
     });
     match prepared {
@@ -59,6 +66,7 @@ pub(crate) struct PreparedConfig {
     pub(crate) title: Arc<Title>,
     pub(crate) start: StartOptions,
     pub(crate) supervisor: Supervisor,
+    pub(crate) registry: Registry,
 }
 
 /// The parts of a configuration other than its settings.
@@ -90,13 +98,15 @@ struct ParsedConfig {
     loaded: Loaded,
     sentinel: sentinel::Config,
     users: Vec<UserLine>,
+    registry: Registry,
     /// The configuration read from standard input, if requested.
     stdin: Option<String>,
 }
 
-fn load(arguments: &[String], sentinel: bool) -> Result<ParsedConfig, String> {
+fn load(arguments: &[String], sentinel: bool, registry: Registry) -> Result<ParsedConfig, String> {
     let (mut request, wants_stdin) = LoadRequest::from_command_line(arguments);
     request.sentinel_mode |= sentinel;
+    request.extension_settings = registry.settings();
     if wants_stdin {
         request.stdin = Some(
             read_stdin()
@@ -105,8 +115,8 @@ fn load(arguments: &[String], sentinel: bool) -> Result<ParsedConfig, String> {
     }
     let loaded = Settings::load(&request).map_err(|error| error.to_string())?;
     let sentinel = sentinel::configured(&loaded).map_err(|error| error.to_string())?;
-    let users = users::lines(&loaded).map_err(|error| error.to_string())?;
-    Ok(ParsedConfig { loaded, sentinel, users, stdin: request.stdin })
+    let users = users::lines(&loaded, registry).map_err(|error| error.to_string())?;
+    Ok(ParsedConfig { loaded, sentinel, users, registry, stdin: request.stdin })
 }
 
 fn read_stdin() -> io::Result<String> {
@@ -116,8 +126,8 @@ fn read_stdin() -> io::Result<String> {
     String::from_utf8(text).map_err(|_| io::Error::other("the input is not valid UTF-8"))
 }
 
-fn check_config(arguments: &[String], sentinel: bool) -> i32 {
-    match load(arguments, sentinel) {
+fn check_config(arguments: &[String], sentinel: bool, registry: Registry) -> i32 {
+    match load(arguments, sentinel, registry) {
         Ok(found) => {
             let warnings: Vec<String> = found
                 .loaded
@@ -139,7 +149,7 @@ fn prepare(
     configured: ParsedConfig,
     start: StartOptions,
 ) -> Result<Option<PreparedConfig>, String> {
-    let ParsedConfig { loaded, sentinel, users, stdin } = configured;
+    let ParsedConfig { loaded, sentinel, users, registry, stdin } = configured;
     let path = loaded.path.clone();
     let has_io_threads = loaded.is_set("io-threads");
     let settings = Arc::new(loaded.settings);
@@ -175,7 +185,14 @@ fn prepare(
         renamed: loaded.renamed,
         has_io_threads,
     };
-    Ok(Some(PreparedConfig { settings, loaded: rest, title: Arc::new(title), start, supervisor }))
+    Ok(Some(PreparedConfig {
+        settings,
+        loaded: rest,
+        title: Arc::new(title),
+        start,
+        supervisor,
+        registry,
+    }))
 }
 
 /// Returns the path of the PID file, if there is one.

@@ -2,10 +2,12 @@
 //!
 //! All changes to entries go through this module, because each change must do the following in order: copy the entry to
 //! the undo log if there is one, save it for the snapshot scans that still need it, modify it, update the count of
-//! volatile keys and the lower bound on the next expiry, and set the flags of the transactions that watch the key.
+//! volatile keys and the lower bound on the next expiry, set the flags of the transactions that watch the key, and
+//! notify the key observers.
 
 use crate::Entry;
 use crate::db::{Databases, Db, ExpiryBound, NEVER, Presence};
+use crate::observer::Observers;
 use crate::snapshot_scan::{SnapshotScan, Visitor};
 use crate::undo_log::UndoLog;
 use crate::watch::{WatchFlag, Watchers};
@@ -48,17 +50,20 @@ struct ExpiredFields {
 }
 
 /// Mutable access to an entry that has been saved for every scan that needs it. Dropping the guard updates the
-/// database's bound on the next expiry.
+/// database's bound on the next expiry and notifies the observers.
 #[derive(Debug)]
 pub struct Change<'a> {
     entry: &'a mut Entry,
     expiry_bound: &'a mut ExpiryBound,
+    observers: &'a Observers,
+    db: u32,
 }
 
 impl Drop for Change<'_> {
     #[inline]
     fn drop(&mut self) {
         self.expiry_bound.note(next_field_expiry(self.entry));
+        self.observers.changed(self.db, None, Some(self.entry));
     }
 }
 
@@ -91,6 +96,7 @@ pub struct Shard {
     pub(crate) dbs: Databases,
     scans: SmallVec<[Arc<SnapshotScan>; 1]>,
     pub(crate) watchers: Watchers,
+    pub(crate) observers: Observers,
     /// The undo log, present during speculative execution.
     pub(crate) undo_log: Option<Box<UndoLog>>,
     /// Whether the databases index their keys by slot.
@@ -144,7 +150,8 @@ impl Shard {
         let entry = table.find_mut(hash, key)?;
         raise(&self.scans, db, entry);
         self.watchers.changed(db, key);
-        Some(Change { entry, expiry_bound })
+        self.observers.changed(db, Some(entry), None);
+        Some(Change { entry, expiry_bound, observers: &self.observers, db })
     }
 
     /// Inserts `entry` and returns the entry that it replaced.
@@ -160,6 +167,9 @@ impl Shard {
             {
                 raise(&self.scans, db, old);
             }
+        }
+        if !self.observers.is_empty() {
+            self.observers.changed(db, self.find(db, hash, entry.key()), Some(&entry));
         }
         let (after, database) = (entry.expire_at(), self.dbs.get_or_make(db));
         if let ValueRef::Boxed(object) = entry.value() {
@@ -197,6 +207,7 @@ impl Shard {
         database.opaque.remove(Some(&entry));
         self.dbs.drop_empty(db);
         self.watchers.gone(db, key);
+        self.observers.changed(db, Some(&entry), None);
         Some(entry)
     }
 
@@ -209,7 +220,9 @@ impl Shard {
         let Some(entry) = database.table.find_mut(hash, key) else { return false };
         raise(&self.scans, db, entry);
         let before = entry.expire_at();
+        self.observers.changed(db, Some(entry), None);
         entry.set_expire_at(at);
+        self.observers.changed(db, None, Some(entry));
         database.note_expiry(before, at);
         self.watchers.changed(db, key);
         true
@@ -268,15 +281,17 @@ impl Shard {
         mut on_expired: impl FnMut(ExpiredItem<'_>),
     ) -> u64 {
         let Some(database) = self.dbs.get_mut(db) else { return 0 };
-        let (scans, watchers) = (&self.scans, &self.watchers);
+        let (scans, watchers, observers) = (&self.scans, &self.watchers, &self.observers);
         let mut lost: Vec<ExpiredFields> = Vec::new();
         let expired = |entry: &mut Entry| {
             if entry.expire_at().is_some_and(|at| at <= now) {
                 raise(scans, db, entry);
+                observers.changed(db, Some(entry), None);
                 return true;
             }
             if next_field_expiry(entry).is_some_and(|at| at <= now) {
                 raise(scans, db, entry);
+                observers.changed(db, Some(entry), None);
                 let mut fields = Vec::new();
                 let emptied = sweep(entry, now, &mut fields);
                 if !fields.is_empty() {
@@ -287,6 +302,7 @@ impl Shard {
                 if emptied {
                     return true;
                 }
+                observers.changed(db, None, Some(entry));
             }
             for at in [entry.expire_at(), next_field_expiry(entry)].into_iter().flatten() {
                 *soonest = (*soonest).min(at);
@@ -342,6 +358,7 @@ impl Shard {
         self.settle(db);
         let old = self.dbs.take(db)?;
         self.watchers.exchanged(db, |key| (old.presence(key, Millis(0)), Presence::Absent));
+        self.observers.replaced(db, Some(&old), None);
         Some(old)
     }
 
@@ -356,6 +373,7 @@ impl Shard {
                 database.map_or(Presence::Absent, |database| database.presence(key, now))
             };
             self.watchers.exchanged(db, |key| (in_one(before, key), in_one(after, key)));
+            self.observers.replaced(db, before, after);
         }
     }
 
@@ -375,8 +393,16 @@ impl Shard {
         let here = self.dbs.get_or_make(db);
         *here = new;
         self.watchers.exchanged(db, |key| (old.presence(key, now), here.presence(key, now)));
+        self.observers.replaced(db, Some(&old), Some(here));
         self.dbs.drop_empty(db);
         old
+    }
+
+    /// Moves all databases into a new shard, without notifying anyone. For a staging keyspace that is being discarded.
+    #[must_use]
+    pub fn take_data(&mut self) -> Shard {
+        let dbs = std::mem::take(&mut self.dbs);
+        Shard { dbs, has_slot_index: self.has_slot_index, ..Shard::default() }
     }
 
     /// Registers `flag` to be set when `key` changes. If the key has already expired by `now`, its removal does not

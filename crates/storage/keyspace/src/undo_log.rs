@@ -1,10 +1,11 @@
 //! The undo log of a shard, which allows speculative changes under the shard lock to be rolled back.
 //!
 //! While the log is active, each entry is copied before it changes, at a cost proportional to its value, and watchers
-//! are not notified. Copies are restored in reverse order, so copying an entry twice is harmless. The lock is held
+//! and observers are not notified. Copies are restored in reverse order, so copying an entry twice is harmless. The lock is held
 //! throughout, so changes that are rolled back are never visible to other threads.
 
 use crate::Entry;
+use crate::observer::Observers;
 use crate::shard::Shard;
 use crate::watch::Watchers;
 use ahash::AHashSet;
@@ -20,6 +21,7 @@ pub(crate) struct UndoLog {
     /// The previous states of the changed keys, in the order of the changes.
     before: SmallVec<[UndoRecord; 1]>,
     watchers: Watchers,
+    observers: Observers,
 }
 
 /// The state of a key before a change.
@@ -50,14 +52,15 @@ impl Shard {
     /// Starts recording changes in an undo log.
     pub fn start_undo_log(&mut self) {
         let (before, watchers) = (SmallVec::new(), mem::take(&mut self.watchers));
-        self.undo_log = Some(Box::new(UndoLog { before, watchers }));
+        let observers = mem::take(&mut self.observers);
+        self.undo_log = Some(Box::new(UndoLog { before, watchers, observers }));
     }
 
     /// Commits the changes and discards the undo log, if there is one.
     pub fn commit(&mut self) {
         let Some(undo_log) = self.undo_log.take() else { return };
-        self.watchers = undo_log.watchers;
-        if self.watchers.is_empty() {
+        (self.watchers, self.observers) = (undo_log.watchers, undo_log.observers);
+        if self.watchers.is_empty() && self.observers.is_empty() {
             return;
         }
         // The first record of each key holds its original state.
@@ -67,8 +70,13 @@ impl Shard {
             if !notified.insert((db, key)) {
                 continue;
             }
-            let is_there = self.find(db, before.hash, key).is_some();
-            if is_there || matches!(before.found, PreviousState::Nothing(_)) {
+            let old = match &before.found {
+                PreviousState::Entry(entry) => Some(entry),
+                PreviousState::Nothing(_) => None,
+            };
+            let new = self.find(db, before.hash, key);
+            self.observers.changed(db, old, new);
+            if new.is_some() || old.is_none() {
                 self.watchers.changed(db, key);
             } else {
                 self.watchers.gone(db, key);
@@ -86,7 +94,7 @@ impl Shard {
             };
             after.into_iter().for_each(&mut dropped);
         }
-        self.watchers = undo_log.watchers;
+        (self.watchers, self.observers) = (undo_log.watchers, undo_log.observers);
     }
 
     /// Copies the entry of `key`, which is about to change, to the undo log. If there is no entry and `is_new` is set,

@@ -255,3 +255,15 @@ pub struct Attributes {
     /// The logarithmic access counter. Stored under an LFU eviction policy.
     pub lfu_frequency: Option<u8>,
 }
+
+/// The codes of the fields of module data.
+pub(crate) mod module_field {
+    pub const END: u64 = 0;
+    pub const SIGNED: u64 = 1;
+    pub const UNSIGNED: u64 = 2;
+    pub const FLOAT: u64 = 3;
+    pub const DOUBLE: u64 = 4;
+    pub const STRING: u64 = 5;
+    /// The value of the first field of auxiliary data that precedes the keys. With any other value, it follows them.
+    pub const BEFORE_KEYS: u64 = 1;
+}

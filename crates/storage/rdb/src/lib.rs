@@ -14,6 +14,7 @@
 
 pub mod checksum;
 mod compressed;
+mod extension;
 pub mod file;
 pub mod format;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub mod save;
 pub mod stream;
 
 pub use compressed::decompressed;
+pub use extension::{DataType, DecodeError, FieldReader, ModulePolicy};
 pub use file::{SaveError, save_to_file, temporary_name, write_and_sync};
 pub use format::{Attributes, Dialect};
 pub use load::{

@@ -75,18 +75,18 @@ pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
     Some(dump(&mut encoder, SavedValue::ExpiringHash(saved.collect())))
 }
 
-/// Decodes the value in `payload`. Checks the checksum if `verify` is set, and accepts module values if `keep_modules`
-/// is set.
+/// Decodes the value in `payload`. Checks the checksum if `verify` is set, and accepts the module values that `modules`
+/// does not skip.
 ///
 /// # Errors
 /// Returns [`RestoreError`] if the payload is invalid.
 pub fn restore(
     payload: &[u8],
     verify: bool,
-    keep_modules: bool,
+    modules: impl Into<crate::ModulePolicy>,
 ) -> Result<LoadedValue, RestoreError> {
     let (body, version) = split_footer(payload, verify)?;
-    let mut loader = Loader::of_value(body, body.len(), version).keep_modules(keep_modules);
+    let mut loader = Loader::of_value(body, body.len(), version).keep_modules(modules);
     loader.typed_value().map_err(|_| RestoreError::BadData)
 }
 

@@ -15,11 +15,14 @@ pub enum Kind {
     Hash,
     /// Entries ordered by ID, and consumer groups.
     Stream,
-    /// An opaque value of a module that is not loaded.
+    /// A value of an extension, or an opaque value of a module that is not loaded.
     Module,
 }
 
 impl Kind {
+    /// The tag that is reserved for entries whose value is on disk. No type may use it.
+    pub const TIERED_TAG: u8 = 15;
+
     /// Returns the name that TYPE reports and that the TYPE option of SCAN accepts. Module values use their own type
     /// names instead.
     pub const fn name(self) -> &'static str {
@@ -94,6 +97,7 @@ mod tests {
         {
             for form in 0..forms {
                 assert_eq!(Kind::of_tag(kind.tag(form)), (kind, form));
+                assert!(kind.tag(form) < Kind::TIERED_TAG);
             }
         }
     }

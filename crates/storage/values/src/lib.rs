@@ -7,6 +7,7 @@
 pub mod bitmap;
 pub mod collection;
 pub mod digest;
+mod extension;
 pub mod fields;
 pub mod fragment;
 pub mod geo;
@@ -28,6 +29,7 @@ mod value;
 
 pub use collection::Collection;
 pub use digest::{DatasetDigest, Digest, KeysDigest, ValueDigest};
+pub use extension::{ExtensionRef, ExtensionValue, Field, ModuleTypeId};
 pub use hash::{Hash, HashLimits, HashRef};
 pub use kind::Kind;
 pub use list::{List, ListLimits, ListRef};

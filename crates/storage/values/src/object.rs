@@ -1,11 +1,11 @@
 //! The boxed form of a value that is not stored inline with its key.
 //!
 //! Short strings and integers are stored in the entry itself. A value that is longer, or is appended to, is an
-//! `Object`. To add a type, add a variant to `Object` and a directory next to `string` that implements [`Value`].
+//! `Object`. The core types have their own variants. All types that extensions define share one.
 
 use crate::fragment::{FRAGMENTED_BYTES_MIN, FRAGMENTED_TEXT_BYTES_MIN};
 use crate::string::RawString;
-use crate::{Collection, Hash, List, Opaque, Set, SortedSet, Stream, Value};
+use crate::{Collection, ExtensionRef, Hash, List, Opaque, Set, SortedSet, Stream, Value};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
@@ -26,6 +26,8 @@ pub enum Object {
     Stream(Box<Stream>),
     /// An opaque value of a module that is not loaded.
     Module(Arc<Opaque>),
+    /// A value of a type that an extension defines.
+    Extension(ExtensionRef),
 }
 
 impl Object {
@@ -57,6 +59,7 @@ impl Deref for Object {
             Object::SortedSet(value) => value,
             Object::Stream(value) => value,
             Object::Module(value) => value,
+            Object::Extension(value) => value,
         }
     }
 }
@@ -72,6 +75,7 @@ impl DerefMut for Object {
             Object::SortedSet(value) => value,
             Object::Stream(value) => value,
             Object::Module(value) => value,
+            Object::Extension(value) => value,
         }
     }
 }

@@ -1,18 +1,12 @@
 //! Values that Redoubt cannot interpret and stores verbatim: values of modules that are not loaded, and types that only
 //! newer servers support.
 //!
-//! The bytes are the RDB payload that follows the type and the key. A module value starts with its type ID, whose upper
-//! 54 bits encode the name as 9 characters of 6 bits. The rest is not parsed.
+//! The bytes are the RDB payload that follows the type and the key. A module value starts with its [`ModuleTypeId`].
+//! The rest is not parsed.
 
-use crate::{Kind, Value};
+use crate::{Kind, ModuleTypeId, Value};
 use std::sync::Arc;
 use structures::Mover;
-
-/// The alphabet of module type names.
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// The length of a module type name.
-const NAME_LEN: u32 = 9;
 
 /// The RDB type number of module values.
 const MODULE: u8 = 7;
@@ -39,15 +33,13 @@ impl OpaqueType {
     pub fn name(self) -> String {
         match TYPE_NAMES.iter().find(|(kind, _)| *kind == self.kind) {
             Some((_, name)) => (*name).to_owned(),
-            None => module_type_name(self.module_id),
+            None => ModuleTypeId(self.module_id).name(),
         }
     }
 
     /// Returns whether an opaque type can have this name.
     pub fn is_name(name: &[u8]) -> bool {
-        let is_of_module =
-            name.len() == NAME_LEN as usize && name.iter().all(|byte| ALPHABET.contains(byte));
-        is_of_module || TYPE_NAMES.iter().any(|(_, known)| known.as_bytes() == name)
+        ModuleTypeId::is_name(name) || TYPE_NAMES.iter().any(|(_, known)| known.as_bytes() == name)
     }
 }
 
@@ -107,16 +99,6 @@ impl Value for Arc<Opaque> {
     fn relocate(&mut self, _: u128, _: usize, _: &mut Mover) -> u128 {
         0
     }
-}
-
-/// Decodes the name of a module type from its ID.
-pub fn module_type_name(id: u64) -> String {
-    let letter = |n: u32| {
-        let number = (id >> (10 + 6 * (NAME_LEN - 1 - n))) & 0x3f;
-        let letter = usize::try_from(number).ok().and_then(|number| ALPHABET.get(number));
-        char::from(letter.copied().unwrap_or(b'?'))
-    };
-    (0..NAME_LEN).map(letter).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Tests of CONFIG GET and CONFIG SET. The expected messages and values were observed with Redis 7.0.15.
 
 use super::*;
+use crate::table::ROWS;
 use proptest::prelude::*;
 
 fn set(settings: &Settings, pairs: &[(&str, &str)]) -> Result<(), String> {

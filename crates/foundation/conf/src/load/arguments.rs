@@ -4,6 +4,7 @@
 //! argument or two. Dragonfly's `--maxmemory=12gb` form works for every known setting. `--save` and `--sentinel` need
 //! no value.
 
+use crate::row::Row;
 use crate::split::quote;
 use crate::table;
 use std::path::PathBuf;
@@ -19,6 +20,8 @@ pub struct LoadRequest {
     pub arguments: Vec<String>,
     /// Whether to run as a standalone sentinel.
     pub sentinel_mode: bool,
+    /// The settings that extensions add.
+    pub extension_settings: &'static [Row],
 }
 
 impl LoadRequest {
@@ -71,7 +74,7 @@ impl LoadRequest {
                 }
                 continue;
             };
-            if let Some((name, value)) = assignment(option) {
+            if let Some((name, value)) = self.assignment(option) {
                 lines.push([name.as_bytes(), b" ", &quote(value.as_bytes())].concat());
                 continue;
             }
@@ -88,12 +91,14 @@ impl LoadRequest {
         }
         lines
     }
-}
 
-/// Splits `name=value` if `name` is a known setting.
-fn assignment(option: &str) -> Option<(&str, &str)> {
-    let (name, value) = option.split_once('=')?;
-    table::row(name.as_bytes()).map(|_| (name, value))
+    /// Splits `name=value` if `name` is a known setting.
+    fn assignment<'a>(&self, option: &'a str) -> Option<(&'a str, &'a str)> {
+        let (name, value) = option.split_once('=')?;
+        let is_known = table::row(name.as_bytes()).is_some()
+            || self.extension_settings.iter().any(|row| row.is_named(name.as_bytes()));
+        is_known.then_some((name, value))
+    }
 }
 
 #[cfg(test)]

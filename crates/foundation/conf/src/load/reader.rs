@@ -6,7 +6,7 @@ use crate::access::words_of;
 use crate::plain::{Plain, parse};
 use crate::row::{Kind, Part, Row, Status};
 use crate::split;
-use crate::table::{ROWS, Settings, position};
+use crate::table::Settings;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ struct Reader {
 }
 
 pub(super) fn load(request: &LoadRequest) -> Result<Loaded, LoadError> {
-    let mut reader = Reader::new(false);
+    let mut reader = Reader::new(false, request.extension_settings);
     reader.loaded.sentinel_mode = request.wants_sentinel();
     if reader.loaded.sentinel_mode {
         reader.loaded.settings.port.set(SENTINEL_PORT);
@@ -50,17 +50,17 @@ pub(super) fn load(request: &LoadRequest) -> Result<Loaded, LoadError> {
 }
 
 /// Returns the settings in the file at `path`, skipping invalid lines. Used for comparisons, never at startup.
-pub(crate) fn replay(path: &Path) -> Settings {
-    reread(path).settings
+pub(crate) fn replay(path: &Path, extension_settings: &'static [Row]) -> Settings {
+    reread(path, extension_settings).settings
 }
 
 /// Returns the `sentinel ...` lines of the file at `path` and its includes, in order.
 pub(crate) fn sentinel_lines(path: &Path) -> Vec<ForeignLine> {
-    reread(path).sentinel
+    reread(path, &[]).sentinel
 }
 
-fn reread(path: &Path) -> Loaded {
-    let mut reader = Reader::new(true);
+fn reread(path: &Path, extension_settings: &'static [Row]) -> Loaded {
+    let mut reader = Reader::new(true, extension_settings);
     if let Ok(bytes) = include::read(path) {
         // A lenient reader never fails.
         let _ = reader.lines(&Origin::File(path.to_path_buf()), &bytes, 0);
@@ -85,9 +85,9 @@ fn unknown(directive: &str) -> LineError {
 }
 
 impl Reader {
-    fn new(lenient: bool) -> Reader {
+    fn new(lenient: bool, extension_settings: &'static [Row]) -> Reader {
         let loaded = Loaded {
-            settings: Settings::new(),
+            settings: Settings::with_extensions(extension_settings),
             path: None,
             warnings: Vec::new(),
             sentinel_mode: false,
@@ -183,8 +183,8 @@ impl Reader {
         arguments: &[Vec<u8>],
         line_number: usize,
     ) -> Result<(), LineError> {
-        if let Some(at) = position(name) {
-            return self.setting(at, arguments, line_number);
+        if let Some(found) = self.loaded.settings.find(name) {
+            return self.setting(found, arguments, line_number);
         }
         let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
         let raw = || {
@@ -209,11 +209,10 @@ impl Reader {
 
     fn setting(
         &mut self,
-        at: usize,
+        (at, row): (usize, &'static Row),
         arguments: &[Vec<u8>],
         line_number: usize,
     ) -> Result<(), LineError> {
-        let row = ROWS.get(at).ok_or(LineError::Directive)?;
         let cells = self.loaded.settings.cells();
         let cell = cells.get(at).ok_or(LineError::Directive)?;
         // The first `save` line replaces the default save points, and later lines add to them.

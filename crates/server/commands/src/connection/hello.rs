@@ -110,7 +110,7 @@ fn write_reply(cx: &mut Context<'_>) {
     reply.bulk("role");
     reply.bulk(if is_replica { "replica" } else { "master" });
     reply.bulk("modules");
-    reply.array(0);
+    crate::server::module::write_modules(reply, cx.node);
 }
 
 #[cfg(test)]

@@ -160,8 +160,8 @@ fn deserialize_entry(
 ) -> Result<Entry, CommandError> {
     let settings = &cx.node.settings;
     let name = image::logged_key(key, settings.hide_user_data_from_log.get());
-    let verify = !cx.node.skip_checksums.load(Ordering::Relaxed);
-    let value = payload::restore(payload, verify, settings.rdb_keep_unknown_modules.get());
+    let verify = !cx.node.debug.skip_checksums.load(Ordering::Relaxed);
+    let value = payload::restore(payload, verify, cx.node.module_policy());
     let value = value.map_err(|error| {
         if error == RestoreError::BadData {
             log_corruption(payload, "integrity check failed");

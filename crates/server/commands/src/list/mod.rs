@@ -86,7 +86,7 @@ const fn pop_name(end: End) -> &'static [u8] {
 /// Returns the size limits of list nodes.
 pub(crate) fn limits(cx: &Context<'_>) -> ListLimits {
     ListLimits {
-        long_bytes_min: cx.node.list_long_bytes_min.load(Ordering::Relaxed),
+        long_bytes_min: cx.node.debug.list_long_bytes_min.load(Ordering::Relaxed),
         ..Limits::of(&cx.node.settings).list
     }
 }

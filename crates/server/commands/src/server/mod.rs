@@ -10,7 +10,7 @@ mod info;
 mod latency;
 mod lolwut;
 mod memory;
-mod module;
+pub(crate) mod module;
 mod monitor;
 mod save;
 mod shutdown;

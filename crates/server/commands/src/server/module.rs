@@ -1,7 +1,8 @@
-//! MODULE: there are no loadable modules, so the list is empty.
+//! MODULE: lists the built-in extensions. Modules cannot be loaded.
 
 use crate::help;
-use engine::{Args, Command, CommandResult, Context};
+use engine::{Args, Command, CommandResult, Context, Node};
+use resp::Writer;
 use spec::{CommandSpec, Flag, Group, ReplyShape};
 
 /// MODULE.
@@ -28,7 +29,7 @@ const LIST: Command = Command {
         summary: "Lists the loaded modules.",
         complexity: "O(N) in the modules.",
         flags: &[Flag::Admin, Flag::NoScript],
-        reply: &[ReplyShape::Array("Always empty, because modules cannot be loaded.")],
+        reply: &[ReplyShape::Array("The name, version, path and arguments of each extension.")],
         tips: &["nondeterministic_output_order"],
         ..CommandSpec::EMPTY
     },
@@ -37,8 +38,24 @@ const LIST: Command = Command {
 };
 
 fn list(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    cx.reply.array(0);
+    write_modules(&mut cx.reply, cx.node);
     Ok(())
+}
+
+/// Writes the list of modules for MODULE LIST and HELLO.
+pub(crate) fn write_modules(reply: &mut Writer<'_>, node: &Node) {
+    reply.array(node.extensions.iter().count());
+    for (extension, _) in node.extensions.iter() {
+        reply.map(4);
+        reply.bulk("name");
+        reply.bulk(extension.name);
+        reply.bulk("ver");
+        reply.integer(i64::from(extension.version));
+        reply.bulk("path");
+        reply.bulk("");
+        reply.bulk("args");
+        reply.array(0);
+    }
 }
 
 #[cfg(test)]

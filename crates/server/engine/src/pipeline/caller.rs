@@ -118,7 +118,7 @@ impl Caller<'_, '_> {
         let may_be_called = !command.flags.has(Flag::NoScript)
             || command.flags.has(Flag::Blocking)
             || command.flags.has(Flag::WaitsOutsideScripts);
-        if !may_be_called && !node.allows_all_in_scripts.load(Ordering::Relaxed) {
+        if !may_be_called && !node.debug.allows_all_in_scripts.load(Ordering::Relaxed) {
             return Err(CommandError::text("ERR This Redis command is not allowed from script"));
         }
         self.permit(command, request)?;

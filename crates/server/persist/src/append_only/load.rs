@@ -15,7 +15,6 @@ use base::{Offset, RunId};
 use engine::Node;
 use engine::args::OwnedRequest;
 use engine::client::Origin;
-use engine::functions::Libraries;
 use engine::pipeline::{ApplyResult, Worker};
 use engine::session::Session;
 use rdb::LoadError;
@@ -326,9 +325,8 @@ impl<'n> AofLoader<'n> {
         let (dataset, rest, offset) =
             read.map_err(|error| AofError::Snapshot(piece.name.clone(), error))?;
         self.dataset = dataset;
-        self.scratch.functions.replace(std::mem::take(&mut self.dataset.functions));
         self.read += offset;
-        drop(self.dataset.put_into(&self.scratch.keyspace));
+        drop(self.dataset.put_into(self.scratch));
         Ok((rest, offset))
     }
 
@@ -396,8 +394,7 @@ impl<'n> AofLoader<'n> {
 
     fn finish(mut self) -> Dataset {
         self.dataset.databases = self.dataset.databases.max(self.dataset.stream_db + 1);
-        self.dataset.functions = Libraries::clone(&self.scratch.functions.libraries());
-        self.dataset.take_from(&self.scratch.keyspace);
+        self.dataset.take_from(self.scratch);
         self.dataset
     }
 }

@@ -7,13 +7,12 @@ use base::disk::Disk;
 use base::{Millis, Offset, RunId};
 use build::{Batch, LoadContext, WorkerPool};
 use conf::Number;
-use engine::Node;
 use engine::access::AccessClock;
-use engine::functions::Libraries;
 use engine::image::Limits;
-use keyspace::{Exclusive, Keyspace, SHARD_COUNT, Shard};
+use engine::{AuxData, Node};
+use keyspace::{Exclusive, SHARD_COUNT, Shard};
 use psync::history::History;
-use rdb::{Item, LoadError, Loader, MemberExpiry, ModuleData, Piece};
+use rdb::{Item, LoadError, Loader, MemberExpiry, ModulePolicy, Piece};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::num::NonZero;
@@ -44,10 +43,8 @@ pub struct Dataset {
     pub lost: u64,
     /// The number of keys skipped because they have module values.
     pub left_out: u64,
-    /// Module auxiliary data.
-    pub module_data: Vec<ModuleData>,
-    /// Function libraries.
-    pub functions: Libraries,
+    /// The data other than keys.
+    pub aux_data: AuxData,
     /// The replication ID and offset of the snapshot, if it records them.
     pub history: Option<(RunId, Offset)>,
     /// The database selected in the replication stream at that offset.
@@ -74,8 +71,8 @@ pub struct LoadOptions<'a> {
     pub limits: Limits,
     /// Whether to index keys by slot, as a cluster node requires.
     pub indexes_slots: bool,
-    /// Whether module data is retained as opaque bytes instead of skipped (`rdb-keep-unknown-modules`).
-    pub keep_modules: bool,
+    /// Which module data is decoded, retained as opaque bytes or skipped.
+    pub modules: ModulePolicy,
     /// Key names are redacted in the log (`hide-user-data-from-log`).
     pub hides_keys: bool,
     /// The reference time for the LRU and LFU data in the snapshot. Keys without such data count as first accessed at
@@ -98,7 +95,7 @@ impl LoadOptions<'_> {
             checksum: settings.rdbchecksum.get(),
             limits: Limits::of(settings),
             indexes_slots: node.slots.is_on(),
-            keep_modules: settings.rdb_keep_unknown_modules.get(),
+            modules: node.module_policy(),
             hides_keys: settings.hide_user_data_from_log.get(),
             clock: node.access_clock(),
             delay: Some(&settings.key_load_delay),
@@ -124,7 +121,7 @@ impl Default for LoadOptions<'_> {
             checksum: true,
             limits: Limits::default(),
             indexes_slots: false,
-            keep_modules: true,
+            modules: ModulePolicy::from(true),
             hides_keys: false,
             clock: AccessClock::new(0, None),
             delay: None,
@@ -152,16 +149,16 @@ impl Dataset {
             empty: 0,
             lost: 0,
             left_out: 0,
-            module_data: Vec::new(),
-            functions: Libraries::default(),
+            aux_data: AuxData::default(),
             history: None,
             stream_db: 0,
         }
     }
 
-    /// Moves all data out of `keyspace`, which no other thread may be using.
-    pub(crate) fn take_from(&mut self, keyspace: &Keyspace) {
-        let take = |index| std::mem::take(&mut *keyspace.lock(index));
+    /// Moves all data out of the staging node `node`.
+    pub(crate) fn take_from(&mut self, node: &Node) {
+        self.aux_data = node.aux_data();
+        let take = |index| node.keyspace.lock(index).take_data();
         self.shards = (0..SHARD_COUNT).map(take).collect();
         let databases = self.shards.iter().flat_map(Shard::dbs);
         self.keys = databases.map(|(_, db)| db.len() as u64).sum();
@@ -183,10 +180,8 @@ impl Dataset {
 
     /// Replaces all data of `node` with the dataset, and returns the old shards for the caller to free.
     pub fn install(mut self, node: &Node, _alone: &Exclusive<'_>) -> Vec<Shard> {
-        *node.module_data.lock() = std::mem::take(&mut self.module_data).into();
-        node.functions.replace(std::mem::take(&mut self.functions));
         node.saves.state().dropped_keys = self.lost + self.left_out;
-        let old = self.put_into(&node.keyspace);
+        let old = self.put_into(node);
         let opaque: u64 = node.keyspace.opaque_keys().values().sum();
         if opaque > 0 {
             tracing::warn!(
@@ -197,11 +192,11 @@ impl Dataset {
         old
     }
 
-    /// Like [`Dataset::install`], for a private keyspace. The metadata stays in `self`.
-    pub(crate) fn put_into(&mut self, keyspace: &Keyspace) -> Vec<Shard> {
+    /// Like [`Dataset::install`], for a staging node. The statistics and the replication position stay in `self`.
+    pub(crate) fn put_into(&mut self, node: &Node) -> Vec<Shard> {
         let (mut old, now) = (Vec::new(), base::clock::unix());
         for (index, mut new) in (0..SHARD_COUNT).zip(std::mem::take(&mut self.shards)) {
-            let mut shard = keyspace.lock(index);
+            let mut shard = node.keyspace.lock(index);
             let mut taken = Shard::default();
             let numbers: BTreeSet<u32> = shard.dbs().chain(new.dbs()).map(|(db, _)| db).collect();
             for db in numbers {
@@ -210,6 +205,7 @@ impl Dataset {
             }
             old.push(taken);
         }
+        node.set_aux_data(std::mem::take(&mut self.aux_data));
         old
     }
 }
@@ -246,7 +242,7 @@ fn read_parallel<'r>(
     parallelism: Parallelism,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(Dataset, Rest<'r>, u64), LoadError> {
-    let mut loader = loader.verify_checksum(options.checksum).keep_modules(options.keep_modules);
+    let mut loader = loader.verify_checksum(options.checksum).keep_modules(options.modules);
     let context = LoadContext::new(options);
     let (metadata, counts) = thread::scope(|scope| {
         let mut pool = WorkerPool::start(scope, &context, parallelism.workers);
@@ -279,8 +275,7 @@ fn read_parallel<'r>(
         empty: counts.empty,
         lost: counts.lost,
         left_out: counts.skipped.keys,
-        module_data: metadata.module_data,
-        functions: metadata.functions,
+        aux_data: metadata.aux_data,
         history: metadata.history,
         stream_db: metadata.stream_db,
     };
@@ -295,8 +290,7 @@ struct Metadata {
     databases: u32,
     history: Option<(RunId, Offset)>,
     stream_db: u32,
-    module_data: Vec<ModuleData>,
-    functions: Libraries,
+    aux_data: AuxData,
     /// The currently selected database.
     db: u32,
     replid: Option<RunId>,
@@ -370,8 +364,6 @@ impl Metadata {
                     "the snapshot contains database {number}, but only {databases} are configured"
                 )));
             }
-            Item::ModuleData(data) => self.module_data.push(data),
-            Item::Function(code) => self.functions.add(code, false).map_err(io::Error::other)?,
             Item::Aux { key, value } if key == b"repl-id" => self.replid = RunId::parse(&value),
             Item::Aux { key, value } if key == b"repl-stream-db" => {
                 let db = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
@@ -381,7 +373,7 @@ impl Metadata {
                 let offset = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
                 self.history = self.replid.zip(offset.map(Offset));
             }
-            _ => {}
+            other => self.aux_data.add(other).map_err(io::Error::other)?,
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 
 use engine::image;
 use keyspace::Entry;
+use rdb::format::value_type;
 use rdb::{Attributes, Encoder, ListNode, StreamImage};
 use std::io;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use structures::ValueMut;
 use structures::listpack::ListpackBuf;
 use values::list::{Part, SharedNodes};
 use values::stream::StreamId;
-use values::{Object, Opaque};
+use values::{ExtensionRef, Object, Opaque};
 
 /// The number of encoded bytes that are buffered before they are written to the sink.
 const PART_BYTES: usize = 64 << 10;
@@ -35,6 +36,7 @@ enum Value {
     /// The shared blocks, and a copy of everything else, mainly the consumer groups.
     Stream(Vec<(StreamId, Arc<ListpackBuf>)>, Box<StreamImage>),
     Module(Arc<Opaque>),
+    Extension(ExtensionRef),
 }
 
 impl SharedRecord {
@@ -50,6 +52,7 @@ impl SharedRecord {
                         (Value::Stream(stream.share(), rest), stream.groups_bytes())
                     }
                     Object::Module(value) => (Value::Module(Arc::clone(value)), 0),
+                    Object::Extension(value) => (Value::Extension(value.clone()), 0),
                     Object::Text(_) | Object::Set(_) | Object::Hash(_) | Object::SortedSet(_) => {
                         return None;
                     }
@@ -90,6 +93,15 @@ impl SharedRecord {
                 encoder.begin_opaque(&mut out, value.kind(), &self.key, &self.attributes);
                 flush_from(&mut out, 0)?;
                 return write(value.bytes());
+            }
+            Value::Extension(value) => {
+                encoder.begin_opaque(&mut out, value_type::MODULE, &self.key, &self.attributes);
+                let mut result = Ok(());
+                encoder.push_extension(&mut out, value, &mut |out| match result {
+                    Ok(()) => result = flush_from(out, PART_BYTES),
+                    Err(_) => out.clear(),
+                });
+                result?;
             }
             Value::List(nodes) => {
                 let parts = nodes.parts();

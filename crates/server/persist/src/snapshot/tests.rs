@@ -213,6 +213,7 @@ fn modify(mut change: Change<'_>) {
                 hash.set_expire_at(&name(number * 2), Some(Millis(1)));
             }
         }
+        Object::Extension(_) => panic!("no extension is registered"),
         Object::Module(value) => *value = Arc::new(Opaque::new(0, vec![0, 0])),
         Object::Stream(stream) => {
             for number in 0..300 {

@@ -256,7 +256,12 @@ mod tests {
             let stdin = Some(format!("bind * -::*\n{text}"));
             let request = LoadRequest { stdin, ..LoadRequest::default() };
             let settings = Arc::new(Settings::load(&request).unwrap().settings);
-            let accounts = crate::lifecycle::users::load(&settings, Vec::new()).unwrap();
+            let accounts = crate::lifecycle::users::load(
+                &settings,
+                Vec::new(),
+                engine::extension::Registry::default(),
+            )
+            .unwrap();
             let options = Options::embedded(Path::new("."), 0, sentinel::Config::default());
             let options = embedded_options(&settings, &accounts, options);
             assert_eq!(options.refuses(elsewhere), refuses, "{text}");

@@ -116,7 +116,7 @@ pub(crate) fn prepare(
     }
     // Signals count as handled by cron, so DEBUG PAUSE-CRON delays them.
     let is_signal = request.asked_by.is_none();
-    while is_signal && node.cron_paused.load(Ordering::Relaxed) && !is_aborted() {
+    while is_signal && node.debug.cron_paused.load(Ordering::Relaxed) && !is_aborted() {
         thread::sleep(Duration::from_millis(POLL_INTERVAL_MS));
     }
     if is_signal && !request.force {

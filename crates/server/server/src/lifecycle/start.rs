@@ -79,7 +79,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, String> {
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
     let primary_guard = Arc::default();
-    let accounts = super::users::load(settings, ready.loaded.users.clone())?;
+    let accounts = super::users::load(settings, ready.loaded.users.clone(), ready.registry)?;
     let sentinel = sentinel_mode::start_embedded(ready, &tls, &primary_guard, &accounts)?;
     tracing::info!("Server initialized");
     let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
@@ -162,11 +162,12 @@ fn make_node(
     let mut node = Node::new(
         Arc::clone(&ready.settings),
         ready.loaded.path.clone(),
-        &commands::all(),
+        &commands::with_extensions(ready.registry),
         &ready.loaded.renamed,
         loops,
         Some(identity.node),
     );
+    node.start_extensions(ready.registry.modules());
     node.tls = Arc::clone(tls.keeper());
     node.primary_guard = primary_guard;
     node.accounts = accounts;

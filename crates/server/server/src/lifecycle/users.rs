@@ -7,17 +7,19 @@ use base::disk::SystemDisk;
 use conf::{ForeignLine, LoadError, Loaded, Settings};
 use engine::accounts::{Accounts, UserLine};
 use engine::command::CommandTable;
+use engine::extension::Registry;
 use std::sync::Arc;
 
 /// Returns the `user` lines, each with a name and rules.
 ///
 /// # Errors
 /// Returns an error for the first invalid line.
-pub(super) fn lines(loaded: &Loaded) -> Result<Vec<UserLine>, LoadError> {
+pub(super) fn lines(loaded: &Loaded, registry: Registry) -> Result<Vec<UserLine>, LoadError> {
     if loaded.users.is_empty() {
         return Ok(Vec::new());
     }
-    let commands = if loaded.sentinel_mode { sentinel::commands() } else { commands_of_servers() };
+    let commands =
+        if loaded.sentinel_mode { sentinel::commands() } else { commands_of_servers(registry) };
     let book = RuleContext { commands: &commands, all_channels: false };
     let mut seen: Vec<(&conf::Origin, &[u8])> = Vec::new();
     for line in &loaded.users {
@@ -48,6 +50,7 @@ pub(super) fn lines(loaded: &Loaded) -> Result<Vec<UserLine>, LoadError> {
 pub(super) fn load(
     settings: &Arc<Settings>,
     lines: Vec<UserLine>,
+    registry: Registry,
 ) -> Result<Arc<Accounts>, String> {
     let file = settings.aclfile.string();
     if !file.is_empty() && !lines.is_empty() {
@@ -56,7 +59,7 @@ pub(super) fn load(
              the ACL file takes precedence. ACL SAVE writes all users to the file"
         );
     }
-    let accounts = Accounts::new(commands_of_servers(), Arc::clone(settings));
+    let accounts = Accounts::new(commands_of_servers(registry), Arc::clone(settings));
     accounts
         .load(&SystemDisk, lines)
         .map_err(|error| format!("Aborting Redoubt startup because of ACL errors: {error}"))?;
@@ -71,8 +74,8 @@ pub(super) fn load(
 }
 
 /// Renaming a command does not change its index, so the result also fits the node's table.
-fn commands_of_servers() -> Commands {
-    CommandTable::new(&commands::all(), &[]).acl_commands()
+fn commands_of_servers(registry: Registry) -> Commands {
+    CommandTable::new(&commands::with_extensions(registry), &[]).acl_commands()
 }
 
 fn refused(line: &ForeignLine, word: &[u8], reason: &str) -> LoadError {

@@ -22,6 +22,7 @@ mod string;
 mod template;
 mod ziplist;
 
+use crate::extension::ModulePolicy;
 use crate::format::{self, Attributes, opcode};
 use crate::stream::StreamImage;
 use base::Millis;
@@ -35,7 +36,7 @@ use source::Source;
 use std::io;
 use structures::lzf::LzfError;
 use template::Templates;
-use values::Opaque;
+use values::{ExtensionRef, Opaque};
 
 /// The maximum string length, which is the most that an entry can store. The server that wrote the snapshot may have
 /// used any `proto-max-bulk-len`.
@@ -75,7 +76,9 @@ pub enum Item {
     SlotImportSkipped,
     /// Field names that hashes share (Redis 8.10). The loader stores them.
     HashTemplate,
-    /// Module auxiliary data, if it is retained.
+    /// The auxiliary data of an extension.
+    ExtensionAux(ExtensionRef),
+    /// The auxiliary data of an unknown module, if it is retained.
     ModuleData(ModuleData),
     /// Module data that was skipped.
     ModuleSkipped {
@@ -137,6 +140,8 @@ pub enum LoadedValue {
     Stream(Box<StreamImage>),
     /// A value of an unsupported type, retained as raw bytes.
     Opaque(Opaque),
+    /// A value of an extension.
+    Extension(ExtensionRef),
     /// A value that is correctly delimited but corrupt, with the reason.
     Unreadable(&'static str),
 }
@@ -225,7 +230,7 @@ pub struct Loader<'r> {
     source: Source<'r>,
     verify: bool,
     has_checksum: bool,
-    keeps_modules: bool,
+    modules: ModulePolicy,
     version: u16,
     state: State,
     /// The already consumed start of a large record, which is read separately, and its offset.
@@ -275,7 +280,7 @@ impl<'r> Loader<'r> {
             source,
             verify: false,
             has_checksum: false,
-            keeps_modules: false,
+            modules: ModulePolicy::default(),
             version,
             state,
             large: None,
@@ -285,9 +290,9 @@ impl<'r> Loader<'r> {
         }
     }
 
-    /// Sets whether module data is retained as raw bytes instead of skipped.
-    pub fn keep_modules(mut self, keep: bool) -> Loader<'r> {
-        self.keeps_modules = keep;
+    /// Sets which module data is decoded, retained as raw bytes or skipped. By default, all of it is skipped.
+    pub fn keep_modules(mut self, policy: impl Into<ModulePolicy>) -> Loader<'r> {
+        self.modules = policy.into();
         self
     }
 

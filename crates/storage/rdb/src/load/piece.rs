@@ -8,6 +8,7 @@ use super::source::Source;
 use super::span::Span;
 use super::template::Templates;
 use super::{Item, LoadError, Loader, Section, State};
+use crate::extension::ModulePolicy;
 use crate::format::opcode;
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ pub struct RawKeys {
     count: u64,
     offset: u64,
     version: u16,
-    keeps_modules: bool,
+    modules: ModulePolicy,
     templates: Templates,
 }
 
@@ -40,7 +41,7 @@ impl RawKeys {
     /// Wraps records in RDB version `version` that have no header or trailer.
     pub(crate) fn of_payload(bytes: Vec<u8>, version: u16) -> RawKeys {
         let templates = Templates::default();
-        RawKeys { bytes, count: 0, offset: 0, version, keeps_modules: false, templates }
+        RawKeys { bytes, count: 0, offset: 0, version, modules: ModulePolicy::default(), templates }
     }
 
     /// Returns the number of keys.
@@ -52,7 +53,7 @@ impl RawKeys {
     pub fn into_loader(self) -> Loader<'static> {
         let source = Source::of_bytes(self.bytes, self.offset);
         Loader {
-            keeps_modules: self.keeps_modules,
+            modules: self.modules,
             templates: self.templates,
             section: Section::Keys,
             ..Loader::of_source(source, self.version, State::RawRecords)
@@ -67,6 +68,7 @@ impl Loader<'_> {
     /// # Errors
     /// Returns the same errors as [`Loader::next_item`], together with the keys before the failure and possibly part of
     /// the failing record. Decoding those may reveal an earlier error.
+    #[allow(clippy::result_large_err, reason = "no larger than a piece")]
     pub fn next_piece(
         &mut self,
         bytes_max: usize,
@@ -94,7 +96,7 @@ impl Loader<'_> {
             count,
             offset,
             version: loader.version,
-            keeps_modules: loader.keeps_modules,
+            modules: loader.modules,
             templates: Arc::clone(&loader.templates),
         };
         match split {
@@ -151,7 +153,7 @@ impl Loader<'_> {
     fn large_item(&mut self, prefix: Vec<u8>, offset: u64) -> Result<Option<Item>, LoadError> {
         let source = Source::with_prefix(prefix, offset, &mut self.source);
         let mut loader = Loader {
-            keeps_modules: self.keeps_modules,
+            modules: self.modules,
             templates: Arc::clone(&self.templates),
             section: Section::Keys,
             ..Loader::of_source(source, self.version, State::Records)

@@ -54,7 +54,10 @@ impl Loader<'_> {
                 opcode::NO_EVICTION if self.has_key_meta() => {}
                 opcode::KEY_META if self.has_key_meta() => self.skip_key_meta()?,
                 kind if self.is_value(kind) => return self.value(kind),
-                value_type::MODULE if self.keeps_modules => return self.module_value(),
+                value_type::MODULE => {
+                    let (_, value) = self.module_value()?;
+                    return value.ok_or_else(|| unsupported(value_type::MODULE, offset));
+                }
                 kind => return Err(unsupported(kind, offset)),
             }
         }
@@ -85,8 +88,8 @@ impl Loader<'_> {
         }
         match kind {
             value_type::MODULE => self.module_key(attributes),
-            value_type::CRON if !self.keeps_modules => self.skip_key(kind, "cron"),
-            value_type::VALKEY_PATH_HASH if self.is_valkey() && !self.keeps_modules => {
+            value_type::CRON if !self.modules.keeps_unknown => self.skip_key(kind, "cron"),
+            value_type::VALKEY_PATH_HASH if self.is_valkey() && !self.modules.keeps_unknown => {
                 self.skip_key(kind, "pathhash")
             }
             _ if !self.is_value(kind) => Err(unsupported(kind, offset)),
@@ -161,7 +164,7 @@ impl Loader<'_> {
         for _ in 0..count {
             let class = u32::from_le_bytes(self.source.array()?);
             self.skip_parts()?;
-            if self.keeps_modules && class & KEY_META_ALLOW_IGNORE == 0 {
+            if self.modules.keeps_unknown && class & KEY_META_ALLOW_IGNORE == 0 {
                 return Err(self.unretainable("metadata that a module has attached to a key"));
             }
         }

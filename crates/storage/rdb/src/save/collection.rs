@@ -10,6 +10,7 @@ use base::Millis;
 use std::borrow::Cow;
 use std::fmt;
 use structures::listpack::{Item, ListpackBuf};
+use values::ExtensionRef;
 
 /// An iterator over elements.
 type Elements<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
@@ -41,6 +42,8 @@ pub enum SavedValue<'a> {
     Stream(Cow<'a, StreamImage>),
     /// A value of an unsupported type: its type number and its raw bytes.
     Opaque(u8, &'a [u8]),
+    /// A value of an extension.
+    Extension(&'a ExtensionRef),
 }
 
 /// A node of a list.
@@ -90,6 +93,7 @@ impl SavedValue<'_> {
             SavedValue::ExpiringHash(_) => value_type::HASH_METADATA,
             SavedValue::Stream(_) => dialect.stream(),
             SavedValue::Opaque(kind, _) => *kind,
+            SavedValue::Extension(_) => value_type::MODULE,
         }
     }
 }
@@ -165,6 +169,7 @@ impl Encoder {
             SavedValue::ExpiringHash(fields) => self.push_expiring_hash(out, &fields),
             SavedValue::Stream(stream) => self.push_stream(out, &stream),
             SavedValue::Opaque(_, bytes) => out.extend_from_slice(bytes),
+            SavedValue::Extension(value) => self.push_extension(out, value, &mut |_| {}),
         }
     }
 

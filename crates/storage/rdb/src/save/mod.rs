@@ -5,6 +5,7 @@
 
 pub mod collection;
 mod draft;
+mod extension;
 mod fragments;
 mod stream;
 pub mod string;

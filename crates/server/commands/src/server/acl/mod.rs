@@ -9,7 +9,7 @@ mod users;
 
 use crate::help;
 use engine::{Args, Command, CommandEntry, CommandError, CommandResult, Context};
-use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
+use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 /// ACL.
 pub const ACL: Command = Command {
@@ -83,9 +83,10 @@ const WHOAMI: Command = Command {
 };
 
 fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let commands = cx.node.accounts.book().commands;
     let Some(name) = args.next() else {
-        cx.reply.array(Category::ALL.len());
-        for category in Category::ALL {
+        cx.reply.array(commands.categories().count());
+        for category in commands.categories() {
             cx.reply.bulk(category.name());
         }
         return Ok(());
@@ -93,12 +94,10 @@ fn cat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 0 {
         return Err(help::subcommand_arity_error(args));
     }
-    let is_named = |category: &&Category| category.name().as_bytes().eq_ignore_ascii_case(name);
-    let category = Category::ALL.iter().find(is_named).ok_or_else(|| {
+    let category = commands.category(name).ok_or_else(|| {
         CommandError::Text(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)))
     })?;
-    let belongs =
-        |one: &&CommandEntry| spec::categories(&one.command.spec).iter().any(|own| own == category);
+    let belongs = |one: &&CommandEntry| spec::categories(&one.command.spec).contains(&category);
     let found: Vec<_> = cx.node.table.all().iter().copied().filter(belongs).collect();
     cx.reply.array(found.len());
     for command in found {

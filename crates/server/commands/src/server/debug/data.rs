@@ -130,7 +130,7 @@ pub(super) fn populate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 /// Returns the load options for a reload.
 fn load_options<'a>(cx: &Context<'a>, expired_before: Option<Millis>) -> LoadOptions<'a> {
     let options = LoadOptions::of(cx.node, expired_before);
-    let checksum = options.checksum && !cx.node.skip_checksums.load(Ordering::Relaxed);
+    let checksum = options.checksum && !cx.node.debug.skip_checksums.load(Ordering::Relaxed);
     LoadOptions { checksum, ..options }
 }
 

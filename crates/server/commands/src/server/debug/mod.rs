@@ -328,7 +328,7 @@ fn flush_sleep(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn set_active_expire(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let on = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.active_expire.store(on, Ordering::Relaxed);
+    cx.node.debug.active_expire.store(on, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -358,7 +358,7 @@ fn main_wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn pause_cron(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let paused = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.cron_paused.store(paused, Ordering::Relaxed);
+    cx.node.debug.cron_paused.store(paused, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -372,14 +372,14 @@ fn turn_cpu(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn skip_checksums(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let skips = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.skip_checksums.store(skips, Ordering::Relaxed);
+    cx.node.debug.skip_checksums.store(skips, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn allow_all_in_scripts(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let allows = values::string::parse_i64(args.bytes()?).unwrap_or(0) != 0;
-    cx.node.allows_all_in_scripts.store(allows, Ordering::Relaxed);
+    cx.node.debug.allows_all_in_scripts.store(allows, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -395,7 +395,7 @@ fn packed_threshold(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult 
     let size = size.and_then(|size| usize::try_from(size).ok()).ok_or_else(|| {
         CommandError::text("ERR argument must be a memory value bigger than 1 and smaller than 4gb")
     })?;
-    cx.node.list_long_bytes_min.store(size, Ordering::Relaxed);
+    cx.node.debug.list_long_bytes_min.store(size, Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }

@@ -57,7 +57,7 @@ fn replies_match_redis() {
     for (line, expected) in rows {
         server.check(line, &expected);
     }
-    assert!(!server.node().active_expire.load(std::sync::atomic::Ordering::Relaxed));
+    assert!(!server.node().debug.active_expire.load(std::sync::atomic::Ordering::Relaxed));
     let object = server.line("debug object k");
     assert!(object.starts_with("+Value at:0x"), "{object}");
     assert!(object.contains(" refcount:1 encoding:embstr serializedlength:2 lru:"), "{object}");

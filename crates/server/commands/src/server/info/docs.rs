@@ -25,10 +25,6 @@ pub fn markdown() -> String {
         };
         // Writing to a string cannot fail.
         let _ = writeln!(page, "\n## {}\n\nReturned by `INFO {name}`{others}.\n", section.heading);
-        if section.fields.is_empty() {
-            page.push_str("This section is always empty.\n");
-            continue;
-        }
         page.push_str("| Field | Presence |\n|---|---|\n");
         for field in section.fields {
             let (names, presence) = match field {

@@ -7,6 +7,7 @@ mod clients;
 mod counters;
 mod cpu;
 mod docs;
+mod extensions;
 pub(super) mod facts;
 mod keysizes;
 mod keyspace;
@@ -86,7 +87,10 @@ const SECTIONS: &[Section] = &[
     Section { fields: stats::FIELDS, ..Section::new(&["stats"], "Stats") },
     Section { fields: replication::FIELDS, ..Section::new(&["replication"], "Replication") },
     Section { fields: cpu::FIELDS, ..Section::new(&["cpu"], "CPU") },
-    Section::new(&["modules", "module_list"], "Modules"),
+    Section {
+        fields: &[Field::Lines(&["module:name=,ver=,..."], extensions::list)],
+        ..Section::new(&["modules", "module_list"], "Modules")
+    },
     Section { by_default: false, fields: tls::FIELDS, ..Section::new(&["tls"], "TLS") },
     Section {
         by_default: false,
@@ -144,7 +148,9 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() == 0 {
         want(&|section| section.by_default);
     }
+    let mut names = Vec::new();
     while let Some(word) = args.next() {
+        names.push(word);
         match word.to_ascii_lowercase().as_slice() {
             b"default" => want(&|section| section.by_default),
             b"all" | b"everything" => want(&|section| !section.by_name_only),
@@ -159,6 +165,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         show(section, &facts, &mut text);
     }
+    extensions::sections(cx.node, &names, &mut text);
     cx.reply.verbatim(*b"txt", text);
     Ok(())
 }

@@ -4,6 +4,7 @@ use super::*;
 use base::Millis;
 use base::random::Random;
 use engine::image;
+use keyspace::Keyspace;
 use rdb::{Attributes, Encoder, Options, SavedValue, StringRef, Writer};
 use std::collections::BTreeMap;
 use structures::KeyHash;

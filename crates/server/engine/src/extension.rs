@@ -1,0 +1,92 @@
+//! The interface through which a crate adds data types, commands, settings, an INFO section and auxiliary data.
+//!
+//! An [`Extension`] is a static table. The binary lists its extensions and passes them to the server. Each node creates
+//! its own [`ExtensionState`] for each of them. `docs/internals/extending.md` has a walkthrough.
+
+use crate::command::Command;
+use crate::extension_state::{ExtensionState, Module, Modules};
+use keyspace::Keyspace;
+use rdb::DataType;
+
+/// A feature that plugs into the server. Clients see it as a Redis module.
+#[derive(Debug)]
+pub struct Extension {
+    /// The name in MODULE LIST. It is also the name of the INFO section and the prefix of its fields.
+    pub name: &'static str,
+    /// The version in MODULE LIST.
+    pub version: u32,
+    /// The commands.
+    pub commands: &'static [&'static Command],
+    /// The types of values.
+    pub types: &'static [DataType],
+    /// The settings, which are read with [`conf::Settings::extension_value`].
+    pub settings: &'static [conf::Row],
+    /// The type of the value that [`ExtensionState::aux_data`] returns.
+    pub aux_type: Option<DataType>,
+    /// Creates the state for a new, empty node.
+    pub start: fn(&Keyspace) -> Box<dyn ExtensionState>,
+}
+
+impl Extension {
+    /// An extension that adds nothing, for struct update syntax.
+    pub const EMPTY: Extension = Extension {
+        name: "",
+        version: 0,
+        commands: &[],
+        types: &[],
+        settings: &[],
+        aux_type: None,
+        start: |_| Box::new(Stateless),
+    };
+}
+
+struct Stateless;
+
+impl ExtensionState for Stateless {}
+
+/// The extensions of a binary, with their tables merged.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Registry {
+    extensions: &'static [&'static Extension],
+    modules: Modules,
+    settings: &'static [conf::Row],
+}
+
+impl Registry {
+    /// Merges the tables of `extensions`. The result lives until the process exits.
+    pub fn new(extensions: &'static [&'static Extension]) -> Registry {
+        fn leak<T>(items: impl Iterator<Item = T>) -> &'static [T] {
+            items.collect::<Vec<_>>().leak()
+        }
+        let all = || extensions.iter();
+        Registry {
+            extensions,
+            modules: Modules {
+                all: leak(all().map(|&&Extension { name, version, aux_type, start, .. }| Module {
+                    name,
+                    version,
+                    aux_type,
+                    start,
+                })),
+                value_types: leak(all().flat_map(|one| one.types).copied()),
+                aux_types: leak(all().filter_map(|one| one.aux_type)),
+            },
+            settings: leak(all().flat_map(|one| one.settings).copied()),
+        }
+    }
+
+    /// Iterates over the commands of all extensions.
+    pub fn commands(self) -> impl Iterator<Item = &'static Command> {
+        self.extensions.iter().flat_map(|one| one.commands).copied()
+    }
+
+    /// Returns what a node needs to start the extensions.
+    pub fn modules(self) -> Modules {
+        self.modules
+    }
+
+    /// Returns the settings of all extensions.
+    pub fn settings(self) -> &'static [conf::Row] {
+        self.settings
+    }
+}

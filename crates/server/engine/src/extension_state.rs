@@ -1,0 +1,82 @@
+//! The state that extensions have in a node. [`crate::extension`] describes how they are declared.
+
+use keyspace::Keyspace;
+use rdb::{DataType, ModulePolicy};
+use std::any::Any;
+use std::fmt;
+use values::ExtensionRef;
+
+/// The state of an extension in one node. Commands reach it through [`Extensions::state`].
+pub trait ExtensionState: Any + Send + Sync {
+    /// Passes the fields of the INFO section to `field`, without the extension's prefix.
+    fn info(&self, _field: &mut dyn FnMut(&str, &dyn fmt::Display)) {}
+
+    /// Returns the data other than keys that snapshots and full syncs must contain, such as index definitions. Commands
+    /// that change it must be replicated writes with exclusive access.
+    fn aux_data(&self) -> Option<ExtensionRef> {
+        None
+    }
+
+    /// Replaces that data, after a load has replaced the keys. No command is running, and no shard is locked.
+    fn set_aux_data(&self, _keyspace: &Keyspace, _data: Option<&ExtensionRef>) {}
+}
+
+/// The part of an [`Extension`](crate::Extension) that a node needs, apart from its commands and settings.
+#[derive(Clone, Copy, Debug)]
+pub struct Module {
+    /// The name.
+    pub name: &'static str,
+    /// The version.
+    pub version: u32,
+    pub(crate) aux_type: Option<DataType>,
+    pub(crate) start: fn(&Keyspace) -> Box<dyn ExtensionState>,
+}
+
+/// The modules of all extensions, and their data types.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Modules {
+    pub(crate) all: &'static [Module],
+    pub(crate) value_types: &'static [DataType],
+    pub(crate) aux_types: &'static [DataType],
+}
+
+/// The extensions of a node, with their states.
+#[derive(Default)]
+pub struct Extensions {
+    modules: Modules,
+    states: Vec<Box<dyn ExtensionState>>,
+}
+
+impl fmt::Debug for Extensions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter().map(|(extension, _)| extension.name)).finish()
+    }
+}
+
+impl Extensions {
+    /// Creates the state of each extension for the node that owns `keyspace`.
+    pub(crate) fn start(modules: Modules, keyspace: &Keyspace) -> Extensions {
+        let states = modules.all.iter().map(|one| (one.start)(keyspace)).collect();
+        Extensions { modules, states }
+    }
+
+    pub(crate) fn modules(&self) -> Modules {
+        self.modules
+    }
+
+    /// Iterates over the extensions and their states.
+    pub fn iter(&self) -> impl Iterator<Item = (&'static Module, &dyn ExtensionState)> {
+        self.modules.all.iter().zip(self.states.iter().map(Box::as_ref))
+    }
+
+    /// Returns the state of type `T`. O(extensions).
+    pub fn state<T: ExtensionState>(&self) -> Option<&T> {
+        self.iter().find_map(|(_, state)| (state as &dyn Any).downcast_ref())
+    }
+
+    /// Returns the policy that decodes the types of these extensions.
+    pub fn module_policy(&self, keeps_unknown: bool) -> ModulePolicy {
+        let Modules { value_types, aux_types, .. } = self.modules;
+        ModulePolicy { keeps_unknown, value_types, aux_types }
+    }
+}

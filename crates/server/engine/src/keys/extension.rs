@@ -1,0 +1,64 @@
+//! Values of the types that extensions define.
+
+use super::Keys;
+use crate::error::CommandError;
+use base::Millis;
+use keyspace::Entry;
+use structures::{NewValue, ValueMut, ValueRef};
+use values::{ExtensionRef, ExtensionValue, Kind, Object};
+
+/// Returns the value of `entry` if an extension defines its type.
+pub fn extension_value(entry: &Entry) -> Option<&ExtensionRef> {
+    match entry.value() {
+        ValueRef::Boxed(Object::Extension(value)) => Some(value),
+        _ => None,
+    }
+}
+
+/// Creates an entry for a module value: that of an extension, or an opaque one.
+pub(crate) fn module_entry(key: &[u8], value: Object, expire_at: Option<Millis>) -> Entry {
+    let mut entry = Entry::new(key, NewValue::Boxed(value), expire_at);
+    entry.set_tag(Kind::Module.tag(0));
+    entry
+}
+
+fn typed<T: ExtensionValue>(entry: &Entry) -> Result<&T, CommandError> {
+    extension_value(entry).and_then(ExtensionRef::get).ok_or(CommandError::WrongType)
+}
+
+impl Keys<'_> {
+    /// Returns the value at `key` and counts a hit or miss.
+    ///
+    /// # Errors
+    /// Returns `WrongType` if the key holds another type.
+    pub fn read_extension<T: ExtensionValue>(
+        &mut self,
+        key: &[u8],
+    ) -> Result<Option<&T>, CommandError> {
+        self.find(key).map(typed).transpose()
+    }
+
+    /// Edits the value at `key`, or returns `None` if there is none. The key counts as changed even if `edit` changes
+    /// nothing.
+    ///
+    /// # Errors
+    /// Returns `WrongType` if the key holds another type.
+    pub fn edit_extension<T: ExtensionValue + Clone, R>(
+        &mut self,
+        key: &[u8],
+        edit: impl FnOnce(&mut T) -> R,
+    ) -> Result<Option<R>, CommandError> {
+        self.peek(key).map(typed::<T>).transpose()?;
+        let Some(mut change) = self.change(key) else { return Ok(None) };
+        match change.value_mut() {
+            ValueMut::Boxed(Object::Extension(value)) => Ok(value.make_mut().map(edit)),
+            _ => Err(CommandError::WrongType),
+        }
+    }
+
+    /// Stores `value` at `key`, without an expiration. Returns whether it replaced an existing value.
+    pub fn put_extension(&mut self, key: &[u8], value: impl ExtensionValue) -> bool {
+        let value = Object::Extension(ExtensionRef::new(value));
+        self.put_entry(self.db, module_entry(key, value, None))
+    }
+}

@@ -1,0 +1,39 @@
+//! The operations of a shard on entire slots, for cluster mode. `slot_keys.rs` has the index that they use.
+
+use crate::shard::Shard;
+use crate::slot::Slot;
+
+impl Shard {
+    /// Enables the index of keys by slot. The shard must be empty.
+    pub fn enable_slot_index(&mut self) {
+        self.has_slot_index = true;
+    }
+
+    /// Returns the number of keys of `slot` in `db`. The slot must belong to this shard. Requires the slot index.
+    pub fn count_in_slot(&self, db: u32, slot: Slot) -> usize {
+        self.db(db).map_or(0, |db| db.slots.count(slot))
+    }
+
+    /// Returns up to `most` keys of `slot` in `db`. The slot must belong to this shard. O(result). Requires the slot
+    /// index.
+    pub fn keys_in_slot(&self, db: u32, slot: Slot, most: usize) -> Vec<Box<[u8]>> {
+        self.db(db).map_or_else(Vec::new, |db| db.slots.some(&db.table, slot, most))
+    }
+
+    /// Returns at least `most` keys of `slot`, if available, with their hashes, in hash order starting after `after`.
+    /// Keys with the same hash are returned together. O(result). Requires the slot index.
+    pub fn next_in_slot(
+        &self,
+        db: u32,
+        slot: Slot,
+        after: Option<u64>,
+        most: usize,
+    ) -> Vec<(u64, Box<[u8]>)> {
+        self.db(db).map_or_else(Vec::new, |db| db.slots.next(&db.table, slot, after, most))
+    }
+
+    /// Marks the watched keys of slots that have moved to another node as changed.
+    pub fn invalidate_watches(&self, is_lost: impl Fn(Slot) -> bool) {
+        self.watchers.invalidate_watches(|key| is_lost(Slot::of(key)));
+    }
+}

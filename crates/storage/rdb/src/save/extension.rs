@@ -1,0 +1,70 @@
+//! Encodes the values and auxiliary data of extensions as module data. `load/module.rs` describes the format.
+
+use super::{Encoder, Writer, push_length};
+use crate::format::{module_field, opcode};
+use std::io;
+use values::{ExtensionRef, Field};
+
+impl Encoder {
+    /// Appends the type ID and the fields of `value`, and calls `between` after each field, which may drain `out`.
+    pub fn push_extension(
+        &mut self,
+        out: &mut Vec<u8>,
+        value: &ExtensionRef,
+        between: &mut dyn FnMut(&mut Vec<u8>),
+    ) {
+        push_length(out, value.module_type().0);
+        self.push_fields(out, value, between);
+    }
+
+    fn push_fields(
+        &mut self,
+        out: &mut Vec<u8>,
+        value: &ExtensionRef,
+        between: &mut dyn FnMut(&mut Vec<u8>),
+    ) {
+        value.save(&mut |field| {
+            self.push_field(out, field);
+            between(out);
+        });
+        push_length(out, module_field::END);
+    }
+
+    fn push_field(&mut self, out: &mut Vec<u8>, field: Field<'_>) {
+        match field {
+            // Redis writes and expects the code of unsigned integers for both.
+            Field::Signed(number) => self.push_field(out, Field::Unsigned(number.cast_unsigned())),
+            Field::Unsigned(number) => {
+                push_length(out, module_field::UNSIGNED);
+                push_length(out, number);
+            }
+            Field::Float(number) => {
+                push_length(out, module_field::FLOAT);
+                out.extend_from_slice(&number.to_le_bytes());
+            }
+            Field::Double(number) => {
+                push_length(out, module_field::DOUBLE);
+                out.extend_from_slice(&number.to_le_bytes());
+            }
+            Field::Bytes(bytes) => {
+                push_length(out, module_field::STRING);
+                self.push_bytes(out, bytes);
+            }
+        }
+    }
+}
+
+impl<W: io::Write> Writer<W> {
+    /// Writes the auxiliary data of an extension. Call this before the first key.
+    ///
+    /// # Errors
+    /// Returns any error from the output.
+    pub fn extension_aux(&mut self, value: &ExtensionRef) -> io::Result<()> {
+        self.record(|encoder, out| {
+            out.push(opcode::MODULE_AUX);
+            push_length(out, value.module_type().0);
+            encoder.push_field(out, Field::Unsigned(module_field::BEFORE_KEYS));
+            encoder.push_fields(out, value, &mut |_| {});
+        })
+    }
+}
