@@ -11,6 +11,7 @@ use crate::node::{Health, Node};
 use crate::settings::Settings;
 use crate::wire::{Body, Header, Message, MessageFlags};
 use base::{Millis, NodeId};
+use lineage::{Position, compare};
 use std::collections::BTreeSet;
 
 /// The node timeout is divided by this to get the initial delay, which lets the FAIL state reach all nodes.
@@ -168,8 +169,10 @@ impl Cluster {
     /// Returns whether another replica has a better rank: a higher offset, or the same offset and a smaller ID. The
     /// tie-break prevents simultaneous elections.
     fn goes_first(&self, other: &Node) -> bool {
-        let sort_key = |node: &Node| (std::cmp::Reverse(node.offset), node.id);
-        !other.no_failover && !other.has_failed() && sort_key(other) < sort_key(&self.myself)
+        let position = |node: &Node| Position::in_stream(node.offset);
+        let by_data = compare(&position(other), &position(&self.myself)).newest_first();
+        let order = by_data.then_with(|| other.id.cmp(&self.myself.id));
+        !other.no_failover && !other.has_failed() && order.is_lt()
     }
 
     /// Delays this node's election if a better-ranked replica of the same primary is requesting votes. That can take a

@@ -17,6 +17,7 @@ use crate::machine::Cluster;
 use crate::manual_failover::FailoverMode;
 use crate::wire::Header;
 use base::{Millis, NodeId};
+use lineage::{Position, Relation, compare};
 
 /// This node's primary has a new address and has not reported its offset from there yet.
 #[derive(Clone, Copy, Debug)]
@@ -56,20 +57,23 @@ impl Cluster {
         if !is_mine || self.facts.is_linked || self.order.is_some() {
             return;
         }
-        let asked = self.links.get(&link).filter(|link| !link.is_inbound);
-        let since = asked.map(|link| link.since);
-        let is_news = since.zip(self.facts.silence).is_some_and(|(since, last)| since > last);
-        let here = self.myself.offset;
-        if is_news && header.offset >= here && self.moved.take().is_some() {
-            self.role_changed();
+        let outbound = self.links.get(&link).filter(|link| !link.is_inbound);
+        let opened = outbound.map(|link| link.since);
+        if opened.zip(self.facts.silence).is_none_or(|(opened, last)| opened <= last) {
+            // The message may be older than the last write that this replica received.
+            return;
         }
-        let may = !self.settings.no_failover && self.has_recent_data(now) && self.rank() == 0;
-        if is_news && header.offset < here && may {
-            let there = header.offset;
+        // The bus carries only offsets, but this replica has received the stream of this primary.
+        let (local, remote) = (self.myself.offset, header.offset);
+        if compare(&Position::in_stream(remote), &Position::in_stream(local)) != Relation::Behind {
+            if self.moved.take().is_some() {
+                self.role_changed();
+            }
+        } else if !self.settings.no_failover && self.has_recent_data(now) && self.rank() == 0 {
             self.log(
                 Level::Warning,
                 format!(
-                    "Primary restarted with offset {there}, behind this replica's offset {here}; starting a forced failover"
+                    "Primary restarted with offset {remote}, behind this replica's offset {local}; starting a forced failover"
                 ),
             );
             self.start_manual_failover(now, FailoverMode::Forced);

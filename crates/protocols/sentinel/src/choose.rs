@@ -18,7 +18,7 @@ use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
 use crate::machine::Sentinel;
 use base::{Millis, RunId};
-use std::cmp::Reverse;
+use lineage::{Position, Relation, compare};
 
 /// The number of ping periods without a valid reply after which a replica is not promoted.
 pub const PING_PERIODS_MAX: u64 = 5;
@@ -45,6 +45,7 @@ pub(crate) struct Candidate<T> {
     /// The time since the last INFO, or `None` if the replica has never replied.
     pub(crate) info_age: Option<Millis>,
     pub(crate) link_down_for: Option<Millis>,
+    /// The offset up to which the replica has the group's history, which makes all candidates comparable.
     pub(crate) offset: u64,
     pub(crate) run_id: Option<RunId>,
     pub(crate) never_synced: bool,
@@ -60,6 +61,12 @@ pub(crate) struct SelectionLimits {
     pub(crate) primary_down_for: Option<Millis>,
     /// Whether the primary had keys in its last INFO.
     pub(crate) primary_had_data: bool,
+}
+
+impl<T> Candidate<T> {
+    fn position(&self) -> Position {
+        Position::in_stream(self.offset)
+    }
 }
 
 impl SelectionLimits {
@@ -99,12 +106,15 @@ impl Sentinel {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return false };
         // After two restarts or promotions, members of a group no longer share a replication ID.
-        if replica.group_id.is_some() && replica.group_id == self.at(group.primary).group_id {
+        let group_id = replica.position.group;
+        if group_id.is_some() && group_id == self.at(group.primary).position.group {
             return false;
         }
+        let histories = Position { group: None, ..replica.position };
         let others = self.members(group).filter(|member| !std::ptr::eq(*member, replica));
-        let mut known = others.flat_map(|member| &member.replids).peekable();
-        known.peek().is_some() && known.all(|history| !replica.replids.contains(history))
+        let mut known = others.filter(|member| member.position.replid.is_some()).peekable();
+        known.peek().is_some()
+            && known.all(|member| compare(&histories, &member.position) == Relation::Unrelated)
     }
 
     /// Returns the primary and the replicas that have been connected to it.
@@ -122,16 +132,12 @@ impl Sentinel {
         let replica = self.at(id);
         let Some(group) = self.groups.get(&replica.group) else { return offset };
         // Redoubt starts a new history at startup, and reports that of its data as the secondary ID.
-        let holds = |history: &RunId| replica.replids.contains(history);
-        let left_at = |member: &Instance| match member.replids.as_slice() {
-            [present, left] if !holds(present) && holds(left) => member.second_repl_offset,
-            _ => None,
-        };
+        let left_at = |member: &Instance| member.position.branch_from(&replica.position);
         // Ignore the branch point of a primary that is being replaced because it lost data.
         let has_lost =
             |member: &Instance| member.is_primary() && group.reboot == Some(Reboot::LostData);
         let end = self.members(group).filter(|member| !has_lost(member)).filter_map(left_at).min();
-        end.map_or(offset, |end| offset.min(end.saturating_sub(1)))
+        end.map_or(offset, |end| offset.min(end.0))
     }
 }
 
@@ -144,15 +150,23 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
     };
     let has_copy = bounds.may_have_data() || candidates.iter().any(may_hold_data);
     let reached = candidates.iter().map(|other| reached(other, bounds)).max().unwrap_or(0);
+    let is_behind = |candidate: &Candidate<T>| {
+        compare(&candidate.position(), &Position::in_stream(reached)) == Relation::Behind
+    };
     eligible
         .into_iter()
         .filter(|candidate| !has_copy || !candidate.never_synced)
-        .filter(|candidate| candidate.link_down_for.is_some() || candidate.offset >= reached)
-        .min_by_key(|candidate| {
+        .filter(|candidate| candidate.link_down_for.is_some() || !is_behind(candidate))
+        .min_by(|first, second| {
+            let by_data = compare(&first.position(), &second.position()).newest_first();
+            let by_priority = first.priority.cmp(&second.priority);
+            let run_id = |candidate: &Candidate<T>| (candidate.run_id.is_none(), candidate.run_id);
             // While the primary is up, any replica can catch up, so priority comes first.
-            let lag_rank = bounds.primary_down_for.map(|_| Reverse(candidate.offset));
-            let run_id = (candidate.run_id.is_none(), candidate.run_id);
-            (lag_rank, candidate.priority, Reverse(candidate.offset), run_id)
+            let order = match bounds.primary_down_for {
+                Some(_) => by_data.then(by_priority),
+                None => by_priority.then(by_data),
+            };
+            order.then_with(|| run_id(first).cmp(&run_id(second)))
         })
         .map(|candidate| candidate.id)
 }

@@ -286,7 +286,7 @@ impl Sentinel {
                 offset: match replica.role {
                     Role::Replica => self.shared_offset(id, facts.offset),
                     // Another leader may have promoted it.
-                    Role::Primary => facts.offset.max(replica.stream_offset),
+                    Role::Primary => facts.offset.max(replica.position.offset.0),
                 },
                 run_id: replica.run_id,
                 never_synced: self.never_synced(id),

@@ -3,15 +3,16 @@
 //! Such a primary is never marked as down, because it replies to PING again in time. If it has lost data (no
 //! persistence, or an older snapshot), its replicas sync with it and lose the data too. A primary whose run ID has
 //! changed is therefore checked once fresh INFO from the replicas has arrived, or after [`RESTART_CHECK_WAIT_MS`]. It is marked
-//! as subjectively down if a healthy, promotable replica does not replicate its history and has **both** a higher
-//! offset and more keys. Quorum, election and promotion then proceed as usual.
+//! as subjectively down if a healthy, promotable replica that does not replicate from it has newer data. Quorum, election
+//! and promotion then proceed as usual.
 //!
-//! Servers that report epochs are compared only by epoch and offset, or by key count if the primary's history started
-//! with an empty dataset and no replica has synced with it yet. While no replica has synced, writes since the restart
-//! are disregarded for [`UNREPLICATED_MAX_SECONDS`].
+//! The position of a Redoubt replica is compared by [`lineage::compare`]. If either side is ahead, that decides. Otherwise
+//! one side's writes must be lost: the primary has accepted writes after it lost data, or has started with an empty
+//! dataset. While no replica has synced with it, the replicas win for [`UNREPLICATED_MAX_SECONDS`]. After that, the higher
+//! offset wins, or the higher key count if the primary started empty and its offset is therefore meaningless.
 //!
-//! The guard is enabled for all servers, including Redis, because it acts only when a replica has data to save. A
-//! primary that reloaded its data has as many keys and remains the primary.
+//! A Redis replica reports no epoch, and PINGs advance its offset. It is ahead of a Redis primary only if it has **both**
+//! a higher offset and more keys, so a primary that reloaded its data remains the primary.
 //!
 //! A sentinel that has just started also runs the check if the servers report epochs, because the primary may have
 //! restarted at the same time.
@@ -23,7 +24,8 @@
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId};
 use crate::machine::Sentinel;
-use base::Millis;
+use base::{Millis, Offset};
+use lineage::{Position, Relation, compare};
 
 /// How long to wait for INFO from the replicas.
 pub const RESTART_CHECK_WAIT_MS: u64 = 1_000;
@@ -77,31 +79,49 @@ impl Sentinel {
         !group.replicas.is_empty() && replicas.all(|replica| replica.down_since.is_some())
     }
 
+    /// Returns whether a replica can replace the primary and has newer data.
     fn is_replica_ahead_of_primary(&self, group: &Group, id: InstanceId) -> bool {
         let (primary, replica) = (self.at(group.primary), self.at(id));
-        // A link to the previous process may appear to be up for a long time.
-        let is_in_step = |other: &Instance| other.replids.first() == primary.replids.first();
-        let is_unreplicated = primary.group_id.is_some()
-            && primary.group_id == replica.group_id
-            && !group.replicas.values().any(|&other| is_in_step(self.at(other)));
-        // The primary retained only the epoch of its promotion. Its offset counts only writes since the restart.
-        let has_lost_all = is_unreplicated && primary.replids.len() == 1 && replica.keys > 0;
+        replica.replica().is_some_and(|state| {
+            replica.down_since.is_none()
+                && state.priority != 0
+                // A link to the previous process may appear to be up for a long time.
+                && !(state.link_up && replica.position.replid == primary.position.replid)
+                && !self.never_synced(id)
+                && self.has_newer_data(group, replica, Offset(state.offset))
+        })
+    }
+
+    /// Returns whether the data of `replica`, which ends at `offset`, should replace that of the primary.
+    fn has_newer_data(&self, group: &Group, replica: &Instance, offset: Offset) -> bool {
+        let primary = self.at(group.primary);
+        let has_more_keys = replica.keys > primary.keys;
+        if replica.position.group.is_none() {
+            let is_redis = primary.position.group.is_none();
+            return is_redis && offset > primary.position.offset && has_more_keys;
+        }
+        let has_synced = |&id: &InstanceId| self.at(id).position.replid == primary.position.replid;
+        let is_unreplicated = primary.position.group == replica.position.group
+            && !group.replicas.values().any(has_synced);
         let is_young =
             primary.uptime_seconds.is_some_and(|seconds| seconds < UNREPLICATED_MAX_SECONDS);
-        let loaded = primary.second_repl_offset.filter(|_| is_unreplicated && is_young);
-        let counted = loaded.map_or(primary.stream_offset, |next| next.saturating_sub(1));
-        replica.replica().is_some_and(|facts| {
-            let is_further = replica.epoch >= primary.epoch
-                && facts.offset > counted
-                && (replica.keys > primary.keys || replica.epoch.is_some());
-            // The offsets of unrelated histories do not show which server has more data.
-            let is_ahead =
-                if has_lost_all { is_young || replica.keys > primary.keys } else { is_further };
-            replica.down_since.is_none()
-                && facts.priority != 0
-                && !(facts.link_up && is_in_step(replica))
-                && !self.never_synced(id)
-                && is_ahead
-        })
+        let has_one_history =
+            primary.position.replid.is_some() && primary.position.previous_replid.is_none();
+        let of_replica = Position { offset, ..replica.position };
+        let of_primary = Position {
+            // A primary with a new disk reports a new group ID, but is still the primary of the replica's group.
+            group: of_replica.group,
+            is_from_scratch: is_unreplicated && has_one_history && replica.keys > 0,
+            ..primary.position
+        };
+        match compare(&of_replica, &of_primary) {
+            Relation::Ahead => true,
+            Relation::Behind | Relation::Equal => false,
+            Relation::Diverged if is_unreplicated && is_young => {
+                of_replica.supersedes(&of_primary.at_branch())
+            }
+            Relation::Diverged => of_replica.supersedes(&of_primary),
+            Relation::Unrelated => is_young || has_more_keys,
+        }
     }
 }

@@ -5,8 +5,9 @@
 use crate::group::MEMBERS_MAX;
 use crate::instance::Role;
 use crate::setting::text_number;
-use base::RunId;
 use base::host_port::{HostPort, parse_host, parse_port};
+use base::{Offset, RunId};
+use lineage::Position;
 
 /// The parsed fields of an INFO reply.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -35,6 +36,22 @@ pub(crate) struct Report {
     pub(crate) epoch: Option<u64>,
     pub(crate) loading: bool,
     pub(crate) keys: u64,
+}
+
+impl Report {
+    /// Returns the position of the server's data. `offset` is the reported offset that applies to the server's role.
+    pub(crate) fn position(&self, offset: u64) -> Position {
+        Position {
+            group: self.group.filter(|_| self.epoch.is_some()),
+            epoch: self.epoch.unwrap_or(0),
+            replid: self.replids.first().copied(),
+            previous_replid: self.replids.get(1).copied(),
+            branch_offset: self.second_repl_offset.map(|next| Offset(next.saturating_sub(1))),
+            // INFO cannot show this: a replica also has a single replication ID after a full sync.
+            is_from_scratch: false,
+            offset: Offset(offset),
+        }
+    }
 }
 
 /// Parses `text`. O(bytes).

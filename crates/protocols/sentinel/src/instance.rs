@@ -7,6 +7,7 @@
 use crate::action::LinkId;
 use crate::tilt::PrimaryView;
 use base::{HostPort, Millis, RunId};
+use lineage::Position;
 use std::collections::VecDeque;
 
 /// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
@@ -171,16 +172,10 @@ pub(crate) struct Instance {
     pub(crate) info: Vec<u8>,
     /// The uptime in the last INFO.
     pub(crate) uptime_seconds: Option<u64>,
-    /// The replication IDs in the last INFO, current ID first.
-    pub(crate) replids: Vec<RunId>,
-    /// The first offset that is not shared with the secondary replication ID, if there is one.
-    pub(crate) second_repl_offset: Option<u64>,
-    /// The ID of the replication group that the instance's data belongs to. Only Redoubt reports this and `epoch`.
-    pub(crate) group_id: Option<RunId>,
-    pub(crate) epoch: Option<u64>,
+    /// The position in the last INFO, with `master_repl_offset`. Only Redoubt reports a group and an epoch.
+    pub(crate) position: Position,
     /// The total number of keys in all databases, from the last INFO.
     pub(crate) keys: u64,
-    pub(crate) stream_offset: u64,
     pub(crate) loading: bool,
     /// The time since which the instance has been loading after a detected restart.
     pub(crate) reloads_since: Option<Millis>,
@@ -218,12 +213,8 @@ impl Instance {
             info_sent: None,
             info: Vec::new(),
             uptime_seconds: None,
-            replids: Vec::new(),
-            second_repl_offset: None,
-            group_id: None,
-            epoch: None,
+            position: Position::default(),
             keys: 0,
-            stream_offset: 0,
             loading: false,
             reloads_since: None,
             role,

@@ -28,10 +28,7 @@ impl Sentinel {
         instance.info_at = instance.info_sent;
         instance.keys = report.keys;
         (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
-        instance.replids.clone_from(&report.replids);
-        instance.second_repl_offset = report.second_repl_offset;
-        (instance.group_id, instance.epoch) = (report.group, report.epoch);
-        instance.stream_offset = report.primary_offset.unwrap_or(0);
+        instance.position = report.position(report.primary_offset.unwrap_or(0));
         let group = instance.group.clone();
         if !report.loading {
             instance.reloads_since = None;

@@ -21,6 +21,7 @@ mod tests;
 use crate::action::Reply;
 use crate::failover::NO_REPLICA_RETRY_MS;
 use base::{HostPort, Millis, Offset, RunId};
+use lineage::{Position, Relation, compare};
 use replies::{DatasetSummary, Row, View, address_of, field, rows};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -138,7 +139,8 @@ struct FailoverWait {
 #[derive(Debug)]
 pub struct Start {
     head: DatasetHeader,
-    group: (RunId, u64),
+    /// The position of the local data, if it has a replication history.
+    position: Option<Position>,
     configured: Option<HostPort>,
     /// The replies of this round, with `None` for queries that got no reply.
     replies: BTreeMap<Query, Option<Reply>>,
@@ -159,9 +161,17 @@ impl Start {
     /// Creates the startup check. `head` describes the server's dataset, `group` is its replication group with the
     /// latest epoch that the server has seen, and `configured` is the primary in its configuration file.
     pub fn new(head: DatasetHeader, group: (RunId, u64), configured: Option<HostPort>) -> Start {
+        let (group, epoch) = group;
+        let position = head.history.map(|(replid, offset)| Position {
+            group: Some(group),
+            epoch,
+            replid: Some(replid),
+            offset,
+            ..Position::default()
+        });
         Start {
             head,
-            group,
+            position,
             configured,
             replies: BTreeMap::new(),
             own: BTreeMap::new(),
@@ -255,10 +265,9 @@ impl Start {
         let can_replace = |held: &DatasetSummary| {
             held.priority != 0
                 && (held.keys > 0 || !self.head.has_keys)
-                && self.head.history.is_none_or(|(replid, _)| {
-                    held.replids.contains(&replid)
-                        || held.group.is_some_and(|(id, _)| id == self.group.0)
-                })
+                && self
+                    .position
+                    .is_none_or(|local| compare(&held.position, &local) != Relation::Unrelated)
         };
         let can_be_replaced = peers.iter().any(|(_, held)| held.as_ref().is_some_and(can_replace));
         match self.weigh(&best, &peers, is_marked_down) {
@@ -306,7 +315,7 @@ impl Start {
         is_marked_down: bool,
     ) -> Round {
         let responded = || peers.iter().filter_map(|(peer, held)| Some((peer, held.as_ref()?)));
-        let mut ahead = responded().filter(|(_, held)| self.is_less_than(held));
+        let mut ahead = responded().filter(|(_, held)| self.is_behind(held));
         if let Some((peer, _)) = ahead.clone().find(|(_, held)| held.priority != 0) {
             let (peer, epoch, timeout) = (peer.clone(), named.epoch, named.timeout);
             return Round::PeerAhead { peer, epoch, timeout, is_marked_down };
@@ -323,21 +332,18 @@ impl Start {
         Round::Settled(Verdict::Primary, warning)
     }
 
-    /// Returns whether a peer is ahead of the local data.
-    fn is_less_than(&self, held: &DatasetSummary) -> bool {
-        // Each promotion creates a new replication ID and only the last two are reported, but offsets continue within a
-        // group. The offset of a peer with an older epoch may include writes that the group has discarded.
-        let (group, epoch) = self.group;
-        let is_same_group = held.group.is_some_and(|(id, seen)| id == group && seen >= epoch);
-        match self.head.history {
+    /// Returns whether a peer has newer data than this server.
+    fn is_behind(&self, peer: &DatasetSummary) -> bool {
+        let is_comparable = |local: &Position| {
+            compare(&peer.position, local) != Relation::Unrelated && !peer.position.predates(local)
+        };
+        match self.position {
             // A restore discards newer data on purpose.
             _ if self.head.is_restored => false,
-            Some((replid, offset)) if is_same_group || held.replids.contains(&replid) => {
-                held.offset > offset.0
-            }
-            // Offsets of different histories are not comparable, so only a server without data yields.
-            Some(_) => !self.head.has_keys && held.keys > 0,
-            None => held.keys > 0,
+            Some(local) if is_comparable(&local) => peer.position.supersedes(&local),
+            // The positions do not show which data is newer, so only a server without data yields.
+            Some(_) => !self.head.has_keys && peer.keys > 0,
+            None => peer.keys > 0,
         }
     }
 

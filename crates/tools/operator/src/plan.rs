@@ -28,9 +28,9 @@ pub use inputs::{
     Claim, DesiredState, ObservedState, PlannerState, Pod, PreviousServers, RestorePhase,
     RestorePod, Stage, Templates, Timeouts, View,
 };
+use lineage::{Position, compare};
 pub use restore::awaits_backup;
 pub use state::{Condition, conditions};
-use std::cmp::Reverse;
 
 /// One reconciliation step.
 #[derive(Clone, Debug, PartialEq)]
@@ -162,10 +162,15 @@ pub fn first_primary(wanted: &DesiredState, seen: &ObservedState) -> Option<Stri
     if has_data || is_led || wanted.shards.is_some() {
         return None;
     }
-    let led = |member: &Member| seen.claims.get(member.claim.as_ref()?)?.turn;
+    let marker = |member: &Member| seen.claims.get(member.claim.as_ref()?)?.turn;
     let servers = cx.members().filter(|member| !member.is_witness);
+    // Only running servers report an offset, and they have all replicated from the same upstream group.
     let offset = |member: &Member| Some(seen.pods.get(&member.name)?.report.as_ref()?.offset);
+    let position = |member: &Member| Position::in_stream(offset(member).unwrap_or(0));
     // Ties go to the first server.
-    let first = servers.min_by_key(|member| Reverse((led(member), offset(member).unwrap_or(0))));
+    let first = servers.min_by(|first, second| {
+        let by_data = compare(&position(first), &position(second)).newest_first();
+        marker(second).cmp(&marker(first)).then(by_data)
+    });
     first.map(|member| member.name.clone())
 }

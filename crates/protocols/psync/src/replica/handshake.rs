@@ -21,6 +21,7 @@ use crate::identity::PeerIdentity;
 use crate::line::LineBuffer;
 use crate::{Level, OFFSET_MAX};
 use base::{Millis, Offset, RunId};
+use lineage::{Position, Relation, compare};
 use std::collections::VecDeque;
 
 /// The oldest Valkey version that reads the same RDB formats as Redoubt. Valkey does not send hashes with field
@@ -254,43 +255,54 @@ impl Replica {
         replid: RunId,
         offset: Offset,
     ) -> Option<Fault> {
-        // Offsets in a group continue across replication IDs. Writes that a newly promoted primary never received are
-        // lost in any case.
-        let held = self.resume.map_or(Offset(0), |resume| resume.applied);
-        // New writes may have raised the primary's offset since it was refused, but the lost data is still missing.
-        let is_less = offset < held || self.refused_since.is_some();
-        let lost_data = Fault::PrimaryLostData { local: held, remote: offset };
+        let applied = self.resume.map_or(Offset(0), |resume| resume.applied);
+        let position = |group, epoch: Option<u64>, replid, offset| Position {
+            group,
+            epoch: epoch.unwrap_or(0),
+            replid,
+            offset,
+            ..Position::default()
+        };
+        let local_replid = self.resume.map(|resume| resume.replid);
+        let remote = position(peer.group, peer.epoch, Some(replid), offset);
+        let lost_data = |remote| Some(Fault::PrimaryLostData { local: applied, remote });
         if let Some(known) = self.followed {
             if known.is_replaced_by(peer) {
                 return Some(Fault::ReplacedPrimary);
             }
+            // Writes that a newly promoted primary never received are lost in any case.
             let is_same = known.group.is_some() && known.group == peer.group;
-            if is_same && peer.epoch <= known.epoch && is_less {
-                return Some(lost_data);
+            let local = position(known.group, known.epoch, local_replid, applied);
+            // New writes may have raised the primary's offset since it was refused, but the lost data is still missing.
+            let is_behind = local.supersedes(&remote) || self.refused_since.is_some();
+            if is_same && peer.epoch <= known.epoch && is_behind {
+                return lost_data(offset);
             }
         }
         if self.is_user_request {
             return None;
         }
-        let local = self.settings.identity?;
-        if local.is_newer_than(peer) {
-            return Some(Fault::OlderPrimary {
-                local: local.epoch,
-                remote: peer.epoch.unwrap_or(0),
-            });
+        let identity = self.settings.identity?;
+        if identity.is_newer_than(peer) {
+            return Some(Fault::OlderPrimary { local: identity.epoch, remote: remote.epoch });
         }
         // Damaged local data has no history, and is no reason to refuse the sync.
-        let is_another = self.resume.is_some_and(|resume| resume.replid != replid);
-        if peer.group != Some(local.group) || !is_another {
+        let is_other_history = local_replid.is_some_and(|local| local != replid);
+        if peer.group != Some(identity.group) || !is_other_history {
             return None;
         }
-        // Writes since the primary's restart do not make up for lost data. If the local epoch is older, however, this
-        // node may have writes that no other node ever received.
-        match peer.reloaded {
-            Some(remote) if remote < held && peer.epoch == Some(local.epoch) => {
-                Some(Fault::PrimaryLostData { local: held, remote })
-            }
-            _ => peer.is_from_scratch.then_some(lost_data),
+        // Writes since the primary's restart do not make up for lost data, so compare with the data that it started with.
+        let local = position(Some(identity.group), Some(identity.epoch), local_replid, applied);
+        let started = Position {
+            offset: peer.reloaded.unwrap_or(offset),
+            is_from_scratch: peer.is_from_scratch,
+            ..remote
+        };
+        match compare(&local, &started) {
+            Relation::Ahead => peer.reloaded.and_then(lost_data),
+            Relation::Unrelated => lost_data(offset),
+            // If the local epoch is older, this node may have writes that no other node ever received.
+            Relation::Behind | Relation::Equal | Relation::Diverged => None,
         }
     }
 

@@ -4,8 +4,9 @@ use crate::action::Reply;
 use crate::group::Step;
 use crate::info;
 use crate::instance::Role;
+use base::Millis;
 use base::host_port::{HostPort, parse_port};
-use base::{Millis, RunId};
+use lineage::Position;
 
 /// The priority of a server that does not report one.
 const PRIORITY_DEFAULT: u64 = 100;
@@ -30,10 +31,7 @@ pub(super) struct View {
 /// A summary of a peer's dataset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DatasetSummary {
-    pub(super) replids: Vec<RunId>,
-    /// The replication group that the data belongs to and the latest epoch that the peer has seen, if it reports them.
-    pub(super) group: Option<(RunId, u64)>,
-    pub(super) offset: u64,
+    pub(super) position: Position,
     pub(super) keys: u64,
     /// `replica-priority`; 0 if the peer must not be promoted.
     pub(super) priority: u64,
@@ -71,9 +69,7 @@ impl DatasetSummary {
             Role::Primary => report.primary_offset,
         };
         Some(DatasetSummary {
-            replids: report.replids,
-            group: report.group.zip(report.epoch),
-            offset: offset?,
+            position: report.position(offset?),
             keys: report.keys,
             priority: report.priority.unwrap_or(PRIORITY_DEFAULT),
         })

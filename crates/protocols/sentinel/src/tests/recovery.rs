@@ -265,3 +265,29 @@ fn unreplicated_writes_of_a_restarted_primary_count_only_after_a_delay() {
         assert_eq!(net.primary_seen_by(0), primary, "{loaded} {uptime_seconds} {epoch}");
     }
 }
+
+/// The sentinels and the only replica restart within the primary's first minute. The replica reports the primary's history as
+/// its previous one.
+#[test]
+fn young_primary_is_not_replaced_by_a_restarted_replica_that_is_behind() {
+    let id = |digit| RunId::parse(&[digit; 40]).unwrap();
+    // The primary is the first of its group, or has started from a file.
+    for second in [None, Some((id(b'e'), 101))] {
+        let mut net = settled(42, 3, 1);
+        let now = net.now;
+        let primary = net.servers.get_mut(&1).unwrap();
+        (primary.replid, primary.second, primary.offset) = (id(b'f'), second, 1_000);
+        (primary.identity, primary.uptime_seconds) = (Some((id(b'a'), 1)), 0);
+        let replica = net.servers.get_mut(&2).unwrap();
+        (replica.replid, replica.second, replica.offset) = (id(b'b'), Some((id(b'f'), 301)), 300);
+        (replica.identity, replica.synced_at) = (Some((id(b'a'), 1)), now + Millis(60_000));
+        for index in 0..3 {
+            net.kill_sentinel(index);
+        }
+        for index in 0..3 {
+            net.restart_sentinel(index);
+        }
+        net.run(15_000);
+        assert_eq!(net.primary_seen_by(0), 1, "{second:?}");
+    }
+}
