@@ -110,7 +110,7 @@ impl SavedConfig {
         let myself = parser.myself.ok_or_else(missing)?;
         let epochs = std::iter::once(&myself).chain(parser.peers.values()).map(|node| node.epoch);
         Ok(Some(SavedConfig {
-            current_epoch: epochs.fold(parser.current_epoch, u64::max),
+            current_epoch: epochs.fold(parser.current_epoch.max(parser.voted_epoch), u64::max),
             voted_epoch: parser.voted_epoch,
             left: parser.left,
             grants: parser.grants,

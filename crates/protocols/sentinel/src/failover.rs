@@ -82,9 +82,10 @@ impl Sentinel {
 
     /// Starts a failover in a new epoch. It begins with an election, unless a user requested it.
     pub(crate) fn start_failover(&mut self, name: &str, cause: Cause, now: Millis) {
-        let epoch = self.current_epoch.saturating_add(1);
         let desync = Millis(self.random.below(DESYNC_MS));
         let Some(group) = self.groups.get_mut(name) else { return };
+        // An edited file or a faulty peer can supply a configuration epoch above the current epoch.
+        let epoch = self.current_epoch.max(group.config_epoch).saturating_add(1);
         group.failover = Some(Failover {
             epoch,
             started: now,

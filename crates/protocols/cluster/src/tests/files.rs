@@ -89,6 +89,13 @@ fn epochs_are_never_behind_those_of_nodes() {
 }
 
 #[test]
+fn current_epoch_is_never_behind_the_last_vote() {
+    let text =
+        format!("{ME} :0@0 myself,master - 0 0 1 connected\nvars currentEpoch 3 lastVoteEpoch 7\n");
+    assert_eq!(read(&text).unwrap().unwrap().current_epoch, 7);
+}
+
+#[test]
 fn malformed_file_is_rejected_with_the_line_number() {
     for (text, expected) in [
         ("\n\n", "line 2: no node has the \"myself\" flag".to_owned()),

@@ -291,3 +291,17 @@ fn young_primary_is_not_replaced_by_a_restarted_replica_that_is_behind() {
         assert_eq!(net.primary_seen_by(0), 1, "{second:?}");
     }
 }
+
+#[test]
+fn failover_epoch_exceeds_a_configuration_epoch_that_is_above_the_current_epoch() {
+    let mut net = settled(43, 3, 1);
+    let name = net.nodes[0].machine.group_names().remove(0);
+    let sender = net.nodes[1].machine.my_id();
+    let port = super::net::SENTINEL_PORT + 1;
+    let hello = format!("127.0.0.1,{port},{sender},0,{name},127.0.0.1,1,50");
+    net.order(0, &format!("PUBLISH __sentinel__:hello {hello}"));
+    net.run(5_000);
+    net.kill(1);
+    assert!(net.run_until(20_000, |net| net.moved_from(1)));
+    assert!(net.nodes[0].machine.primary_of(&name).unwrap().1 > 50);
+}
