@@ -19,6 +19,7 @@ mod file;
 mod gossip;
 mod grants;
 mod health;
+mod invariants;
 mod links;
 mod machine;
 mod manual_failover;

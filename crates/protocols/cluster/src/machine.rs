@@ -16,7 +16,7 @@ use crate::health::ClusterHealth;
 use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
-use crate::node::{Forgotten, Handshake, Node};
+use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
 use crate::restart::RelocatedPrimary;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -87,6 +87,8 @@ pub struct Cluster {
     pub(crate) current_epoch: u64,
     /// The epoch of this node's last vote.
     pub(crate) voted_epoch: u64,
+    /// The epochs after the previous input, in builds with debug assertions.
+    pub(crate) checked_epochs: Option<OwnEpochs>,
     pub(crate) health_state: ClusterHealth,
     /// This replica's current election.
     pub(crate) election: Option<Election>,
@@ -159,6 +161,7 @@ impl Cluster {
             moved: None,
             current_epoch: saved.current_epoch,
             voted_epoch: saved.voted_epoch,
+            checked_epochs: None,
             health_state,
             election: None,
             blocked_reason: None,
@@ -437,6 +440,7 @@ impl Cluster {
 
     /// Finishes an input: queues the save of its changes ahead of the actions that it caused.
     pub(crate) fn finish(&mut self) {
+        self.assert_invariants();
         let is_due = match self.unsaved {
             UnsavedChanges::Nothing => false,
             UnsavedChanges::Recoverable => {

@@ -91,6 +91,15 @@ pub struct Node {
     pub inbound: Option<LinkId>,
 }
 
+/// This node's ID and epochs at the end of an input, for assertions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OwnEpochs {
+    pub(crate) id: NodeId,
+    pub(crate) current: u64,
+    pub(crate) config: u64,
+    pub(crate) voted: u64,
+}
+
 impl Node {
     /// Creates a primary for which only the ID and address are known.
     pub fn new(id: NodeId, address: Address) -> Node {

@@ -365,6 +365,7 @@ fn successor_serves_once_its_promotion_is_saved() {
     let mut net = Net::cluster(3, 3);
     net.hosts[3].disk_fails = true;
     let (now, epoch) = (net.now, net.machine(3).current_epoch + 1);
+    net.set_current_epoch(3, epoch);
     net.machine(3).promote_self(now, epoch);
     net.machine(3).finish();
     net.perform(3);
@@ -380,7 +381,8 @@ fn inbound_links_are_reset_after_the_disk_recovers() {
     let now = net.now;
     let link = net.machine(0).handle_accepted(now, "127.0.0.1", "127.0.0.1");
     net.hosts[0].disk_fails = true;
-    net.machine(1).current_epoch += 1;
+    let next = net.machine(1).current_epoch + 1;
+    net.set_current_epoch(1, next);
     net.wait(5_000, |net| net.machine(0).is_silent);
     assert!(net.machine(0).links.contains_key(&link));
     net.hosts[0].disk_fails = false;
@@ -391,7 +393,8 @@ fn inbound_links_are_reset_after_the_disk_recovers() {
 fn link_opened_while_sending_is_suspended_is_used_later() {
     let mut net = Net::cluster(3, 1);
     net.hosts[3].disk_fails = true;
-    net.machine(1).current_epoch += 1;
+    let next = net.machine(1).current_epoch + 1;
+    net.set_current_epoch(1, next);
     net.wait(5_000, |net| net.machine(3).is_silent);
     let links: Vec<_> = net.machine(3).peers.values().filter_map(|peer| peer.outbound).collect();
     for link in links {

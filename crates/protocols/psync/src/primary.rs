@@ -513,6 +513,14 @@ impl State {
         }
     }
 
+    /// Returns the offset that the replica has acknowledged, or that its first ACK implies.
+    fn confirmed_offset(self) -> Option<Offset> {
+        match self {
+            State::Online { acked: offset, .. } | State::AwaitAck { offset, .. } => Some(offset),
+            _ => None,
+        }
+    }
+
     fn scan(self) -> Option<SnapshotScanId> {
         match self {
             State::StartingSnapshot { scan, .. } | State::Sending { scan, .. } => Some(scan),

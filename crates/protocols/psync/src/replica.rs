@@ -31,6 +31,7 @@ mod action;
 mod channels;
 mod fault;
 mod handshake;
+mod invariants;
 mod pending_stream;
 mod retry;
 mod status;
@@ -477,6 +478,7 @@ impl Replica {
 
     /// Returns the next action to perform.
     pub fn poll_action(&mut self) -> Option<Action> {
+        self.assert_invariants();
         self.actions.pop_front()
     }
 
@@ -593,6 +595,7 @@ impl Replica {
         }
         self.actions.push_back(Action::Send(ack));
         if let State::Online { next_ack, eager_acks, last_ack } = &mut self.state {
+            debug_assert!(last_ack.offset <= applied, "the acknowledged offset decreased");
             *last_ack = LastAck { offset: applied, at: now };
             *next_ack = now + if *eager_acks > 0 { EAGER_ACK_PERIOD } else { ACK_PERIOD };
             *eager_acks = eager_acks.saturating_sub(1);

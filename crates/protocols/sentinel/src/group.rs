@@ -72,6 +72,14 @@ pub(crate) enum Reboot {
     LostData,
 }
 
+/// The epochs and the vote of a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupEpochs {
+    pub(crate) config_epoch: u64,
+    pub(crate) leader_epoch: u64,
+    pub(crate) leader: Option<RunId>,
+}
+
 /// One monitored group.
 #[derive(Debug)]
 pub(crate) struct Group {
@@ -84,6 +92,8 @@ pub(crate) struct Group {
     /// This sentinel's vote, and its epoch: one vote per epoch.
     pub(crate) leader: Option<RunId>,
     pub(crate) leader_epoch: u64,
+    /// The epochs and the vote in the last `Persist`, for assertions.
+    pub(crate) persisted: GroupEpochs,
     pub(crate) objectively_down: Option<Millis>,
     pub(crate) failover: Option<Failover>,
     /// The target and time of a switchover that the primary has reported.
@@ -114,6 +124,7 @@ impl Group {
             config_epoch: 0,
             leader: None,
             leader_epoch: 0,
+            persisted: GroupEpochs::default(),
             objectively_down: None,
             failover: None,
             switched_over: None,
@@ -125,6 +136,12 @@ impl Group {
             reboot: None,
             refused: BTreeSet::new(),
         }
+    }
+
+    /// Returns the current epochs and vote.
+    pub(crate) fn epochs(&self) -> GroupEpochs {
+        let Group { config_epoch, leader_epoch, leader, .. } = *self;
+        GroupEpochs { config_epoch, leader_epoch, leader }
     }
 
     /// Returns all instances: the primary, then the replicas, then the sentinels.

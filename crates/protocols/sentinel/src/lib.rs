@@ -18,6 +18,7 @@ mod guard;
 mod hello;
 mod info;
 mod instance;
+mod invariants;
 mod links;
 mod machine;
 mod names;

@@ -8,7 +8,7 @@
 //! Invariants:
 //! - An [`InstanceId`] held by a group is in `instances`.
 //! - A [`LinkId`] in `links` is the `id` of exactly one link of that instance.
-//! - A `Persist` precedes every action that contains a new vote or epoch.
+//! - A `Persist` precedes every action that contains a new vote or epoch (`invariants.rs`).
 
 use crate::action::{Action, Event, Level, LinkId, Reply};
 use crate::config::{Config, GroupConfig};
@@ -72,6 +72,8 @@ pub struct Sentinel {
     pub(crate) woke_at: Option<Millis>,
     /// The retry time of a failed `Persist`. No vote is granted until a retry succeeds.
     pub(crate) unsaved: Option<Millis>,
+    /// The current epoch in the last `Persist`, for assertions.
+    pub(crate) persisted_epoch: u64,
 }
 
 impl Sentinel {
@@ -102,6 +104,7 @@ impl Sentinel {
             tilt_since: None,
             woke_at: None,
             unsaved: None,
+            persisted_epoch: 0,
         };
         for group in config.groups.into_values() {
             sentinel.add_group(group, now);
@@ -159,6 +162,7 @@ impl Sentinel {
 
     /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
+        self.assert_invariants();
         self.actions.pop_front()
     }
 

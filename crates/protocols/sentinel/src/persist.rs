@@ -71,6 +71,7 @@ impl Sentinel {
 
     /// Queues the complete state to be made durable before any later action.
     pub(crate) fn persist(&mut self) {
+        self.assert_epochs_advance();
         let state = self.config().to_state();
         if let Some(Action::Persist(last)) = self.actions.back_mut() {
             *last = state;

@@ -98,7 +98,9 @@ impl Sentinel {
             *votes.entry(own).or_default() += 1;
         }
         let needed = self.votes_needed(name);
-        let winner = votes.iter().find(|&(_, &count)| count >= needed);
+        let mut winners = votes.iter().filter(|&(_, &count)| count >= needed);
+        let winner = winners.next();
+        debug_assert!(winners.next().is_none(), "two leaders in epoch {epoch}");
         match winner {
             Some((&winner, _)) => Tally::Elected(winner),
             None if awaited => Tally::Open,

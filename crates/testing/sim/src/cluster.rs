@@ -58,6 +58,14 @@ pub fn healing_bound(timeout: Millis) -> Millis {
 
 /// Runs the simulation for a seed.
 pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
+    crate::assertions::catch(|| run_rounds(seed, mutation, trace)).unwrap_or_else(|panic| Outcome {
+        seed,
+        violation: Some(panic),
+        ..Outcome::default()
+    })
+}
+
+fn run_rounds(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
     let mut world = World::new(seed, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     world.form();

@@ -4,6 +4,7 @@
 //! clocks and clients are simulated, and this library performs no I/O. [`simulate`] runs one seed, and
 //! [`campaign::Campaign`] runs many. `README.md` describes what is simulated, checked and omitted.
 
+mod assertions;
 pub mod campaign;
 mod client;
 mod clock;

@@ -68,6 +68,14 @@ pub struct Outcome {
 
 /// Runs the simulation for a seed.
 pub fn simulate(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
+    crate::assertions::catch(|| run_rounds(seed, mutation, trace)).unwrap_or_else(|panic| Outcome {
+        seed,
+        violation: Some(panic),
+        ..Outcome::default()
+    })
+}
+
+fn run_rounds(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
     let mut world = World::new(seed, mutation, trace);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     let rounds = between(&mut world.random, 1, ROUNDS_MAX);

@@ -233,6 +233,13 @@ impl Net {
         line.expect("the field exists").to_owned()
     }
 
+    /// Raises a node's current epoch, as a message from another node would.
+    pub(super) fn set_current_epoch(&mut self, host: usize, epoch: u64) {
+        let machine = self.machine(host);
+        machine.current_epoch = epoch;
+        machine.changed(crate::machine::UnsavedChanges::Critical);
+    }
+
     /// Returns the first message that a node sends on an outbound connection.
     pub(super) fn first_ping(&mut self, host: usize) -> Vec<u8> {
         let now = self.now;

@@ -330,7 +330,8 @@ fn refusal_does_not_restore_a_replaced_source() {
     net.grant(&task);
     net.cut.extend((1..6).map(|host| (0, host)));
     net.wait(10_000, |net| net.machine(3).myself.is_primary());
-    net.machine(0).current_epoch = net.machine(3).current_epoch;
+    let newest = net.machine(3).current_epoch;
+    net.set_current_epoch(0, newest);
     net.abort(&task, "refused");
     net.cut.clear();
     net.run(5_000);

@@ -277,6 +277,7 @@ impl Primary {
         let reported = u64::try_from(offset).map_or(Offset(0), Offset);
         // An offset beyond the log is bogus or from another history. Ignore it, but count the ACK as activity.
         let reported = if reported <= end { reported } else { Offset(0) };
+        let before = link.state.confirmed_offset();
         match &mut link.state {
             State::Online { acked, acked_at } => {
                 *acked = (*acked).max(reported);
@@ -298,6 +299,12 @@ impl Primary {
             }
             _ => {}
         }
+        let after = || self.links.get(&id).and_then(|link| link.state.confirmed_offset());
+        debug_assert!(
+            (before..=before.max(Some(end))).contains(&after()),
+            "an ACK changed the offset from {before:?} to {:?}, and the log ends at {end}",
+            after()
+        );
     }
 
     /// Records the durable offset of the replica's append-only file (`FACK`), which follows the offset of an ACK.

@@ -1,0 +1,74 @@
+//! Asserts the invariants of epochs and votes after each input, in builds with debug assertions.
+//!
+//! - The current epoch, this node's config epoch and the epoch of its last vote never decrease, except in a hard reset.
+//! - The current epoch is the highest of the three.
+//! - A change to any of them is critical state, which is saved before the next message is sent.
+//!
+//! They hold for any message and any config file, so a failed assertion is a bug in this crate. The epochs of other nodes
+//! are untrusted input, and are not checked.
+
+use crate::machine::Cluster;
+use crate::node::OwnEpochs;
+
+impl Cluster {
+    /// Asserts that the epochs are consistent, and follow from those after the previous input. O(1).
+    pub(crate) fn assert_invariants(&mut self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let new = OwnEpochs {
+            id: self.myself.id,
+            current: self.current_epoch,
+            config: self.myself.epoch,
+            voted: self.voted_epoch,
+        };
+        debug_assert!(new.config.max(new.voted) <= new.current, "an epoch is too high: {new:?}");
+        let Some(old) = self.checked_epochs.replace(new).filter(|old| *old != new) else { return };
+        debug_assert!(self.has_unsaved_critical_state(), "an epoch is not saved: {old:?} {new:?}");
+        let is_monotonic =
+            new.current >= old.current && new.config >= old.config && new.voted >= old.voted;
+        // A hard reset creates a new node.
+        debug_assert!(is_monotonic || new.id != old.id, "an epoch decreased: {old:?} {new:?}");
+    }
+}
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+mod tests {
+    use crate::machine::UnsavedChanges;
+    use crate::{Cluster, Settings};
+    use base::Millis;
+    use base::random::Random;
+
+    /// Changes a node that has saved epoch 1, as a bug would, and ends the input.
+    fn corrupt(change: impl FnOnce(&mut Cluster)) {
+        let mut node = Cluster::new(Settings::default(), None, Random::from_seed(1), Millis(0));
+        node.take_next_epoch();
+        node.finish();
+        node.file();
+        node.handle_saved();
+        change(&mut node);
+        node.finish();
+    }
+
+    #[test]
+    #[should_panic(expected = "an epoch decreased")]
+    fn decreasing_epoch_is_detected() {
+        corrupt(|node| {
+            node.myself.epoch = 0;
+            node.changed(UnsavedChanges::Critical);
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "an epoch is not saved")]
+    fn vote_without_a_save_is_detected() {
+        corrupt(|node| node.voted_epoch = 1);
+    }
+
+    #[test]
+    #[should_panic(expected = "an epoch is too high")]
+    fn vote_in_a_future_epoch_is_detected() {
+        corrupt(|node| node.voted_epoch = 2);
+    }
+}
