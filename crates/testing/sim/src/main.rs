@@ -14,18 +14,14 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The number of runs between progress lines.
 const PROGRESS_RUNS: u64 = 250;
 
-const HELP: &str = "sim [--failovers N] [--seed S] [--runs-from S] [--mutation NAME|all] [--trace]
+const OPTIONS: &str = "\
+sim [--failovers N | --clusters N] [--seed S] [--runs-from S] [--mutation NAME|all] [--trace]
 
-  --failovers N      Run until N failovers have completed [default: 2000]
+  --failovers N      Simulate replication groups until N failovers have completed [default: 2000]
+  --clusters N       Simulate N clusters instead
   --seed S           Run only this seed and print the result
   --runs-from S      First seed of a campaign [default: 1]
-  --mutation NAME    Break a protocol rule and expect a violation: no-epoch-check,
-                     vote-twice, vote-not-durable, promote-without-quorum, believe-first-answer,
-                     ignore-holdings, ignore-news, stay-primary, keep-history, continue-anything,
-                     continue-anywhere, skip-commands, or all
-  --clusters N       Simulate N clusters instead. Can be combined with --runs-from, --seed and
-                     these mutations: save-late, forget-votes, older-file, one-vote-for-all,
-                     deaf-to-winners, serve-asleep, old-claims, forget-slots, or all
+  --mutation NAME    Break a protocol rule and expect a violation; `all` tries each in turn
   --trace            With --seed, print every event
 
 Exits with 1 if an invariant is violated, a mutation is not detected, or too few faults occurred.";
@@ -52,14 +48,14 @@ impl Options {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if arguments.iter().any(|word| word == "--help" || word == "-h") {
-        println!("{HELP}");
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        println!("{}", help());
         return ExitCode::SUCCESS;
     }
     let options = match parse(&arguments) {
         Ok(options) => options,
         Err(what) => {
-            eprintln!("sim: {what}\n\n{HELP}");
+            eprintln!("sim: {what}\n\n{}", help());
             return ExitCode::from(2);
         }
     };
@@ -78,21 +74,28 @@ fn main() -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+/// Returns the help text. The names of the mutations come from their tables, so that none is omitted.
+fn help() -> String {
+    let groups = Mutation::ALL.map(Mutation::name).join("\n  ");
+    let clusters = cluster::Mutation::ALL.map(cluster::Mutation::name).join("\n  ");
+    format!("{OPTIONS}\n\nMutations:\n  {groups}\n\nMutations with --clusters:\n  {clusters}")
+}
+
 fn parse(arguments: &[String]) -> Result<Options, String> {
     let mut options = Options { failovers: 2_000, first: 1, ..Options::default() };
-    let mut words = arguments.iter();
-    while let Some(word) = words.next() {
-        if word == "--trace" {
+    let mut remaining = arguments.iter();
+    while let Some(argument) = remaining.next() {
+        if argument == "--trace" {
             options.trace = true;
             continue;
         }
-        let value = words.next().ok_or_else(|| format!("{word} requires a value"))?;
+        let value = remaining.next().ok_or_else(|| format!("{argument} requires a value"))?;
         let number = || {
             value
                 .parse()
-                .map_err(|_| format!("invalid value '{value}' for {word}: expected a number"))
+                .map_err(|_| format!("invalid value '{value}' for {argument}: expected a number"))
         };
-        match word.as_str() {
+        match argument.as_str() {
             "--failovers" => options.failovers = number()?,
             "--seed" => options.seed = Some(number()?),
             "--runs-from" => options.first = number()?,
@@ -109,7 +112,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
                 options.mutations.extend(rule);
                 options.cluster_mutations.extend(of_cluster);
             }
-            _ => return Err(format!("unexpected argument '{word}'")),
+            _ => return Err(format!("unexpected argument '{argument}'")),
         }
     }
     Ok(options)

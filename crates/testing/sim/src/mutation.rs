@@ -20,19 +20,19 @@ pub enum Mutation {
     /// A sentinel acts as if the others agreed and voted for it.
     PromoteWithoutQuorum,
     /// A starting server trusts the first sentinel that it queries.
-    BelieveFirstAnswer,
+    TrustFirstSentinel,
     /// A starting server ignores the data that other servers have.
-    IgnoreHoldings,
+    IgnorePeerData,
     /// A sentinel ignores newer configurations.
-    IgnoreNews,
+    IgnoreNewerConfig,
     /// A replaced primary does not become a replica.
     StayPrimary,
     /// A promoted server keeps the replication ID of the old primary.
-    KeepHistory,
+    ReuseReplid,
     /// A primary accepts a partial sync for any replication ID.
-    ContinueAnything,
+    PsyncAnyReplid,
     /// A primary accepts a partial sync from an offset that is no longer in its backlog.
-    ContinueAnywhere,
+    PsyncAnyOffset,
     /// A replica skips some commands, as if it could not apply them.
     SkipCommands,
 }
@@ -44,13 +44,13 @@ impl Mutation {
         Mutation::VoteTwice,
         Mutation::VoteNotDurable,
         Mutation::PromoteWithoutQuorum,
-        Mutation::BelieveFirstAnswer,
-        Mutation::IgnoreHoldings,
-        Mutation::IgnoreNews,
+        Mutation::TrustFirstSentinel,
+        Mutation::IgnorePeerData,
+        Mutation::IgnoreNewerConfig,
         Mutation::StayPrimary,
-        Mutation::KeepHistory,
-        Mutation::ContinueAnything,
-        Mutation::ContinueAnywhere,
+        Mutation::ReuseReplid,
+        Mutation::PsyncAnyReplid,
+        Mutation::PsyncAnyOffset,
         Mutation::SkipCommands,
     ];
 
@@ -61,13 +61,13 @@ impl Mutation {
             Mutation::VoteTwice => "vote-twice",
             Mutation::VoteNotDurable => "vote-not-durable",
             Mutation::PromoteWithoutQuorum => "promote-without-quorum",
-            Mutation::BelieveFirstAnswer => "believe-first-answer",
-            Mutation::IgnoreHoldings => "ignore-holdings",
-            Mutation::IgnoreNews => "ignore-news",
+            Mutation::TrustFirstSentinel => "trust-first-sentinel",
+            Mutation::IgnorePeerData => "ignore-peer-data",
+            Mutation::IgnoreNewerConfig => "ignore-newer-config",
             Mutation::StayPrimary => "stay-primary",
-            Mutation::KeepHistory => "keep-history",
-            Mutation::ContinueAnything => "continue-anything",
-            Mutation::ContinueAnywhere => "continue-anywhere",
+            Mutation::ReuseReplid => "reuse-replid",
+            Mutation::PsyncAnyReplid => "psync-any-replid",
+            Mutation::PsyncAnyOffset => "psync-any-offset",
             Mutation::SkipCommands => "skip-commands",
         }
     }
@@ -112,7 +112,7 @@ type HelloRewrite = fn(&[u8], &Sentinel) -> Option<String>;
 pub(crate) fn hello_rewrite(mutation: Option<Mutation>) -> Option<HelloRewrite> {
     match mutation {
         Some(Mutation::NoEpochCheck) => Some(raise_stale_epoch),
-        Some(Mutation::IgnoreNews) => Some(suppress_update),
+        Some(Mutation::IgnoreNewerConfig) => Some(suppress_update),
         _ => None,
     }
 }
@@ -146,21 +146,21 @@ pub(crate) fn rewrite_command(
 ) -> Vec<Vec<u8>> {
     if let [_, channel, text] = command.as_mut_slice()
         && channel == HELLO_CHANNEL.as_bytes()
-        && let Some(heard) = hello_rewrite(text, sentinel)
+        && let Some(rewritten) = hello_rewrite(text, sentinel)
     {
-        *text = heard.into_bytes();
+        *text = rewritten.into_bytes();
     }
     command
 }
 
 /// Applies a mutation to a reply that a starting server receives.
-pub(crate) fn mutate_reply(mutation: Option<Mutation>, asked: &Peer, answer: Reply) -> Reply {
-    match (mutation, asked) {
-        (Some(Mutation::BelieveFirstAnswer), Peer::Sentinel(_)) => Reply::Null,
-        (Some(Mutation::IgnoreHoldings), Peer::Server(_)) => {
+pub(crate) fn mutate_reply(mutation: Option<Mutation>, peer: &Peer, reply: Reply) -> Reply {
+    match (mutation, peer) {
+        (Some(Mutation::TrustFirstSentinel), Peer::Sentinel(_)) => Reply::Null,
+        (Some(Mutation::IgnorePeerData), Peer::Server(_)) => {
             Reply::bulk("role:slave\r\nslave_repl_offset:0\r\n")
         }
-        _ => answer,
+        _ => reply,
     }
 }
 

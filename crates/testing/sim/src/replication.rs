@@ -259,14 +259,14 @@ impl World {
                 }
             }
             [b"PSYNC", rest @ ..] => {
-                let reaches = self.mutation == Some(Mutation::ContinueAnywhere);
+                let reaches = self.mutation == Some(Mutation::PsyncAnyOffset);
                 let first = |first| if reaches { Offset(0) } else { first };
                 let window = server.log.backlog();
                 let window = window.map(|held| Window { first: first(held.first), end: held.end });
                 let mut rest = rest.to_vec();
                 let current = server.history.replid;
                 if let [replid, _] = rest.as_mut_slice()
-                    && self.mutation == Some(Mutation::ContinueAnything)
+                    && self.mutation == Some(Mutation::PsyncAnyReplid)
                     && *replid != b"?"
                 {
                     *replid = current.as_str().as_bytes();

@@ -268,7 +268,7 @@ impl World {
         let server = &mut self.nodes[node].server;
         server.follows = None;
         server.log.set_mode(Mode::Originate);
-        if self.mutation != Some(Mutation::KeepHistory) {
+        if self.mutation != Some(Mutation::ReuseReplid) {
             server.history.shift(server.log.end(), replid);
         }
         server.primary.set_history(server.history);

@@ -73,20 +73,20 @@ fn mutations_are_detected_without_false_positives() {
         (Mutation::VoteNotDurable, &["voted twice", "two promotions"]),
         (Mutation::PromoteWithoutQuorum, &["promotes node"]),
         (
-            Mutation::BelieveFirstAnswer,
+            Mutation::TrustFirstSentinel,
             &["although a sentinel reported", "although a server reported"],
         ),
-        (Mutation::IgnoreHoldings, &["starts as an empty primary"]),
-        (Mutation::IgnoreNews, &["not converged", "no primary", "was not promoted"]),
+        (Mutation::IgnorePeerData, &["starts as an empty primary"]),
+        (Mutation::IgnoreNewerConfig, &["not converged", "no primary", "was not promoted"]),
         (Mutation::StayPrimary, &["not converged", "no primary"]),
-        (Mutation::KeepHistory, &["has divergent data"]),
-        (Mutation::ContinueAnything, &["has divergent data"]),
-        (Mutation::ContinueAnywhere, &["cannot start the stream at the agreed offset"]),
+        (Mutation::ReuseReplid, &["has divergent data"]),
+        (Mutation::PsyncAnyReplid, &["has divergent data"]),
+        (Mutation::PsyncAnyOffset, &["cannot start the stream at the agreed offset"]),
         (Mutation::SkipCommands, &["has divergent data"]),
     ] {
         // Two mutations rarely have an effect, so their campaigns start near a seed where they do.
         let first = match rule {
-            Mutation::BelieveFirstAnswer => 190,
+            Mutation::TrustFirstSentinel => 190,
             Mutation::VoteNotDurable => 30,
             _ => 100_000,
         };

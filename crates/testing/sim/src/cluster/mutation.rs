@@ -10,19 +10,19 @@ pub enum Mutation {
     /// A restarted node has lost its last vote epoch.
     ForgetVotes,
     /// A restarted node loads the previous version of its config file.
-    OlderFile,
+    LoadStaleConfig,
     /// A candidate counts one vote as a vote from every node.
-    OneVoteForAll,
+    ForgeVotes,
     /// Messages from election winners are dropped.
-    DeafToWinners,
+    DropWinnerMessages,
     /// A source keeps granted slots if it gets no reply from the target.
-    Impatient,
+    AbortGrantOnTimeout,
     /// Clients are not blocked while their slots change owner.
-    ServeHeld,
+    ServeMigratingSlots,
     /// A primary serves clients after a pause without renewing its leases.
-    ServeAsleep,
+    ServeWithoutLease,
     /// An election winner claims its slots with an old epoch.
-    OldClaims,
+    ClaimWithOldEpoch,
     /// A restarted node has lost its slots.
     ForgetSlots,
 }
@@ -32,14 +32,14 @@ impl Mutation {
     pub const ALL: [Mutation; 10] = [
         Mutation::SaveLate,
         Mutation::ForgetVotes,
-        Mutation::OlderFile,
-        Mutation::OneVoteForAll,
-        Mutation::DeafToWinners,
-        Mutation::ServeAsleep,
-        Mutation::OldClaims,
+        Mutation::LoadStaleConfig,
+        Mutation::ForgeVotes,
+        Mutation::DropWinnerMessages,
+        Mutation::ServeWithoutLease,
+        Mutation::ClaimWithOldEpoch,
         Mutation::ForgetSlots,
-        Mutation::Impatient,
-        Mutation::ServeHeld,
+        Mutation::AbortGrantOnTimeout,
+        Mutation::ServeMigratingSlots,
     ];
 
     /// Returns the mutation's name on the command line.
@@ -47,14 +47,14 @@ impl Mutation {
         match self {
             Mutation::SaveLate => "save-late",
             Mutation::ForgetVotes => "forget-votes",
-            Mutation::OlderFile => "older-file",
-            Mutation::OneVoteForAll => "one-vote-for-all",
-            Mutation::DeafToWinners => "deaf-to-winners",
-            Mutation::ServeAsleep => "serve-asleep",
-            Mutation::OldClaims => "old-claims",
+            Mutation::LoadStaleConfig => "load-stale-config",
+            Mutation::ForgeVotes => "forge-votes",
+            Mutation::DropWinnerMessages => "drop-winner-messages",
+            Mutation::ServeWithoutLease => "serve-without-lease",
+            Mutation::ClaimWithOldEpoch => "claim-with-old-epoch",
             Mutation::ForgetSlots => "forget-slots",
-            Mutation::Impatient => "impatient",
-            Mutation::ServeHeld => "serve-held",
+            Mutation::AbortGrantOnTimeout => "abort-grant-on-timeout",
+            Mutation::ServeMigratingSlots => "serve-migrating-slots",
         }
     }
 

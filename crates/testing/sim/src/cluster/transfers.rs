@@ -235,7 +235,7 @@ impl World {
                     return self.process_reply(migration, &answer);
                 }
                 self.end_import(migration);
-                if self.mutation == Some(Mutation::Impatient) {
+                if self.mutation == Some(Mutation::AbortGrantOnTimeout) {
                     return self.end(migration, Err("no reply".to_owned()));
                 }
                 migration.next = MigrationStep::AskAgain;

@@ -198,7 +198,7 @@ impl World {
         let text = match self.mutation {
             Some(Mutation::ForgetVotes) => entry.disk.as_deref().map(without_votes),
             Some(Mutation::ForgetSlots) => entry.disk.as_deref().map(without_slots),
-            Some(Mutation::OlderFile) => entry.older.clone().or(entry.disk.clone()),
+            Some(Mutation::LoadStaleConfig) => entry.older.clone().or(entry.disk.clone()),
             _ => entry.disk.clone(),
         };
         let random = Random::from_seed(seed ^ (host as u64) << 32 ^ entry.lives << 48);
@@ -324,20 +324,20 @@ impl World {
         let Ok(Frame::Complete(_, mut message)) = frame(bytes) else {
             return self.violate("cannot decode a message".to_owned());
         };
-        if self.mutation == Some(Mutation::OldClaims)
+        if self.mutation == Some(Mutation::ClaimWithOldEpoch)
             && let Message::Full(header, _) = &mut message
             && self.checks.has_won(header.sender)
         {
             header.epoch = 0;
         }
-        if self.mutation == Some(Mutation::DeafToWinners)
+        if self.mutation == Some(Mutation::DropWinnerMessages)
             && let Message::Full(header, _) = &message
             && self.checks.has_won(header.sender)
         {
             return;
         }
         let mut messages = vec![message];
-        if self.mutation == Some(Mutation::OneVoteForAll)
+        if self.mutation == Some(Mutation::ForgeVotes)
             && let Message::Full(header, Body::Vote) = &messages[0]
         {
             let header = header.clone();
@@ -410,10 +410,10 @@ impl World {
         let Host { machine, is_frozen, .. } = &self.hosts[host];
         let machine = machine.as_ref().filter(|machine| !is_frozen && machine.is_up());
         // After a pause, a node blocks its clients until its leases are renewed.
-        let waits = self.mutation != Some(Mutation::ServeAsleep);
+        let waits = self.mutation != Some(Mutation::ServeWithoutLease);
         let machine = machine.filter(|machine| !waits || machine.has_lease(self.now));
         let served = |machine: &Machine| match self.mutation {
-            Some(Mutation::ServeHeld) => machine.own_slots(),
+            Some(Mutation::ServeMigratingSlots) => machine.own_slots(),
             _ => machine.own_slots().without(&machine.held_slots()),
         };
         machine.map(served).unwrap_or_default()
