@@ -305,3 +305,40 @@ fn failover_epoch_exceeds_a_configuration_epoch_that_is_above_the_current_epoch(
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
     assert!(net.nodes[0].machine.primary_of(&name).unwrap().1 > 50);
 }
+
+/// The primary's file contains keys that were deleted later. Sentinels that restart with the primary see no new run ID.
+#[test]
+fn primary_with_an_older_file_is_replaced_although_it_has_more_keys() {
+    let id = |digit| RunId::parse(&[digit; 40]).unwrap();
+    for restarted_sentinels in [0, 3] {
+        let mut net = settled(44, 3, 2);
+        let (old, now) = (net.servers[&1].replid, net.now);
+        for server in net.servers.values_mut() {
+            (server.identity, server.offset, server.keys) = (Some((id(b'a'), 1)), 300, 5);
+            server.synced_at = now + Millis(60_000);
+        }
+        (0..restarted_sentinels).for_each(|index| net.kill_sentinel(index));
+        net.kill(1);
+        net.restart(1);
+        let primary = net.servers.get_mut(&1).unwrap();
+        (primary.replid, primary.second, primary.offset) = (id(b'f'), Some((old, 101)), 100);
+        (primary.keys, primary.uptime_seconds) = (50, UNREPLICATED_MAX_SECONDS);
+        (0..restarted_sentinels).for_each(|index| net.restart_sentinel(index));
+        assert!(net.run_until(20_000, |net| net.moved_from(1)), "{restarted_sentinels}");
+    }
+}
+
+#[test]
+fn group_member_without_a_shared_replication_id_is_eligible() {
+    let id = |digit| RunId::parse(&[digit; 40]).unwrap();
+    for (group, is_promoted) in [(b'a', true), (b'b', false)] {
+        let mut net = settled(45, 3, 1);
+        net.servers.get_mut(&1).unwrap().identity = Some((id(b'a'), 1));
+        let replica = net.servers.get_mut(&2).unwrap();
+        (replica.identity, replica.replid) = (Some((id(group), 1)), id(b'f'));
+        replica.never_linked = true;
+        net.run(11_000);
+        net.kill(1);
+        assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), is_promoted);
+    }
+}
