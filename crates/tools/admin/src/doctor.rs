@@ -13,8 +13,10 @@ mod survey;
 mod topology;
 mod visit;
 
+pub use options::command;
+
 use client::ConnectionConfig;
-use options::{Action, Options};
+use options::Options;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 
@@ -25,13 +27,11 @@ const UNREACHABLE: i32 = 2;
 
 /// Runs the subcommand and returns the exit code. `program` is the name used in messages.
 pub fn run(program: &str, args: &[OsString]) -> i32 {
-    let output = match options::parse(args) {
-        Ok(Action::Help) => Ok((options::help(), HEALTHY)),
-        Ok(Action::Version) => Ok((format!("{program} {}\n", env!("CARGO_PKG_VERSION")), HEALTHY)),
-        Ok(Action::Diagnose(options)) => inspect(&options),
-        Err(text) => Err(format!("{text}; see {program} --help")),
+    let options = match options::parse(program, args) {
+        Ok(options) => options,
+        Err(error) => return arguments::report(&error).into(),
     };
-    let result = output.and_then(|(text, code)| {
+    let result = inspect(&options).and_then(|(text, code)| {
         let written = io::stdout().write_all(text.as_bytes());
         written.map_err(|error| format!("cannot write to standard output: {error}"))?;
         Ok(code)

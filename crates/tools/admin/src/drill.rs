@@ -19,8 +19,11 @@ mod target;
 mod throwaway;
 mod writes;
 
+pub use options::command;
+
+use base::output::print_error;
 use client::{ConnectionConfig, Group};
-use options::{Action, Fault, Options};
+use options::{Fault, Options};
 use report::{Report, Round};
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -30,31 +33,18 @@ use target::Target;
 use throwaway::TemporaryGroup;
 use writes::Writer;
 
-/// The exit code for an invalid command line.
-const EXIT_USAGE: i32 = 2;
 /// How long the writer runs before a fault and after recovery.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// Runs the subcommand and returns the exit code. `program` is the name used in messages.
 pub fn run(program: &str, args: &[OsString]) -> i32 {
-    let result = match options::parse(args) {
-        Ok(Action::Help) => return i32::from(write_stdout(options::HELP).is_err()),
-        Ok(Action::Version) => {
-            let text = format!("{program} {}\n", env!("CARGO_PKG_VERSION"));
-            return i32::from(write_stdout(&text).is_err());
-        }
-        Ok(Action::Drill(options)) => drill(&options),
-        Err(text) => {
-            print_error(&format!("{program}: {text}; see {program} --help\n"));
-            return EXIT_USAGE;
-        }
+    let options = match options::parse(program, args) {
+        Ok(options) => options,
+        Err(error) => return arguments::report(&error).into(),
     };
-    match result {
+    match drill(&options) {
         Ok(is_good) => i32::from(!is_good),
-        Err(text) => {
-            print_error(&format!("{program}: {text}\n"));
-            1
-        }
+        Err(text) => print_error(&format!("{program}: {text}\n")),
     }
 }
 
@@ -158,16 +148,7 @@ fn round(
 }
 
 fn print(text: &str) -> Result<(), String> {
-    write_stdout(text).map_err(|error| format!("cannot write to standard output: {error}"))
-}
-
-fn write_stdout(text: &str) -> io::Result<()> {
     let mut out = io::stdout();
-    out.write_all(text.as_bytes())?;
-    out.flush()
-}
-
-fn print_error(text: &str) {
-    // There is nowhere to report a failure to write to standard error.
-    let _ = io::stderr().write_all(text.as_bytes());
+    let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    written.map_err(|error| format!("cannot write to standard output: {error}"))
 }

@@ -9,30 +9,28 @@ mod options;
 mod report;
 mod sizing;
 
-use options::{Action, Options, Source};
+pub use options::command;
+
+use base::output::print_error;
+use options::{Options, Source};
 use sizing::{Load, Sizing};
 use std::ffi::OsString;
 use std::io::{self, Write};
 
-/// The exit code for an invalid command line.
-const EXIT_USAGE: i32 = 2;
-
 /// Runs the subcommand and returns the exit code. `program` is the name used in messages.
 pub fn run(program: &str, args: &[OsString]) -> i32 {
-    let output = match options::parse(args) {
-        Ok(Action::Help) => Ok(options::help()),
-        Ok(Action::Version) => Ok(format!("{program} {}\n", env!("CARGO_PKG_VERSION"))),
-        Ok(Action::Plan(options)) => plan(&options).map_err(|text| (text, 1)),
-        Err(text) => Err((format!("{text}; see {program} --help"), EXIT_USAGE)),
+    let options = match options::parse(program, args) {
+        Ok(options) => options,
+        Err(error) => return arguments::report(&error).into(),
     };
-    let output = output.and_then(|text| {
+    let result = plan(&options).and_then(|text| {
         let written = io::stdout().write_all(text.as_bytes());
-        written.map_err(|error| (format!("cannot write to standard output: {error}"), 1))
+        written.map_err(|error| format!("cannot write to standard output: {error}"))
     });
-    let Err((text, code)) = output else { return 0 };
-    // There is nowhere to report a failure to write to standard error.
-    let _ = io::stderr().write_all(format!("{program}: {text}\n").as_bytes());
-    code
+    match result {
+        Ok(()) => 0,
+        Err(text) => print_error(&format!("{program}: {text}\n")),
+    }
 }
 
 /// Computes the plan and returns the report.

@@ -23,25 +23,17 @@ mod table;
 mod tracker;
 mod welcome;
 
-use base::output::{print_error, print_output};
-use options::{Options, ParsedArgs};
-use std::ffi::OsString;
+pub use options::command;
 
-/// The exit code for an invalid command line.
-const USAGE_EXIT_CODE: i32 = 2;
+use base::output::print_error;
+use options::Options;
+use std::ffi::OsString;
 
 /// Runs `redoubt up` and returns the exit code.
 pub fn main(args: &[OsString]) -> i32 {
     let options = match options::parse(args) {
-        Ok(ParsedArgs::Group(options)) => options,
-        Ok(ParsedArgs::Help) => return print_output(options::HELP),
-        Ok(ParsedArgs::Version) => {
-            return print_output(&format!("redoubt up {}\n", env!("CARGO_PKG_VERSION")));
-        }
-        Err(text) => {
-            print_error(&format!("redoubt up: {text}; see redoubt up --help\n"));
-            return USAGE_EXIT_CODE;
-        }
+        Ok(options) => options,
+        Err(error) => return arguments::report(&error).into(),
     };
     let result = if options.roll {
         roll::run(&options)

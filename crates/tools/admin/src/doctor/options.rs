@@ -1,34 +1,30 @@
 //! The command line of `redoubt doctor`.
 
+use arguments::LoginArgs;
 use base::HostPort;
+use clap::{Command, CommandFactory, Error, FromArgMatches, Parser};
 use client::Login;
-use lexopt::{Arg, Parser, ValueExt};
 use std::ffi::OsString;
 
-/// The text of `--help`, without the options of [`Login`].
-const HELP: &str = "\
+const DESCRIPTION: &str = "\
 Inspects all servers and sentinels of a replication group or cluster, and reports each problem with
 its evidence and the commands that fix it. Makes no changes.
 
-Usage: redoubt doctor [OPTIONS] [ADDRESS...]
+Exit code: 0 if no problem was found, 1 if there are findings, 2 if no node is reachable.";
 
-  ADDRESS                Any server or sentinel, as HOST:PORT or redis://... [default: 127.0.0.1:6379]
-                         Other nodes are discovered from it. Specify several if they may be partitioned.
-
-Options:
-  --json                 Print the findings as JSON
-";
-
-const HELP_END: &str = "  \
-  -h, --help             Print help
-  -V, --version          Print the version
-
-Exit code: 0 if no problem was found, 1 if there are findings, 2 if no node is reachable.
-";
-
-/// Returns the complete help text.
-pub(crate) fn help() -> String {
-    [HELP, Login::HELP, HELP_END].concat()
+#[derive(Parser)]
+#[command(name = "doctor", about = "Diagnose a replication group or cluster and suggest fixes")]
+#[command(version, long_about = DESCRIPTION)]
+struct CommandLine {
+    /// Any server or sentinel, as HOST:PORT or a URI [default: 127.0.0.1:6379]
+    /// Other nodes are discovered from it. Specify several if they may be partitioned.
+    #[arg(value_name = "ADDRESS", verbatim_doc_comment)]
+    addresses: Vec<OsString>,
+    /// Print the findings as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// The addresses to inspect and the output options.
@@ -39,76 +35,47 @@ pub(crate) struct Options {
     pub(crate) login: Login,
 }
 
-/// The action selected by the command line.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Action {
-    Diagnose(Box<Options>),
-    Help,
-    Version,
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    CommandLine::command()
 }
 
-/// Parses the arguments after `redoubt doctor`.
-///
-/// # Errors
-/// Returns a one-line message that names the invalid argument.
-pub(crate) fn parse(args: &[OsString]) -> Result<Action, String> {
-    let mut options = Options::default();
-    let mut parser = Parser::from_args(args);
-    while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-        match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Action::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Action::Version),
-            Arg::Long("json") => options.json = true,
-            Arg::Value(word) => {
-                let address = options.login.take_address(&word.to_string_lossy())?;
-                options.addresses.push(address);
-            }
-            Arg::Long(name) => {
-                let name = format!("--{name}");
-                if options.login.set_flag(&name) {
-                    continue;
-                }
-                if !help().split([' ', ',', '\n']).any(|word| word == name) {
-                    return Err(format!("invalid option '{name}'"));
-                }
-                let value = parser.value().and_then(ValueExt::string);
-                options
-                    .login
-                    .set_value(&name, &value.map_err(|_| format!("{name} requires a value"))?);
-            }
-            Arg::Short(_) => return Err(argument.unexpected().to_string()),
+/// Parses the arguments after `program`.
+pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Options, Error> {
+    arguments::parse(command(), program, args, |matches| {
+        let line = CommandLine::from_arg_matches(matches)?;
+        let (login, mut addresses) = line
+            .login
+            .with_addresses(matches, "addresses", |_| true)
+            .map_err(arguments::invalid)?;
+        if line.addresses.is_empty() {
+            addresses.push(HostPort::new("127.0.0.1", 6379));
         }
-    }
-    if options.addresses.is_empty() {
-        options.addresses.push(HostPort::new("127.0.0.1", 6379));
-    }
-    Ok(Action::Diagnose(Box::new(options)))
+        Ok(Options { addresses, json: line.json, login })
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use arguments::message;
 
-    fn read(line: &str) -> Result<Action, String> {
-        parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
+    fn read(line: &str) -> Result<Options, String> {
+        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        parse("doctor", &args).map_err(|error| message(&error))
     }
 
     #[test]
-    fn every_documented_option_is_accepted() {
-        let help = help();
-        let args = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
-        for name in args.filter(|name| !["--help", "--version"].contains(name)) {
-            let value = if ["--json", "--tls", "--insecure"].contains(&name) { "" } else { "7" };
-            assert!(matches!(read(&format!("{name} {value}")), Ok(Action::Diagnose(_))), "{name}");
-        }
-        assert_eq!(read("-h"), Ok(Action::Help));
-        assert_eq!(read("--version"), Ok(Action::Version));
+    fn every_released_option_is_accepted() {
+        let line = "--json --user 7 --password 7 --password-file 7 --tls --cacert 7 --cert 7 --key 7 \
+                    --sni 7 --insecure --verify-sni";
+        assert!(read(line).unwrap().json);
     }
 
     #[test]
     fn address_defaults_to_localhost() {
-        for (line, expected) in [("", "127.0.0.1:6379"), ("a:1 b:2", "a:1 b:2")] {
-            let Ok(Action::Diagnose(options)) = read(line) else { panic!("{line}") };
+        for (line, expected) in [("", "127.0.0.1:6379"), ("a:1 --json b:2", "a:1 b:2")] {
+            let options = read(line).unwrap();
             let found: Vec<_> = options.addresses.iter().map(HostPort::to_string).collect();
             assert_eq!(found.join(" "), expected);
         }
@@ -120,7 +87,7 @@ mod tests {
             [("--jsn", "--jsn"), ("--user", "--user"), ("db:x", "db:x"), ("-x", "-x")]
         {
             let error = read(line).unwrap_err();
-            assert!(error.contains(word) && !error.contains('\n'), "{line}: {error}");
+            assert!(error.contains(word), "{line}: {error}");
         }
     }
 }

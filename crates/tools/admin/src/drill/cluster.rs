@@ -68,6 +68,7 @@ pub(crate) fn check(way: &ConnectionConfig, primary: &HostPort) -> Result<(), St
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::drill::options;
     use client::Group;
 
     /// Returns the primaries' ports of the selected shards. Shard N has the primary N and, optionally, the replica 10 + N.
@@ -80,7 +81,11 @@ mod tests {
                 slots: [port].into_iter().collect(),
             }
         });
-        let options = Options { address: at(port), faults: vec![fault], ..Options::default() };
+        let options = Options {
+            address: at(port),
+            faults: vec![fault],
+            ..options::parse("drill", &[]).unwrap()
+        };
         let shards = select(shards.collect(), &options)?;
         Ok(shards.iter().map(|shard| shard.group.primary.port).collect())
     }

@@ -1,91 +1,81 @@
 //! The command line of `redoubt plan`.
 
 use crate::plan::sizing::Load;
+use arguments::LoginArgs;
 use base::HostPort;
+use clap::{Args, Command, CommandFactory, Error, FromArgMatches, Parser, ValueEnum};
 use client::Login;
-use lexopt::{Arg, Parser, ValueExt};
 use std::ffi::{OsStr, OsString};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// The text of `--help`, without the options of [`Login`].
-const HELP: &str = "\
-Estimates the host size that a group or cluster needs, and the impact of a node failure.
+const DESCRIPTION: &str =
+    "Estimates the host size that a group or cluster needs, and the impact of a node failure.";
+const UNIFORM_KEYS: &str = "Uniform keys (an alternative to SOURCE and --data)";
+const WORKLOAD: &str = "Workload options (these override measurements)";
+const INFRASTRUCTURE: &str = "Infrastructure options";
+/// The maximum length of a key, field or value.
+const LENGTH_BYTES_MAX: usize = 512 << 20;
 
-Usage: redoubt plan [OPTIONS] [ADDRESS | FILE]
-
-  ADDRESS                Measure the data and current traffic of a live server, HOST:PORT or redis://...;
-                         for a cluster node, all shards are measured
-  FILE                   Measure the data in a snapshot
-
-Workload options (these override measurements):
-  --data SIZE            Memory usage of the data, such as 20gb
-  --keys N               Alternatively, a number of uniform keys, described by:
-  --type TYPE              string, list, set, zset or hash [default: string]
-  --key-bytes N            Length of a key name [default: 20]
-  --value-bytes N          Length of a value or element [default: 64]
-  --elements N             Elements per key, except for strings [default: 10]
-  --field-bytes N          Length of a hash field name [default: 10]
-  --ops N                Requests per second
-  --writes PERCENT       Share of requests that are writes [default: 50]
-  --request-bytes N      Size of a request and its reply [default: 1000]
-  --clients N            Number of connections [default: 1000]
-  --replicas N           Replicas per primary [default: 1]
-
-Infrastructure options:
-  --node SIZE            Memory of the largest available host [default: 128gb]
-  --outage SECONDS       Longest replica outage that must not require a full sync [default: 60]
-  --sync-rate SIZE       Full sync throughput per second [default: 200m]
-
-  --json                 Print the results as JSON
-";
-
-const HELP_END: &str = "  \
-  -h, --help             Print help
-  -V, --version          Print the version
-";
-
-/// Returns the complete help text.
-pub(crate) fn help() -> String {
-    [HELP, Login::HELP, HELP_END].concat()
+#[derive(Parser)]
+#[command(name = "plan", about = "Estimate the host size for a group or cluster")]
+#[command(version, long_about = DESCRIPTION)]
+struct CommandLine {
+    /// What to measure: a snapshot file, or the data and current traffic of a live server at HOST:PORT
+    /// or a URI. For a cluster node, all shards are measured. The last source is used.
+    #[arg(value_name = "SOURCE", verbatim_doc_comment)]
+    sources: Vec<OsString>,
+    /// Print the results as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[command(flatten)]
+    shape: Shape,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// A value type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
     String,
     List,
     Set,
+    #[value(name = "zset")]
     SortedSet,
     Hash,
 }
 
-impl Kind {
-    const ALL: [(&str, Kind); 5] = [
-        ("string", Kind::String),
-        ("list", Kind::List),
-        ("set", Kind::Set),
-        ("zset", Kind::SortedSet),
-        ("hash", Kind::Hash),
-    ];
-}
-
 /// A dataset of uniform keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+#[command(next_help_heading = UNIFORM_KEYS)]
 pub(crate) struct Shape {
-    pub(crate) kind: Kind,
+    /// Number of keys
+    #[arg(long, value_name = "N", value_parser = amount, default_value = "0")]
+    #[arg(hide_default_value = true)]
     pub(crate) keys: u64,
+    /// Type of the keys
+    #[arg(long = "type", value_name = "TYPE", default_value = "string")]
+    pub(crate) kind: Kind,
+    /// Length of a key name
+    #[arg(long, value_name = "N", value_parser = length, default_value = "20")]
     pub(crate) key_bytes: usize,
+    /// Length of a hash field name
+    #[arg(long, value_name = "N", value_parser = length, default_value = "10")]
     pub(crate) field_bytes: usize,
+    /// Length of a value or element
+    #[arg(long, value_name = "N", value_parser = length, default_value = "64")]
     pub(crate) value_bytes: usize,
+    /// Elements per key, except for strings
+    #[arg(long, value_name = "N", value_parser = amount, default_value = "10")]
     pub(crate) elements: u64,
 }
 
 impl fmt::Display for Shape {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name =
-            Kind::ALL.iter().find(|(_, kind)| *kind == self.kind).map_or("", |(name, _)| name);
-        write!(out, "{} keys of type {name}", self.keys)
+        let kind = self.kind.to_possible_value().unwrap_or_default();
+        write!(out, "{} keys of type {}", self.keys, kind.get_name())
     }
 }
 
@@ -100,16 +90,36 @@ pub(crate) enum Source {
 }
 
 /// The load parameters specified on the command line.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+#[command(next_help_heading = WORKLOAD)]
 pub(crate) struct Overrides {
+    /// Memory usage of the data, such as 20gb
+    #[arg(long, value_name = "SIZE", value_parser = amount)]
     data: Option<u64>,
+    /// Requests per second
+    #[arg(long, value_name = "N", value_parser = amount)]
     ops: Option<u64>,
+    /// Share of requests that are writes [default: 50]
+    #[arg(long = "writes", value_name = "PERCENT", value_parser = amount)]
     writes_percent: Option<u64>,
+    /// Size of a request and its reply [default: 1000]
+    #[arg(long, value_name = "N", value_parser = amount)]
     request_bytes: Option<u64>,
+    /// Number of connections [default: 1000]
+    #[arg(long, value_name = "N", value_parser = amount)]
     clients: Option<u64>,
+    /// Replicas per primary [default: 1]
+    #[arg(long, value_name = "N", value_parser = amount)]
     replicas: Option<u64>,
+    /// Memory of the largest available host [default: 128gb]
+    #[arg(long, value_name = "SIZE", value_parser = amount, help_heading = INFRASTRUCTURE)]
     node: Option<u64>,
+    /// Longest replica outage that must not require a full sync [default: 60]
+    #[arg(long = "outage", value_name = "SECONDS", value_parser = amount)]
+    #[arg(help_heading = INFRASTRUCTURE)]
     outage_s: Option<u64>,
+    /// Full sync throughput per second [default: 200m]
+    #[arg(long, value_name = "SIZE", value_parser = amount, help_heading = INFRASTRUCTURE)]
     sync_rate: Option<u64>,
 }
 
@@ -156,133 +166,75 @@ pub(crate) struct Options {
     pub(crate) login: Login,
 }
 
-/// The action selected by the command line.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Action {
-    Plan(Box<Options>),
-    Help,
-    Version,
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    CommandLine::command()
 }
 
-/// Parses the arguments after `redoubt plan`.
-///
-/// # Errors
-/// Returns a one-line message that names the invalid argument.
-pub(crate) fn parse(args: &[OsString]) -> Result<Action, String> {
-    let mut login = Login::default();
-    let (mut overrides, mut source, mut json) = (Overrides::default(), Source::Manual, false);
-    let mut shape = Shape {
-        kind: Kind::String,
-        keys: 0,
-        key_bytes: 20,
-        field_bytes: 10,
-        value_bytes: 64,
-        elements: 10,
-    };
-    let mut parser = Parser::from_args(args);
-    while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-        match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Action::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Action::Version),
-            Arg::Long("json") => json = true,
-            Arg::Value(word) => source = self::source(&mut login, &word)?,
-            Arg::Long(name) => {
-                let name = format!("--{name}");
-                if login.set_flag(&name) {
-                    continue;
-                }
-                if !help().split([' ', ',', '\n']).any(|word| word == name) {
-                    return Err(format!("invalid option '{name}'"));
-                }
-                let value = parser.value().and_then(ValueExt::string);
-                let value = value.map_err(|_| format!("{name} requires a value"))?;
-                if !login.set_value(&name, &value) {
-                    apply_option(&mut overrides, &mut shape, &name, &value)
-                        .ok_or_else(|| format!("{name}: invalid value '{value}'"))?;
-                }
-            }
-            Arg::Short(_) => return Err(argument.unexpected().to_string()),
-        }
-    }
-    if shape.keys > 0 && source == Source::Manual {
-        source = Source::Shape(shape);
-    }
-    Ok(Action::Plan(Box::new(Options { source, overrides, json, login })))
+/// Parses the arguments after `program`. A source is a snapshot if the file exists, and an address otherwise.
+pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Options, Error> {
+    arguments::parse(command(), program, args, |matches| {
+        let line = CommandLine::from_arg_matches(matches)?;
+        let is_address = |source: &OsStr| !Path::new(source).is_file();
+        let (login, addresses) = line
+            .login
+            .with_addresses(matches, "sources", is_address)
+            .map_err(|error| arguments::invalid(format!("{error}, and no such file exists")))?;
+        let source = match (line.sources.last(), addresses.last()) {
+            (Some(last), Some(address)) if is_address(last) => Source::Server(address.clone()),
+            (Some(last), _) => Source::Snapshot(last.into()),
+            (None, _) if line.shape.keys > 0 => Source::Shape(line.shape),
+            (None, _) => Source::Manual,
+        };
+        Ok(Options { source, overrides: line.overrides, json: line.json, login })
+    })
 }
 
-/// Applies a load option. Returns `None` if `value` is invalid.
-fn apply_option(
-    overrides: &mut Overrides,
-    shape: &mut Shape,
-    name: &str,
-    value: &str,
-) -> Option<()> {
-    if name == "--type" {
-        shape.kind = Kind::ALL.iter().find(|(known, _)| *known == value)?.1;
-        return Some(());
-    }
-    let amount = u64::try_from(conf::parse_bytes(value.as_bytes())?).ok()?;
-    let length = usize::try_from(amount).ok().filter(|length| *length <= 512 << 20);
-    let number = match name {
-        "--key-bytes" => return length.map(|length| shape.key_bytes = length),
-        "--value-bytes" => return length.map(|length| shape.value_bytes = length),
-        "--field-bytes" => return length.map(|length| shape.field_bytes = length),
-        "--keys" => {
-            shape.keys = amount;
-            return Some(());
-        }
-        "--elements" => {
-            shape.elements = amount;
-            return Some(());
-        }
-        "--data" => &mut overrides.data,
-        "--ops" => &mut overrides.ops,
-        "--writes" => &mut overrides.writes_percent,
-        "--request-bytes" => &mut overrides.request_bytes,
-        "--clients" => &mut overrides.clients,
-        "--replicas" => &mut overrides.replicas,
-        "--node" => &mut overrides.node,
-        "--outage" => &mut overrides.outage_s,
-        "--sync-rate" => &mut overrides.sync_rate,
-        _ => return None,
-    };
-    *number = Some(amount);
-    Some(())
+fn amount(text: &str) -> Result<u64, &'static str> {
+    let amount = conf::parse_bytes(text.as_bytes()).and_then(|amount| u64::try_from(amount).ok());
+    amount.ok_or("expected a number with an optional unit, such as 100k or 20gb")
 }
 
-/// Interprets an argument as a snapshot if the file exists, and as an address otherwise.
-fn source(login: &mut Login, word: &OsStr) -> Result<Source, String> {
-    let path = PathBuf::from(word);
-    if path.is_file() {
-        return Ok(Source::Snapshot(path));
-    }
-    let address = login.take_address(&word.to_string_lossy());
-    address.map(Source::Server).map_err(|text| format!("{text}, and no such file exists"))
+fn length(text: &str) -> Result<usize, &'static str> {
+    let length = usize::try_from(amount(text)?).ok();
+    length.filter(|length| *length <= LENGTH_BYTES_MAX).ok_or("expected at most 512mb")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use arguments::message;
 
     fn read(line: &str) -> Result<Options, String> {
         let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        match parse(&args)? {
-            Action::Plan(options) => Ok(*options),
-            other => panic!("{other:?}"),
-        }
+        parse("plan", &args).map_err(|error| message(&error))
     }
 
     #[test]
-    fn every_documented_option_is_accepted() {
-        let help = help();
-        let args = help.split([' ', ',', '\n']).filter(|word| word.starts_with("--"));
-        for name in args.filter(|name| !["--help", "--version"].contains(name)) {
-            let value = match name {
-                "--json" | "--tls" | "--insecure" => "",
-                "--type" => "zset",
-                _ => "7",
-            };
-            assert!(read(&format!("{name} {value}")).is_ok(), "{name}");
+    fn every_released_option_is_accepted() {
+        let line = "--data 7 --ops 7 --writes 7 --request-bytes 7 --clients 7 --replicas 7 --node 7 --outage 7 \
+                    --sync-rate 7 --json --tls --keys 1k --type zset --key-bytes 1 --field-bytes 2 \
+                    --value-bytes 3 --elements 4";
+        let shape = Shape {
+            keys: 1000,
+            kind: Kind::SortedSet,
+            key_bytes: 1,
+            field_bytes: 2,
+            value_bytes: 3,
+            elements: 4,
+        };
+        assert_eq!(shape.to_string(), "1000 keys of type zset");
+        assert_eq!(read(line).unwrap().source, Source::Shape(shape));
+    }
+
+    #[test]
+    fn the_last_source_is_measured() {
+        for (line, expected) in [
+            ("", Source::Manual),
+            ("Cargo.toml h:1 --keys 7", Source::Server(HostPort::new("h", 1))),
+            ("h:1 Cargo.toml", Source::Snapshot("Cargo.toml".into())),
+        ] {
+            assert_eq!(read(line).unwrap().source, expected, "{line}");
         }
     }
 
@@ -319,10 +271,11 @@ mod tests {
             ("--data x", "x"),
             ("--data", "--data"),
             ("--type tree", "tree"),
+            ("--value-bytes 1gb", "1gb"),
             ("absent.rdb", "absent.rdb"),
         ] {
             let error = read(line).unwrap_err();
-            assert!(error.contains(word) && !error.contains('\n'), "{line}: {error}");
+            assert!(error.contains(word), "{line}: {error}");
         }
     }
 }

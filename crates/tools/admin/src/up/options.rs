@@ -1,190 +1,122 @@
 //! The command line of `redoubt up`.
 
-use lexopt::{Arg, Parser, ValueExt};
+use clap::{Command, CommandFactory, Error, FromArgMatches, Parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The output of `--help`.
-pub(super) const HELP: &str = "\
+const DESCRIPTION: &str = "\
 Run a highly available replication group on this host. Each node is a server with an embedded sentinel.
 
 When restarted with the same directory, the group keeps its data, roles and options (except
-for --no-restart). Options on the command line override the stored values.
+for --no-restart). Options on the command line override the stored values.";
 
-Usage: redoubt up [OPTIONS]
-
-Options:
-  --dir DIR              Data directory of the group; can be moved while the group is stopped
-                         [default: redoubt-group]
-  --port PORT            Port of the first node; node i uses PORT + i [default: 6379]
-  --sentinel-port PORT   Sentinel port of the first node; node i uses PORT + i [default: 26379]
-  --bind ADDRESS         Address to listen on, or a quoted list of addresses; the first one is
-                         announced to clients [default: 127.0.0.1]
-  --password PASSWORD    Password for all servers and sentinels; empty for no password
-  --user USER            ACL user that the nodes log in as, with --password; required if --conf
-                         disables or restricts the default user
-  --tls                  Use TLS on all ports, with certificates generated in DIR/tls
-  --conf FILE            Settings for every node, in redis.conf syntax; the file is copied to DIR
-  --nodes NODES          Number of nodes [default: 3]
-  --name NAME            Group name that Sentinel clients use [default: mymaster]
-  --down-after MS        Milliseconds without a reply before a node is considered down
-                         [default: 1000]
-  --failover-timeout MS  Failover timeout in milliseconds [default: 10000]
-  --cluster              Run a Redis Cluster instead, in redoubt-cluster on ports from 7000; cannot be
-                         used with --nodes, --name, --sentinel-port or --failover-timeout
-  --shards SHARDS        Number of shards in the cluster [default: 3]
-  --replicas REPLICAS    Number of replicas per shard [default: 1]
-  --no-restart           Do not restart nodes that exit
-  --roll                 Rolling upgrade: restart the nodes of the running group or cluster in DIR one
-                         at a time, with this binary; no acknowledged write is lost
-  -h, --help             Print help
-  -V, --version          Print the version
-";
+/// The options that do not apply to a cluster.
+const GROUP_ONLY: [&str; 4] = ["nodes", "name", "sentinel_port", "failover_timeout"];
 
 /// The command-line options. An option that is `None` keeps its stored value, or takes its default in a new group.
 #[allow(clippy::struct_excessive_bools, reason = "each flag is a separate option")]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Parser)]
+#[command(name = "up", about = "Run a highly available group or a cluster on this host")]
+#[command(version, long_about = DESCRIPTION)]
 pub(super) struct Options {
+    /// Data directory; can be moved while the group is stopped [default: redoubt-group]
+    #[arg(long, value_parser = arguments::path(), default_value = "", hide_default_value = true)]
     pub(super) dir: PathBuf,
+    /// Port of the first node; node i uses PORT + i [default: 6379]
+    #[arg(long)]
     pub(super) port: Option<u16>,
+    /// Sentinel port of the first node; node i uses PORT + i [default: 26379]
+    #[arg(long, value_name = "PORT")]
     pub(super) sentinel_port: Option<u16>,
+    /// Address to listen on, or a quoted list of addresses; the first one is
+    /// announced to clients [default: 127.0.0.1]
+    #[arg(long, value_name = "ADDRESS", verbatim_doc_comment)]
     pub(super) bind: Option<String>,
+    /// Password for all servers and sentinels; empty for no password
+    #[arg(long)]
     pub(super) password: Option<String>,
+    /// ACL user that the nodes log in as, with --password; required if --conf
+    /// disables or restricts the default user
+    #[arg(long, verbatim_doc_comment)]
     pub(super) user: Option<String>,
-    pub(super) conf: Option<PathBuf>,
-    pub(super) nodes: Option<u16>,
-    pub(super) name: Option<String>,
-    pub(super) down_after: Option<u64>,
-    pub(super) failover_timeout: Option<u64>,
-    pub(super) no_restart: bool,
+    /// Use TLS on all ports, with certificates generated in DIR/tls
+    #[arg(long)]
     pub(super) tls: bool,
-    pub(super) roll: bool,
+    /// Settings for every node, in redis.conf syntax; the file is copied to DIR
+    #[arg(long, value_name = "FILE", value_parser = arguments::path())]
+    pub(super) conf: Option<PathBuf>,
+    /// Number of nodes [default: 3]
+    #[arg(long)]
+    pub(super) nodes: Option<u16>,
+    /// Group name that Sentinel clients use [default: mymaster]
+    #[arg(long)]
+    pub(super) name: Option<String>,
+    /// Milliseconds without a reply before a node is considered down [default: 1000]
+    #[arg(long, value_name = "MS")]
+    pub(super) down_after: Option<u64>,
+    /// Failover timeout in milliseconds [default: 10000]
+    #[arg(long, value_name = "MS")]
+    pub(super) failover_timeout: Option<u64>,
+    /// Run a Redis Cluster instead, in redoubt-cluster on ports from 7000; cannot be
+    /// used with --nodes, --name, --sentinel-port or --failover-timeout
+    #[arg(long, conflicts_with_all = GROUP_ONLY, verbatim_doc_comment)]
     pub(super) cluster: bool,
+    /// Number of shards in the cluster [default: 3]
+    // `requires` alone is not enforced if another option conflicts with `--cluster`.
+    #[arg(long, requires = "cluster", conflicts_with_all = GROUP_ONLY)]
     pub(super) shards: Option<u16>,
+    /// Number of replicas per shard [default: 1]
+    #[arg(long, requires = "cluster", conflicts_with_all = GROUP_ONLY)]
     pub(super) replicas: Option<u16>,
+    /// Do not restart nodes that exit
+    #[arg(long)]
+    pub(super) no_restart: bool,
+    /// Rolling upgrade: restart the nodes of the running group or cluster in DIR one
+    /// at a time, with this binary; no acknowledged write is lost
+    #[arg(long, verbatim_doc_comment)]
+    pub(super) roll: bool,
 }
 
-/// The action that the command line requests.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum ParsedArgs {
-    Group(Box<Options>),
-    Help,
-    Version,
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    Options::command()
 }
 
-/// Parses `args`, the arguments after `redoubt up`.
-///
-/// # Errors
-/// Returns a one-line error that names the invalid argument.
-pub(super) fn parse(args: &[OsString]) -> Result<ParsedArgs, String> {
-    let mut options = Options::default();
-    let mut parser = Parser::from_args(args);
-    while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-        let Arg::Long(name) = argument else {
-            match argument {
-                Arg::Short('h') => return Ok(ParsedArgs::Help),
-                Arg::Short('V' | 'v') => return Ok(ParsedArgs::Version),
-                other => return Err(other.unexpected().to_string()),
-            }
-        };
-        let name = name.to_owned();
-        let mut text = || parser.value()?.string();
-        let result = match name.as_str() {
-            "help" => return Ok(ParsedArgs::Help),
-            "version" => return Ok(ParsedArgs::Version),
-            "no-restart" => {
-                options.no_restart = true;
-                Ok(())
-            }
-            "tls" => {
-                options.tls = true;
-                Ok(())
-            }
-            "roll" => {
-                options.roll = true;
-                Ok(())
-            }
-            "cluster" => {
-                options.cluster = true;
-                Ok(())
-            }
-            "dir" => parser.value().map(|dir| options.dir = dir.into()),
-            "conf" => parser.value().map(|conf| options.conf = Some(conf.into())),
-            "bind" => text().map(|bind| options.bind = Some(bind)),
-            "password" => text().map(|password| options.password = Some(password)),
-            "user" => text().map(|user| options.user = Some(user)),
-            "name" => text().map(|name| options.name = Some(name)),
-            "port" => number(&mut parser, &mut options.port),
-            "sentinel-port" => number(&mut parser, &mut options.sentinel_port),
-            "shards" => number(&mut parser, &mut options.shards),
-            "replicas" => number(&mut parser, &mut options.replicas),
-            "nodes" => number(&mut parser, &mut options.nodes),
-            "down-after" => number(&mut parser, &mut options.down_after),
-            "failover-timeout" => number(&mut parser, &mut options.failover_timeout),
-            _ => return Err(format!("invalid option '--{name}'")),
-        };
-        result.map_err(|error| match error {
-            lexopt::Error::MissingValue { .. } => format!("--{name} requires a value"),
-            error => format!("--{name}: {error}"),
-        })?;
+/// Parses the arguments after `redoubt up`.
+pub(super) fn parse(args: &[OsString]) -> Result<Options, Error> {
+    let mut options = arguments::parse(command(), "redoubt up", args, Options::from_arg_matches)?;
+    if options.dir.as_os_str().is_empty() {
+        options.dir = if options.cluster { "redoubt-cluster" } else { "redoubt-group" }.into();
     }
-    options.validate().map(Box::new).map(ParsedArgs::Group)
-}
-
-impl Options {
-    /// Rejects conflicting options and applies the default directory.
-    fn validate(mut self) -> Result<Options, String> {
-        let of_groups = [
-            ("--nodes", self.nodes.is_some()),
-            ("--name", self.name.is_some()),
-            ("--sentinel-port", self.sentinel_port.is_some()),
-            ("--failover-timeout", self.failover_timeout.is_some()),
-        ];
-        let of_clusters =
-            [("--shards", self.shards.is_some()), ("--replicas", self.replicas.is_some())];
-        let others: &[(&str, bool)] = if self.cluster { &of_groups } else { &of_clusters };
-        if let Some((name, _)) = others.iter().find(|(_, is_given)| *is_given) {
-            let with = if self.cluster { "cannot be used with" } else { "requires" };
-            return Err(format!("{name} {with} --cluster"));
-        }
-        if self.dir.as_os_str().is_empty() {
-            self.dir = if self.cluster { "redoubt-cluster" } else { "redoubt-group" }.into();
-        }
-        Ok(self)
-    }
-}
-
-fn number<T>(parser: &mut Parser, into: &mut Option<T>) -> Result<(), lexopt::Error>
-where
-    T: std::str::FromStr<Err = std::num::ParseIntError>,
-{
-    *into = Some(parser.value()?.parse()?);
-    Ok(())
+    Ok(options)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use arguments::message;
 
-    fn read(line: &str) -> Result<ParsedArgs, String> {
+    fn read(line: &str) -> Result<Options, String> {
         let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        parse(&args)
+        parse(&args).map_err(|error| message(&error))
     }
 
     #[test]
-    fn every_option_in_the_help_is_accepted() {
-        let names = HELP.lines().filter_map(|line| line.trim_start().strip_prefix("--"));
-        let names: Vec<&str> = names.filter_map(|rest| rest.split(' ').next()).collect();
-        assert_eq!(names.len(), 17);
-        for name in names {
-            let value =
-                if ["no-restart", "tls", "roll", "cluster"].contains(&name) { "" } else { "7" };
-            let with = if ["shards", "replicas"].contains(&name) { "--cluster " } else { "" };
-            let line = format!("{with}--{name} {value}");
-            assert!(matches!(read(&line), Ok(ParsedArgs::Group(_))), "{line}");
+    fn every_released_option_is_accepted() {
+        for line in [
+            "--dir 7 --port 7 --sentinel-port 7 --bind 7 --password 7 --user 7 --tls --conf 7",
+            "--nodes 7 --name 7 --down-after 7 --failover-timeout 7 --no-restart --roll",
+            "--shards 7 --replicas 7 --cluster",
+        ] {
+            assert!(read(line).is_ok(), "{line}");
         }
-        assert_eq!(read("--port 1 -h"), Ok(ParsedArgs::Help));
-        assert_eq!(read("--version"), Ok(ParsedArgs::Version));
+    }
+
+    #[test]
+    fn the_default_directory_depends_on_the_mode() {
+        for (line, dir) in [("", "redoubt-group"), ("--cluster --dir=", "redoubt-cluster")] {
+            assert_eq!(read(line).unwrap().dir, PathBuf::from(dir), "{line}");
+        }
     }
 
     #[test]
@@ -197,7 +129,7 @@ mod tests {
             ..Options::default()
         };
         let found = read("--dir d --port=7 --password= --no-restart");
-        assert_eq!(found, Ok(ParsedArgs::Group(Box::new(expected))));
+        assert_eq!(found, Ok(expected));
     }
 
     #[test]
@@ -211,11 +143,12 @@ mod tests {
             ("--no-restart=yes", "--no-restart"),
             ("-x", "-x"),
             ("group", "group"),
-            ("--shards 2", "--shards"),
+            ("--shards 2", "--cluster"),
+            ("--shards 2 --nodes 3", "--shards"),
             ("--cluster --nodes 3", "--nodes"),
         ] {
             let error = read(line).unwrap_err();
-            assert!(error.contains(word) && !error.contains('\n'), "{line}: {error}");
+            assert!(error.contains(word), "{line}: {error}");
         }
     }
 }
