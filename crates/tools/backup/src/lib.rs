@@ -45,6 +45,7 @@ mod verification;
 mod watermark;
 mod writer;
 
+pub use options::command;
 pub use status::metric_catalog;
 
 use client::ConnectionConfig;
@@ -56,9 +57,6 @@ use servers::Servers;
 use std::ffi::{OsStr, OsString};
 use store::{Location, Store};
 
-/// The exit code for an invalid command line.
-const USAGE_ERROR: i32 = 2;
-
 /// Runs the subcommand with `arguments` and returns the exit code. `program` is the name in messages.
 pub fn run(program: &str, arguments: &[OsString]) -> i32 {
     if let [subcommand, parent, rest @ ..] = arguments
@@ -67,19 +65,14 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
         warn(&format!("Cannot start the scratch server: {}", scratch::exec_server(parent, rest)));
         return 1;
     }
-    let result = match options::parse(arguments) {
-        Ok(Request::Help) => Ok(options::help()),
-        Ok(Request::Version) => Ok(format!("{program} {}\n", env!("CARGO_PKG_VERSION"))),
+    let result = match options::parse(program, arguments) {
         Ok(Request::Store { address, key_file, task }) => {
             perform(Location { address: &address, key_file: key_file.as_deref() }, &task)
         }
         Ok(Request::Import { files, destination }) => {
             restore_into(&files.into_iter().map(Source::File).collect::<Vec<_>>(), &destination)
         }
-        Err(error) => {
-            warn(&format!("{error}; see {program} --help"));
-            return USAGE_ERROR;
-        }
+        Err(error) => return arguments::report(&error).into(),
     };
     match result {
         Ok(text) => {

@@ -1,84 +1,117 @@
 //! The command line of `redoubt backup`.
+//!
+//! The subcommand is a positional argument, because options may precede it and most options are accepted with every
+//! subcommand. A value is parsed only if the subcommand uses it.
 
 use crate::gather::Goal;
 use crate::schedule::Schedule;
 use crate::search::{Filter, Pattern};
 use crate::store;
 use crate::time::{self, DAY, Moment};
+use arguments::{LoginArgs, invalid};
 use base::{HostPort, Millis};
+use clap::{Command, CommandFactory, Error, FromArgMatches, Parser, ValueEnum};
 use client::Login;
-use lexopt::{Arg, Parser, ValueExt};
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-/// The text of `--help`, up to the options of [`Login`].
-const HELP: &str = "\
+const DESCRIPTION: &str = "\
 Continuous backup and point-in-time restore of a replication group or a cluster. The backup reads the
 replication stream, so the servers need no disk for it, and it stays less than a second behind.
 
-Usage: redoubt backup run STORE [ADDRESS]     back up continuously; ADDRESS is any server or sentinel
-                                              of the group or cluster (127.0.0.1:6379)
-       redoubt backup sync STORE [ADDRESS]    wait until all acknowledged writes are in the store
-       redoubt backup list STORE              show the backups and their gaps
-       redoubt backup verify STORE [NAME]     test a restore, by default of the latest state
-       redoubt backup log STORE               print the stored commands with their times
-       redoubt backup restore STORE TARGET    restore into a server directory or a file NAME.rdb
-       redoubt backup restore STORE ADDRESS   restore into a running group or cluster
-       redoubt backup restore RDB... ADDRESS  import RDB files into a running group or cluster
-       redoubt backup rekey STORE             change the passphrase of an encrypted store
+  run STORE [ADDRESS]     Back up continuously
+  sync STORE [ADDRESS]    Wait until all acknowledged writes are in the store
+  list STORE              Show the backups and their gaps
+  verify STORE [NAME]     Test a restore, by default of the latest state
+  log STORE               Print the stored commands with their times
+  restore STORE TARGET    Restore into a server directory or a file NAME.rdb
+  restore STORE ADDRESS   Restore into a running group or cluster
+  restore RDB... ADDRESS  Import RDB files into a running group or cluster
+  rekey STORE             Change the passphrase of an encrypted store
 
-STORE is a directory, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX. Credentials come
-from the provider's environment variables, an AWS profile, or the role of the host or pod.
+ADDRESS is any server or sentinel of the group or cluster; run and sync default to 127.0.0.1:6379.";
 
-  --key-file FILE        encrypt the store with the passphrase or age identity in this file
-  --new-key-file FILE    with rekey: the new passphrase or age identity
+const STORE: &str = "\
+A directory, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX. Credentials come
+from the provider's environment variables, an AWS profile, or the role of the host or pod.";
 
-Options of run:
-  --once                 exit when the snapshot is complete, for a cluster that of each shard
-  --wait TIME            with --once: fail if no server is reachable for this long in total;
-                         with sync: fail after this long (1m)
-  --every TIME           interval between snapshots, such as 30m, 24h or 7d (24h)
-  --snapshot-time HH:MM  take snapshots at this time of day, in UTC
-  --keep TIME            retention period for point-in-time restore (30d); the newest verified backup
-                         is never removed
-  --listen PORT          serve /status, /ready, /live and /metrics over HTTP
-
-Options of restore:
-  --to TIME              restore the state at this time: 2026-12-24T02:03:04.567Z, or Unix seconds or
-                         milliseconds; a time without a fraction includes its entire second
-  --before COMMAND       restore the state before the last such command: FLUSHALL, FLUSHDB, 'DEL key'
-  --flush                delete all data from the running servers first; without it, only keys that the
-                         backup also has are replaced
-
-Options of log:
-  --grep PATTERN         print only commands that match this regular expression, ignoring case
-  --from TIME            start at this time; --to sets the end
-
-Options for the servers:
-";
-
-const HELP_END: &str = "
-  -h, --help             print this text
-  -V, --version          print the version
-";
+const RUN: &str = "Options of run";
+const RESTORE: &str = "Options of restore";
+const LOG: &str = "Options of log";
 
 /// The default of `--wait`.
 const WAIT: Millis = Millis(60_000);
 /// The default of `--keep`.
 const KEEP: Millis = Millis(30 * DAY.0);
-/// Options that apply to one subcommand, and are errors with any other.
-const EXCLUSIVE: [(&str, &str); 5] = [
-    ("--snapshot-time", "run"),
-    ("--before", "restore"),
-    ("--grep", "log"),
-    ("--from", "log"),
-    ("--new-key-file", "rekey"),
-];
 
-/// The text of `--help`.
-pub(crate) fn help() -> String {
-    [HELP, Login::HELP, HELP_END].concat()
+#[derive(Parser)]
+#[command(name = "backup", about = "Continuous backup and point-in-time restore")]
+#[command(version, long_about = DESCRIPTION)]
+struct CommandLine {
+    /// The operation to perform
+    #[arg(value_name = "COMMAND")]
+    subcommand: Subcommand,
+    #[arg(help = STORE)]
+    store: OsString,
+    /// The ADDRESS, NAME or TARGET of the command
+    #[arg(value_name = "OPERAND")]
+    operands: Vec<OsString>,
+    /// Encrypt the store with the passphrase or age identity in this file
+    #[arg(long, value_name = "FILE", value_parser = arguments::path())]
+    key_file: Option<PathBuf>,
+    /// With rekey: the new passphrase or age identity
+    #[arg(long, value_name = "FILE", value_parser = arguments::path())]
+    new_key_file: Option<PathBuf>,
+    /// Exit when the snapshot is complete, for a cluster that of each shard
+    #[arg(long, help_heading = RUN)]
+    once: bool,
+    /// With --once: fail if no server is reachable for this long in total;
+    /// with sync: fail after this long [default: 1m]
+    #[arg(long, value_name = "TIME", help_heading = RUN, verbatim_doc_comment)]
+    wait: Option<String>,
+    /// Interval between snapshots, such as 30m, 24h or 7d [default: 24h]
+    #[arg(long, value_name = "TIME", help_heading = RUN)]
+    every: Option<String>,
+    /// Take snapshots at this time of day, in UTC
+    #[arg(long, value_name = "HH:MM", help_heading = RUN)]
+    snapshot_time: Option<String>,
+    /// Retention period for point-in-time restore; the newest verified backup is
+    /// never removed [default: 30d]
+    #[arg(long, value_name = "TIME", help_heading = RUN, verbatim_doc_comment)]
+    keep: Option<String>,
+    /// Serve /status, /ready, /live and /metrics over HTTP
+    #[arg(long, value_name = "PORT", help_heading = RUN)]
+    listen: Option<String>,
+    /// Restore the state at this time: 2026-12-24T02:03:04.567Z, or Unix seconds or
+    /// milliseconds; a time without a fraction includes its entire second
+    #[arg(long, value_name = "TIME", help_heading = RESTORE, verbatim_doc_comment)]
+    to: Option<String>,
+    /// Restore the state before the last such command: FLUSHALL, FLUSHDB, 'DEL key'
+    #[arg(long, value_name = "COMMAND", help_heading = RESTORE)]
+    before: Option<String>,
+    /// Delete all data from the running servers first; without it, only keys that
+    /// the backup also has are replaced
+    #[arg(long, help_heading = RESTORE, verbatim_doc_comment)]
+    flush: bool,
+    /// Print only commands that match this regular expression, ignoring case
+    #[arg(long, value_name = "PATTERN", help_heading = LOG)]
+    grep: Option<String>,
+    /// Start at this time; --to sets the end
+    #[arg(long, value_name = "TIME", help_heading = LOG)]
+    from: Option<String>,
+    #[command(flatten)]
+    login: LoginArgs,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Subcommand {
+    Run,
+    Sync,
+    List,
+    Verify,
+    Log,
+    Restore,
+    Rekey,
 }
 
 /// A parsed command line.
@@ -86,8 +119,6 @@ pub(crate) fn help() -> String {
 pub(crate) enum Request {
     Store { address: OsString, key_file: Option<PathBuf>, task: Task },
     Import { files: Vec<OsString>, destination: Destination },
-    Help,
-    Version,
 }
 
 /// A subcommand that works on a store.
@@ -136,188 +167,164 @@ pub(crate) struct Run {
     pub(crate) listen: Option<u16>,
 }
 
-/// The options before they are interpreted.
-#[derive(Default)]
-struct Options {
-    values: BTreeMap<String, String>,
-    login: Login,
-    once: bool,
-    flush: bool,
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    CommandLine::command()
 }
 
-/// Parses the arguments after `redoubt backup`.
-pub(crate) fn parse(arguments: &[OsString]) -> Result<Request, String> {
-    let (mut options, mut positional) = (Options::default(), Vec::new());
-    let mut parser = Parser::from_args(arguments);
-    while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-        match argument {
-            Arg::Short('h') | Arg::Long("help") => return Ok(Request::Help),
-            Arg::Short('V' | 'v') | Arg::Long("version") => return Ok(Request::Version),
-            Arg::Long("once") => options.once = true,
-            Arg::Long("flush") => options.flush = true,
-            Arg::Value(value) => positional.push(value),
-            Arg::Long(name) => {
-                let name = format!("--{name}");
-                if options.login.set_flag(&name) {
-                    continue;
-                }
-                if !help().split([' ', ',', '\n']).any(|word| word == name) {
-                    return Err(format!("invalid option '{name}'"));
-                }
-                let value = parser.value().and_then(ValueExt::string);
-                let value = value.map_err(|_| format!("{name} requires a value"))?;
-                if !options.login.set_value(&name, &value) {
-                    options.values.insert(name, value);
-                }
-            }
-            Arg::Short(_) => return Err(argument.unexpected().to_string()),
-        }
-    }
-    options.request(&positional)
+/// Parses the arguments after `program`.
+pub(crate) fn parse(program: &str, args: &[OsString]) -> Result<Request, Error> {
+    arguments::parse(command(), program, args, |matches| {
+        CommandLine::from_arg_matches(matches)?.request()
+    })
 }
 
-impl Options {
-    fn get<T>(
-        &self,
-        name: &str,
-        expected: &str,
-        parse: impl Fn(&str) -> Option<T>,
-    ) -> Result<Option<T>, String> {
-        let parse = |value: &String| {
-            parse(value)
-                .ok_or_else(|| format!("invalid value '{value}' for {name}: expected {expected}"))
-        };
-        self.values.get(name).map(parse).transpose()
-    }
-
-    fn duration(&self, name: &str) -> Result<Option<Millis>, String> {
-        self.get(name, "a duration such as 90s, 30m, 24h or 7d", time::parse_duration)
-    }
-
-    fn moment(&self, name: &str) -> Result<Option<Moment>, String> {
-        self.get(name, "a time such as 2026-12-24T02:03:04.567Z", Moment::parse)
-    }
-
-    fn server(&mut self, address: Option<&OsString>) -> Result<HostPort, String> {
-        let parse = |address: &OsString| self.login.take_address(&address.to_string_lossy());
-        address.map_or(Ok(HostPort::new("127.0.0.1", 6379)), parse)
-    }
-
-    fn request(mut self, positional: &[OsString]) -> Result<Request, String> {
-        let name = positional.first().map(|name| name.to_string_lossy()).unwrap_or_default();
-        let operands_max = match &*name {
-            "list" | "log" | "rekey" => 1,
-            "run" | "sync" | "verify" | "restore" => 2,
-            _ => {
-                return Err(format!(
-                    "unknown subcommand '{name}': expected run, sync, list, verify, log, restore or rekey"
-                ));
+impl CommandLine {
+    fn request(self) -> Result<Request, Error> {
+        for (option, is_given, owner, owner_name) in [
+            ("--snapshot-time", self.snapshot_time.is_some(), Subcommand::Run, "run"),
+            ("--before", self.before.is_some(), Subcommand::Restore, "restore"),
+            ("--grep", self.grep.is_some(), Subcommand::Log, "log"),
+            ("--from", self.from.is_some(), Subcommand::Log, "log"),
+            ("--new-key-file", self.new_key_file.is_some(), Subcommand::Rekey, "rekey"),
+        ] {
+            if is_given && self.subcommand != owner {
+                return Err(invalid(format!("{option} applies only to {owner_name}")));
             }
+        }
+        let operands_max = match self.subcommand {
+            Subcommand::Restore if is_file(&self.store) => return self.import(),
+            Subcommand::List | Subcommand::Log | Subcommand::Rekey => 0,
+            Subcommand::Run | Subcommand::Sync | Subcommand::Verify | Subcommand::Restore => 1,
         };
-        if let Some((option, owner)) = EXCLUSIVE
-            .iter()
-            .find(|(option, owner)| self.values.contains_key(*option) && *owner != name)
-        {
-            return Err(format!("{option} applies only to {owner}"));
+        if let Some(extra) = self.operands.get(operands_max) {
+            return Err(invalid(format!("unexpected argument '{}'", extra.display())));
         }
-        let [_, address, rest @ ..] = positional else {
-            return Err(format!("{name} requires a store"));
-        };
-        if name == "restore" && is_file(address) {
-            return self.import(&positional[1..]);
-        }
-        if let Some(extra) = positional.get(1 + operands_max) {
-            return Err(format!("unexpected argument '{}'", extra.display()));
-        }
-        let task = match &*name {
-            "run" => Task::Run(Box::new(self.run(rest.first())?)),
-            "sync" => {
-                let (from, timeout) =
-                    (self.server(rest.first())?, self.duration("--wait")?.unwrap_or(WAIT));
-                Task::Sync { from, login: Box::new(self.login.clone()), timeout }
+        let task = self.task()?;
+        Ok(Request::Store { address: self.store, key_file: self.key_file, task })
+    }
+
+    fn task(&self) -> Result<Task, Error> {
+        let operand = self.operands.first();
+        Ok(match self.subcommand {
+            Subcommand::Run => Task::Run(Box::new(self.run()?)),
+            Subcommand::Sync => {
+                let (from, login) = self.server()?;
+                let timeout = duration("--wait", self.wait.as_deref())?.unwrap_or(WAIT);
+                Task::Sync { from, login: Box::new(login), timeout }
             }
-            "list" => Task::List,
-            "verify" => Task::Verify(rest.first().map(|name| name.to_string_lossy().into_owned())),
-            "log" => Task::Log(Filter {
-                grep: self.values.get("--grep").cloned(),
-                from: self.moment("--from")?,
-                to: self.moment("--to")?,
+            Subcommand::List => Task::List,
+            Subcommand::Verify => {
+                Task::Verify(operand.map(|name| name.to_string_lossy().into_owned()))
+            }
+            Subcommand::Log => Task::Log(Filter {
+                grep: self.grep.clone(),
+                from: moment("--from", self.from.as_deref())?,
+                to: moment("--to", self.to.as_deref())?,
             }),
-            "rekey" => Task::Rekey(
-                self.values.get("--new-key-file").ok_or("rekey requires --new-key-file")?.into(),
+            Subcommand::Rekey => Task::Rekey(
+                self.new_key_file
+                    .clone()
+                    .ok_or_else(|| invalid("rekey requires --new-key-file"))?,
             ),
-            _ => {
-                let before = self.get(
-                    "--before",
-                    "a command such as FLUSHALL or 'DEL key'",
-                    Pattern::parse,
-                )?;
-                let goal = Goal { time: self.moment("--to")?, before };
-                Task::Restore(self.target(rest.first().ok_or("restore requires a target")?)?, goal)
+            Subcommand::Restore => {
+                let expected = "a command such as FLUSHALL or 'DEL key'";
+                let before = value("--before", self.before.as_deref(), expected, Pattern::parse)?;
+                let goal = Goal { time: moment("--to", self.to.as_deref())?, before };
+                let target = operand.ok_or_else(|| invalid("restore requires a target"))?;
+                Task::Restore(self.target(target)?, goal)
             }
-        };
-        Ok(Request::Store {
-            address: address.clone(),
-            key_file: self.values.get("--key-file").map(Into::into),
-            task,
         })
     }
 
-    fn run(&mut self, address: Option<&OsString>) -> Result<Run, String> {
-        let wait = self.duration("--wait")?;
+    /// Returns the server in the operand, and the login. The credentials of a URI override the options.
+    fn server(&self) -> Result<(HostPort, Login), Error> {
+        let mut login = self.login.login();
+        let address = match self.operands.first() {
+            Some(address) => login.take_address(&address.to_string_lossy()).map_err(invalid)?,
+            None => HostPort::new("127.0.0.1", 6379),
+        };
+        Ok((address, login))
+    }
+
+    fn run(&self) -> Result<Run, Error> {
+        let wait = duration("--wait", self.wait.as_deref())?;
         if wait.is_some() && !self.once {
-            return Err(
-                "--wait requires --once: a continuous backup waits for the servers indefinitely"
-                    .to_owned(),
-            );
+            return Err(invalid(
+                "--wait requires --once: a continuous backup waits for the servers indefinitely",
+            ));
         }
-        let time_of_day =
-            self.get("--snapshot-time", "a time of day such as 03:00", time::parse_time_of_day)?;
-        let schedule = Schedule::new(self.duration("--every")?.unwrap_or(DAY), time_of_day);
+        let (text, expected) = (self.snapshot_time.as_deref(), "a time of day such as 03:00");
+        let time_of_day = value("--snapshot-time", text, expected, time::parse_time_of_day)?;
+        let every = duration("--every", self.every.as_deref())?.unwrap_or(DAY);
+        let schedule = Schedule::new(every, time_of_day).ok_or_else(|| {
+            invalid("with --snapshot-time, --every must be a number of days or divide 24h evenly")
+        })?;
+        let (from, login) = self.server()?;
         Ok(Run {
-            from: self.server(address)?,
-            login: self.login.clone(),
+            from,
+            login,
             once: self.once.then(|| wait.unwrap_or(WAIT)),
-            schedule: schedule.ok_or(
-                "with --snapshot-time, --every must be a number of days or divide 24h evenly",
-            )?,
-            keep: self.duration("--keep")?.unwrap_or(KEEP),
-            listen: self.get("--listen", "a port", |port| port.parse().ok())?,
+            schedule,
+            keep: duration("--keep", self.keep.as_deref())?.unwrap_or(KEEP),
+            listen: value("--listen", self.listen.as_deref(), "a port", |port| port.parse().ok())?,
         })
     }
 
     /// The address of a server, or else a path. An argument with a slash is a path unless it is a URL.
-    fn target(&mut self, argument: &OsStr) -> Result<Target, String> {
-        let text = argument.to_string_lossy();
+    fn target(&self, argument: &OsStr) -> Result<Target, Error> {
+        let (text, mut login) = (argument.to_string_lossy(), self.login.login());
         let is_url = text.contains("://");
-        match (is_url || !text.contains('/')).then(|| self.login.take_address(&text)) {
+        match (is_url || !text.contains('/')).then(|| login.take_address(&text)) {
             Some(Ok(address)) => Ok(Target::Servers(Destination {
                 address,
-                login: Box::new(self.login.clone()),
+                login: Box::new(login),
                 flush: self.flush,
             })),
-            Some(Err(error)) if is_url => Err(error),
+            Some(Err(error)) if is_url => Err(invalid(error)),
             _ => Ok(Target::Path(argument.into())),
         }
     }
 
-    fn import(mut self, operands: &[OsString]) -> Result<Request, String> {
-        if let Some(option) = ["--to", "--before", "--key-file"]
-            .iter()
-            .find(|option| self.values.contains_key(**option))
-        {
-            return Err(format!("{option} applies to a store, not to RDB files"));
+    fn import(&self) -> Result<Request, Error> {
+        for (option, is_given) in [
+            ("--to", self.to.is_some()),
+            ("--before", self.before.is_some()),
+            ("--key-file", self.key_file.is_some()),
+        ] {
+            if is_given {
+                return Err(invalid(format!("{option} applies to a store, not to RDB files")));
+            }
         }
-        match operands.split_last().map(|(last, files)| (self.target(last), files)) {
-            Some((Ok(Target::Servers(destination)), files)) if !files.is_empty() => {
-                Ok(Request::Import { files: files.to_vec(), destination })
+        match self.operands.split_last().map(|(last, others)| (self.target(last), others)) {
+            Some((Ok(Target::Servers(destination)), others)) => {
+                let files = std::iter::once(&self.store).chain(others).cloned().collect();
+                Ok(Request::Import { files, destination })
             }
             _ => {
-                Err("the last argument must be the HOST:PORT to import the RDB files into"
-                    .to_owned())
+                Err(invalid("the last argument must be the HOST:PORT to import the RDB files into"))
             }
         }
     }
+}
+
+/// Parses the value of `option`, if it has one.
+fn value<T>(
+    option: &str,
+    text: Option<&str>,
+    expected: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, Error> {
+    let error = |text| invalid(format!("invalid value '{text}' for {option}: expected {expected}"));
+    text.map(|text| parse(text).ok_or_else(|| error(text))).transpose()
+}
+
+fn duration(option: &str, text: Option<&str>) -> Result<Option<Millis>, Error> {
+    value(option, text, "a duration such as 90s, 30m, 24h or 7d", time::parse_duration)
+}
+
+fn moment(option: &str, text: Option<&str>) -> Result<Option<Moment>, Error> {
+    value(option, text, "a time such as 2026-12-24T02:03:04.567Z", Moment::parse)
 }
 
 /// Whether `address` names an RDB file instead of a store.
@@ -330,82 +337,4 @@ fn is_file(address: &OsStr) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn request(line: &str) -> Result<Request, String> {
-        parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
-    }
-
-    fn task(line: &str) -> Task {
-        match request(line) {
-            Ok(Request::Store { task, .. }) => task,
-            other => panic!("{line}: {other:?}"),
-        }
-    }
-
-    #[test]
-    fn subcommands_take_their_operands() {
-        assert_eq!(task("list f"), Task::List);
-        assert_eq!(task("verify f a"), Task::Verify(Some("a".to_owned())));
-        assert_eq!(task("rekey f --new-key-file k"), Task::Rekey("k".into()));
-        let goal = Goal { time: Moment::parse("5"), before: Pattern::parse("FLUSHDB") };
-        assert_eq!(
-            task("restore f t --to 5 --before flushdb"),
-            Task::Restore(Target::Path("t".into()), goal)
-        );
-        let Task::Run(run) = task("run f redis://:p@h:7 --once") else { panic!() };
-        assert_eq!((run.once, run.from), (Some(Millis(60_000)), HostPort::new("h", 7)));
-        let Ok(Request::Import { files, destination }) =
-            request("restore a.rdb s3://b/c.rdb.gz h:7")
-        else {
-            panic!()
-        };
-        assert_eq!((files.len(), destination.address), (2, HostPort::new("h", 7)));
-    }
-
-    #[test]
-    fn a_target_is_an_address_or_a_path() {
-        for (argument, expected) in
-            [("h:7", Some("h:7")), ("rediss://h", Some("h:6379")), ("./h:7", None), ("d.rdb", None)]
-        {
-            let address = match task(&format!("restore f {argument} --flush")) {
-                Task::Restore(Target::Servers(Destination { address, flush: true, .. }), _) => {
-                    Some(address.to_string())
-                }
-                other => {
-                    assert_eq!(
-                        other,
-                        Task::Restore(Target::Path(argument.into()), Goal::default())
-                    );
-                    None
-                }
-            };
-            assert_eq!(address.as_deref(), expected, "{argument}");
-        }
-    }
-
-    #[test]
-    fn an_error_names_the_argument_on_one_line() {
-        for (line, expected) in [
-            ("", "run, sync"),
-            ("rnu f", "rnu"),
-            ("run", "store"),
-            ("restore f", "target"),
-            ("restore f http://h", "http"),
-            ("restore a.rdb b.rdb", "HOST:PORT"),
-            ("restore a.rdb h:7 --to 5", "--to"),
-            ("list f g", "'g'"),
-            ("list f --before DEL", "--before"),
-            ("verify f a b", "'b'"),
-            ("run f --evry 7d", "--evry"),
-            ("run f --every 7", "'7'"),
-            ("run f --wait 7m", "--once"),
-            ("run f --snapshot-time 3am", "3am"),
-            ("run f --snapshot-time 03:00 --every 7h", "--every"),
-        ] {
-            let error = request(line).unwrap_err();
-            assert!(error.contains(expected) && !error.contains('\n'), "{line}: {error}");
-        }
-    }
-}
+mod tests;

@@ -22,15 +22,6 @@ pub struct Login {
 }
 
 impl Login {
-    /// The `--help` text for these options.
-    pub const HELP: &str = "  \
-  --user USER, --password PASSWORD
-                         Credentials for all servers [password default: $REDISCLI_AUTH]
-  --password-file FILE   Read the password from FILE for each connection, to allow rotation
-  --tls, --cacert FILE, --cert FILE, --key FILE, --sni NAME, --insecure
-                         TLS options, as in redoubt cli; the certificate must match NAME
-";
-
     /// Applies an option without a value. Returns false if `name` is not such a connection option.
     pub fn set_flag(&mut self, name: &str) -> bool {
         self.secure.set_flag(name)

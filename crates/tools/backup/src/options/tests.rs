@@ -1,0 +1,90 @@
+//! Tests of the command line.
+
+use super::*;
+use arguments::message;
+
+fn request(line: &str) -> Result<Request, String> {
+    let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+    parse("backup", &args).map_err(|error| message(&error))
+}
+
+fn task(line: &str) -> Task {
+    match request(line) {
+        Ok(Request::Store { task, .. }) => task,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+#[test]
+fn subcommands_take_their_operands() {
+    assert_eq!(task("list f"), Task::List);
+    assert_eq!(task("verify f a"), Task::Verify(Some("a".to_owned())));
+    assert_eq!(task("rekey f --new-key-file k"), Task::Rekey("k".into()));
+    let goal = Goal { time: Moment::parse("5"), before: Pattern::parse("FLUSHDB") };
+    assert_eq!(
+        task("restore f t --to 5 --before flushdb"),
+        Task::Restore(Target::Path("t".into()), goal)
+    );
+    let Task::Run(run) = task("run f redis://:p@h:7 --once") else { panic!() };
+    assert_eq!((run.once, run.from), (Some(Millis(60_000)), HostPort::new("h", 7)));
+    let Ok(Request::Import { files, destination }) = request("restore a.rdb s3://b/c.rdb.gz h:7")
+    else {
+        panic!()
+    };
+    assert_eq!((files.len(), destination.address), (2, HostPort::new("h", 7)));
+}
+
+#[test]
+fn a_target_is_an_address_or_a_path() {
+    for (argument, expected) in
+        [("h:7", Some("h:7")), ("rediss://h", Some("h:6379")), ("./h:7", None), ("d.rdb", None)]
+    {
+        let address = match task(&format!("restore f {argument} --flush")) {
+            Task::Restore(Target::Servers(Destination { address, flush: true, .. }), _) => {
+                Some(address.to_string())
+            }
+            other => {
+                assert_eq!(other, Task::Restore(Target::Path(argument.into()), Goal::default()));
+                None
+            }
+        };
+        assert_eq!(address.as_deref(), expected, "{argument}");
+    }
+}
+
+#[test]
+fn options_can_appear_anywhere_and_unused_ones_are_ignored() {
+    for (line, equivalent) in [
+        ("--keep 1d run --once f --keep=2d h:7", "run f h:7 --once --keep 2d"),
+        ("--once -- run f", "run f --once"),
+        ("run f --every x --every 7d", "run f --every 7d"),
+        ("list f --once --flush --every x --to x --password p", "list f"),
+        ("sync f redis://:a@h:7 --password b", "sync f h:7 --password a"),
+    ] {
+        assert_eq!(task(line), task(equivalent), "{line}");
+    }
+}
+
+#[test]
+fn an_error_names_the_argument() {
+    for (line, expected) in [
+        ("", "<COMMAND>"),
+        ("rnu f", "rnu"),
+        ("run", "<STORE>"),
+        ("restore f", "target"),
+        ("restore f http://h", "http"),
+        ("restore a.rdb b.rdb", "HOST:PORT"),
+        ("restore a.rdb h:7 --to 5", "--to"),
+        ("list f g", "'g'"),
+        ("list f --before DEL", "--before"),
+        ("verify f a b", "'b'"),
+        ("run f --evry 7d", "--evry"),
+        ("run f --every 7", "'7'"),
+        ("run f --wait 7m", "--once"),
+        ("run f --snapshot-time 3am", "3am"),
+        ("run f --snapshot-time 03:00 --every 7h", "--every"),
+    ] {
+        let error = request(line).unwrap_err();
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
