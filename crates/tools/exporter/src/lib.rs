@@ -31,35 +31,30 @@ mod target;
 
 pub use catalog::catalog;
 pub use connection::{Connection, reason};
+pub use options::command;
 pub use page::CONTENT_TYPE;
 
+use base::output::print_output;
 use log::Level;
 use options::{Action, Options, Web};
 use service::Service;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::ffi::OsString;
-use std::io::Write;
 use std::net::TcpListener;
 use std::sync::Arc;
 use transport::Socket;
 use transport::tls::{Acceptor, Authorities, ClientAuth, Pair, ProtocolConfig, ServerTlsOptions};
 use web::Encrypt;
 
-/// The exit code for an invalid command line.
-const USAGE_ERROR: i32 = 2;
-
 /// Runs the exporter and returns the exit code. `program` is the name in messages.
 pub fn run(program: &str, arguments: &[OsString]) -> i32 {
-    let options = match options::parse(arguments, &|name| std::env::var(name).ok()) {
-        Ok(Action::Help) => return emit(&options::help(program)),
-        Ok(Action::Version) => return emit(&format!("{program} {}\n", env!("CARGO_PKG_VERSION"))),
-        Ok(Action::Serve(options)) => *options,
-        Err(text) => {
-            // A closed standard error cannot be reported.
-            let _ = writeln!(std::io::stderr(), "{text}\nsee {program} --help");
-            return USAGE_ERROR;
+    let options = match options::parse(program, arguments, &|name| std::env::var(name).ok()) {
+        Ok(Action::Version) => {
+            return print_output(&format!("{program} {}\n", env!("CARGO_PKG_VERSION")));
         }
+        Ok(Action::Serve(options)) => *options,
+        Err(error) => return arguments::report(&error).into(),
     };
     let (log, path) = (options.log, options.web.path.clone());
     let started = start(options);
@@ -126,8 +121,4 @@ fn encryption(web: &Web) -> Result<Option<Arc<Encrypt>>, String> {
         let acceptor = Acceptor::new(&rules).map_err(std::io::Error::other)?;
         acceptor.accept(socket)
     })))
-}
-
-fn emit(text: &str) -> i32 {
-    i32::from(std::io::stdout().write_all(text.as_bytes()).is_err())
 }

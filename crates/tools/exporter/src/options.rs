@@ -1,7 +1,8 @@
 //! The flags and environment variables of `redoubt exporter`: those of `redis_exporter`, plus `--group`.
 //!
 //! A flag has one or two dashes. Its value follows `=` or is the next argument; a boolean flag accepts only `=`. Each
-//! flag has an environment variable, and the command line takes precedence.
+//! flag has an environment variable, and the command line takes precedence. `clap` does not support
+//! these rules of Go's `flag` package, so the arguments are first rewritten as `--name=value`.
 
 mod table;
 
@@ -9,11 +10,18 @@ use crate::collect::MetricSelection;
 use crate::log::{Level, Log};
 use crate::target::{ClientOptions, Passwords};
 use crate::{clients, config, keys};
-use std::collections::BTreeMap;
+use arguments::invalid;
+use clap::{ArgMatches, Command, Error};
 use std::ffi::OsString;
-use std::fmt::Write;
 use std::time::Duration;
-use table::{FLAGS, Kind};
+use table::{FLAGS, Flag, Kind};
+
+const DESCRIPTION: &str = "\
+Serves the metrics of Redis, Valkey and Redoubt servers to Prometheus, under redis_exporter's names.
+
+A flag has one or two dashes. Each flag has an environment variable: REDIS_EXPORTER_ and its name in upper case,
+with _ for - and . and with INCL_ for a leading include-. The address and credentials use REDIS_ADDR, REDIS_USER,
+REDIS_PASSWORD and REDIS_PASSWORD_FILE.";
 
 /// The client name of the exporter's connections.
 const CLIENT_NAME: &str = "redis_exporter";
@@ -59,74 +67,58 @@ pub(crate) struct Web {
 /// The action that the command line selects.
 #[derive(Debug)]
 pub(crate) enum Action {
-    Help,
     Version,
     Serve(Box<Options>),
 }
 
-/// Parses the arguments after the executable's name. `variable` looks up an environment variable.
-///
-/// # Errors
-/// Returns a message that names the invalid argument.
-pub(crate) fn parse(
-    arguments: &[OsString],
-    variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<Action, String> {
-    let mut given = BTreeMap::new();
-    let mut arguments = arguments.iter().map(|word| word.to_string_lossy());
-    while let Some(word) = arguments.next() {
-        let Some(text) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else { break };
-        let (name, value) = match text.split_once('=') {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (text, None),
-        };
-        if matches!(name, "h" | "help") {
-            return Ok(Action::Help);
-        }
-        let flag = FLAGS.iter().find(|flag| flag.name == name);
-        let flag = flag.ok_or_else(|| format!("flag provided but not defined: -{name}"))?;
-        let value = match flag.kind {
-            Kind::Switch(_) => value.or_else(|| Some("true".to_owned())),
-            _ => value.or_else(|| arguments.next().map(std::borrow::Cow::into_owned)),
-        };
-        let value = value.ok_or_else(|| format!("flag needs an argument: -{name}"))?;
-        if !flag.accepts(&value) {
-            return Err(format!("invalid value \"{value}\" for flag -{name}: parse error"));
-        }
-        given.insert(flag.name, value);
-    }
-    let values = Values { given, variable };
-    if values.is("version") { Ok(Action::Version) } else { values.options().map(Action::Serve) }
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    Command::new("exporter")
+        .about("Export Prometheus metrics for any Redis server")
+        .long_about(DESCRIPTION)
+        .args(FLAGS.iter().map(Flag::definition))
 }
 
-/// Returns the text of `--help`.
-pub(crate) fn help(program: &str) -> String {
-    let mut text = format!(
-        "Serves the metrics of Redis, Valkey and Redoubt servers to Prometheus, under redis_exporter's names.\n\n\
-         Usage: {program} [--redis.addr=redis://HOST:PORT] [OPTIONS]\n\n"
-    );
-    for flag in FLAGS {
-        let default_value = flag.default_value();
-        let default_value =
-            if default_value.is_empty() { default_value } else { format!(" ({default_value})") };
-        let _ = writeln!(text, "  --{:<38} {}{default_value}", flag.name, flag.help);
+/// Parses the arguments after `program`. `variable` looks up an environment variable.
+pub(crate) fn parse(
+    program: &str,
+    args: &[OsString],
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Action, Error> {
+    arguments::parse(command(), program, &from_go_syntax(args), |matches| {
+        let values = Values { matches, variable };
+        if values.is("version") { Ok(Action::Version) } else { values.options().map(Action::Serve) }
+    })
+}
+
+/// Rewrites each flag as one argument with two dashes. As in Go, the first argument that is not a flag ends the list.
+fn from_go_syntax(args: &[OsString]) -> Vec<OsString> {
+    let mut rewritten = Vec::new();
+    let mut args = args.iter().map(|arg| arg.to_string_lossy());
+    while let Some(arg) = args.next() {
+        let Some(text) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else { break };
+        let has_value = |flag: &Flag| flag.name == text && !matches!(flag.kind, Kind::Switch(_));
+        let value = if FLAGS.iter().any(has_value) { args.next() } else { None };
+        rewritten.push(match (text, value) {
+            ("h", _) => "--help".into(),
+            // `-` and `--` are errors; `clap` would accept `--`.
+            ("", _) => "-".into(),
+            (_, Some(value)) => format!("--{text}={value}").into(),
+            (_, None) => format!("--{text}").into(),
+        });
     }
-    text.push_str(
-        "\nEach flag has an environment variable: REDIS_EXPORTER_ and its name in upper case, with _ for - and .\nThe \
-         address and credentials use REDIS_ADDR, REDIS_USER, REDIS_PASSWORD and REDIS_PASSWORD_FILE.\n",
-    );
-    text
+    rewritten
 }
 
 /// The values of all flags: from the command line, else the environment, else the defaults.
 struct Values<'a> {
-    given: BTreeMap<&'static str, String>,
+    matches: &'a ArgMatches,
     variable: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl Values<'_> {
     fn text(&self, name: &str) -> String {
-        if let Some(value) = self.given.get(name) {
+        if let Some(value) = self.matches.get_one::<String>(name) {
             return value.clone();
         }
         let Some(flag) = FLAGS.iter().find(|flag| flag.name == name) else { return String::new() };
@@ -143,10 +135,10 @@ impl Values<'_> {
         self.text(name).parse().unwrap_or_default()
     }
 
-    fn options(&self) -> Result<Box<Options>, String> {
+    fn options(&self) -> Result<Box<Options>, Error> {
         for name in table::UNSUPPORTED {
             if self.is(name) {
-                return Err(format!("--{name} is not supported"));
+                return Err(invalid(format!("--{name} is not supported")));
             }
         }
         let client_config = self.client_config()?;
@@ -157,7 +149,7 @@ impl Values<'_> {
             Err(_) if password_file.is_empty() || !client_config.password.is_empty() => {
                 Passwords::new()
             }
-            Err(text) => return Err(text),
+            Err(text) => return Err(invalid(text)),
         };
         let patterns = self.text("redis.password-targets");
         let patterns = patterns.split(',').map(str::trim).filter(|pattern| !pattern.is_empty());
@@ -182,14 +174,15 @@ impl Values<'_> {
         }))
     }
 
-    fn client_config(&self) -> Result<ClientOptions, String> {
+    fn client_config(&self) -> Result<ClientOptions, Error> {
         let timeout = self.text("connection-timeout");
-        let timeout = duration(&timeout)
-            .ok_or_else(|| format!("Couldn't parse connection timeout duration: \"{timeout}\""))?;
+        let timeout = duration(&timeout).ok_or_else(|| {
+            invalid(format!("Couldn't parse connection timeout duration: \"{timeout}\""))
+        })?;
         let (certificate, key) =
             (self.text("tls-client-cert-file"), self.text("tls-client-key-file"));
         if certificate.is_empty() != key.is_empty() {
-            return Err("TLS client key file and cert file should both be present".to_owned());
+            return Err(invalid("TLS client key file and cert file should both be present"));
         }
         let client_config = ClientOptions {
             user: self.text("redis.user"),
@@ -203,12 +196,12 @@ impl Values<'_> {
         };
         if !client_config.certificate.is_empty() || !client_config.authorities.is_empty() {
             // Report unusable files at startup instead of at the first scrape.
-            client_config.connector()?;
+            client_config.connector().map_err(invalid)?;
         }
         Ok(client_config)
     }
 
-    fn selection(&self) -> Result<MetricSelection, String> {
+    fn selection(&self) -> Result<MetricSelection, Error> {
         let config = self.text("config-command");
         let keys = keys::KeySelection {
             check: self.text("check-keys"),
@@ -222,11 +215,12 @@ impl Values<'_> {
             no_values: self.is("disable-exporting-key-values"),
             no_consumers: self.is("streams-exclude-consumer-metrics"),
         };
-        keys.check()?;
+        keys.check().map_err(invalid)?;
         let scripts = self.text("script");
         let read = |name: &str| {
             let text = std::fs::read_to_string(name);
-            let text = text.map_err(|error| format!("Error loading script files: {name}: {error}"));
+            let text = text
+                .map_err(|error| invalid(format!("Error loading script files: {name}: {error}")));
             text.map(|text| (name.to_owned(), text))
         };
         Ok(MetricSelection {
@@ -264,23 +258,23 @@ impl Values<'_> {
         })
     }
 
-    fn web(&self) -> Result<Web, String> {
+    fn web(&self) -> Result<Web, Error> {
         let (password, hash) =
             (self.text("basic-auth-password"), self.text("basic-auth-hash-password"));
         if !password.is_empty() && !hash.is_empty() {
             let text = "cannot set both basic auth password and basic auth hash password";
-            return Err(text.to_owned());
+            return Err(invalid(text));
         }
         if !hash.is_empty() {
             // Verification fails with an error if the hash is malformed.
             let tried = bcrypt::verify("", &hash);
-            tried.map_err(|error| format!("basic-auth-hash-password: {error}"))?;
+            tried.map_err(|error| invalid(format!("basic-auth-hash-password: {error}")))?;
         }
         let least = self.text("tls-server-min-version");
         let protocols = match least.as_str() {
             "TLS1.0" | "TLS1.1" | "TLS1.2" => "TLSv1.2 TLSv1.3",
             "TLS1.3" => "TLSv1.3",
-            _ => return Err(format!("configured minimum TLS version unknown: '{least}'")),
+            _ => return Err(invalid(format!("configured minimum TLS version unknown: '{least}'"))),
         };
         Ok(Web {
             address: self.text("web.listen-address"),

@@ -1,6 +1,7 @@
 //! The table of flags, with their types, defaults and help texts.
 
 use super::parse_bool;
+use clap::Arg;
 
 /// The type of a flag, with its default value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,27 @@ pub(super) struct Flag {
 }
 
 impl Flag {
+    /// Returns the flag as an option of `clap`. It has no default there, because the environment takes precedence.
+    pub(super) fn definition(&self) -> Arg {
+        let flag = *self;
+        let check =
+            move |value: &str| flag.accepts(value).then(|| value.to_owned()).ok_or("parse error");
+        let help = match self.kind {
+            Kind::Switch(false) | Kind::Text("") => self.help.to_owned(),
+            _ => format!("{} [default: {}]", self.help, self.default_value()),
+        };
+        let arg = Arg::new(self.name).long(self.name).help(help).value_parser(check);
+        match self.kind {
+            Kind::Switch(_) => arg
+                .value_name("BOOL")
+                .num_args(0..=1)
+                .require_equals(true)
+                .default_missing_value("true"),
+            Kind::Number(_) => arg.value_name("N"),
+            Kind::Text(_) => arg.value_name("VALUE"),
+        }
+    }
+
     /// Returns the default value.
     pub(super) fn default_value(&self) -> String {
         match self.kind {

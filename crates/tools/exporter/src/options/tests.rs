@@ -7,9 +7,9 @@ fn read(line: &str, variables: &[(&str, &str)]) -> Result<Box<Options>, String> 
     let variable = |name: &str| {
         variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
     };
-    match parse(&arguments, &variable)? {
+    match parse("exporter", &arguments, &variable).map_err(|error| arguments::message(&error))? {
         Action::Serve(options) => Ok(options),
-        other => Err(format!("{other:?}")),
+        Action::Version => Err("version".to_owned()),
     }
 }
 
@@ -31,6 +31,23 @@ fn flags_take_one_or_two_dashes_and_override_variables() {
 }
 
 #[test]
+fn the_syntax_is_that_of_go() {
+    for (line, password, is_cluster) in [
+        ("-redis.password -is-cluster", "-is-cluster", false),
+        ("--redis.password --help -is-cluster", "--help", true),
+        ("-redis.password=a -redis.password =b=c", "=b=c", false),
+        ("-redis.password= -is-cluster=F -is-cluster=1", "", true),
+        ("-is-cluster false -redis.password a -nonsense", "env", true),
+        ("-version=false", "env", false),
+    ] {
+        let options = read(line, &[("REDIS_PASSWORD", "env")]).unwrap();
+        let found = (&*options.client_config.password, options.selection.is_cluster);
+        assert_eq!(found, (password, is_cluster), "{line}");
+    }
+    assert_eq!(read("-version", &[]).unwrap_err(), "version");
+}
+
+#[test]
 fn the_guide_s_command_line_works() {
     let line = "--redis.addr=redis://redis-ha-master:6379 --redis.password=x --include-system-metrics \
          --is-cluster";
@@ -42,9 +59,10 @@ fn the_guide_s_command_line_works() {
 #[test]
 fn errors_name_the_invalid_argument() {
     for (line, word) in [
-        ("--nonsense", "flag provided but not defined: -nonsense"),
-        ("--redis.addr", "flag needs an argument: -redis.addr"),
-        ("--debug=perhaps", "\"perhaps\" for flag -debug"),
+        ("--nonsense", "--nonsense"),
+        ("--", "unexpected argument"),
+        ("--redis.addr", "--redis.addr"),
+        ("--debug=perhaps", "'perhaps' for '--debug"),
         ("--check-keys-batch-size=x", "-check-keys-batch-size"),
         ("--connection-timeout=soon", "soon"),
         ("--check-keys=dbx=a", "check-keys"),
@@ -71,7 +89,11 @@ fn durations_are_those_of_go() {
 }
 
 #[test]
-fn help_names_every_flag() {
-    let help = help("redoubt exporter");
-    assert!(FLAGS.iter().all(|flag| help.contains(&format!("--{}", flag.name))), "{help}");
+fn help_names_every_flag_and_no_secret() {
+    for option in ["-h", "--h", "-help", "--help"] {
+        let error = parse("exporter", &[option.into()], &|_| Some("hunter2".into())).unwrap_err();
+        let help = error.to_string();
+        assert!(FLAGS.iter().all(|flag| help.contains(&format!("--{}", flag.name))), "{help}");
+        assert!(!error.use_stderr() && !help.contains("hunter2"), "{help}");
+    }
 }

@@ -45,9 +45,9 @@ fn listed(answers: &[(&str, &str)]) -> SocketAddr {
 
 fn service(words: &[&str]) -> Service {
     let words: Vec<OsString> = words.iter().map(OsString::from).collect();
-    match options::parse(&words, &|_| None).unwrap() {
+    match options::parse("exporter", &words, &|_| None).unwrap() {
         options::Action::Serve(options) => Service::new(*options),
-        other => panic!("{other:?}"),
+        options::Action::Version => panic!("{words:?}"),
     }
 }
 
