@@ -48,7 +48,7 @@ use kube::{Api, Client, ResourceExt};
 use leader::Leader;
 use metrics::Metrics;
 pub use metrics::metric_catalog;
-pub use options::main;
+pub use options::{command, main};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -49,8 +49,9 @@ mod watch;
 
 use lease::Kubernetes;
 use options::Options;
+pub use options::command;
 use paths::Paths;
-pub use restore::main as restore;
+pub use restore::{command as restore_command, main as restore};
 use shared::SharedState;
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -70,15 +71,8 @@ struct Agent {
 /// Runs the agent and returns the exit code of the server.
 pub fn main(args: &[OsString]) -> ExitCode {
     let options = match options::parse(args) {
-        Ok(Some(options)) => options,
-        Ok(None) => {
-            let result = io::stdout().write_all(options::HELP.as_bytes());
-            return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-        }
-        Err(text) => {
-            log(&format!("{text}; see redoubt-operator instance --help"));
-            return ExitCode::from(2);
-        }
+        Ok(options) => options,
+        Err(error) => return arguments::report(&error).into(),
     };
     match run(options) {
         Ok(code) => code,

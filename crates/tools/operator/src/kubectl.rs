@@ -9,36 +9,31 @@ mod status;
 mod steps;
 mod table;
 
+pub use options::command;
+
 use handle::GroupHandle;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use options::{GroupLocator, HELP, Subcommand};
+use options::{GroupLocator, Subcommand};
 use status::Status;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-/// The exit code for an invalid command line.
-const UNUSABLE: u8 = 2;
-
 /// Runs the plugin with the arguments that follow the executable name.
 pub fn run(args: &[OsString]) -> ExitCode {
-    let output = match options::parse(args) {
-        Ok((Subcommand::Help, _)) => Ok(HELP.to_owned()),
-        Ok((Subcommand::Version, _)) => {
-            Ok(format!("kubectl-redoubt {}\n", env!("CARGO_PKG_VERSION")))
-        }
-        Ok((subcommand, locator)) => perform(&subcommand, &locator).map_err(|text| (text, 1)),
-        Err(text) => Err((format!("{text}; see kubectl redoubt --help"), UNUSABLE)),
+    let (subcommand, locator) = match options::parse(args) {
+        Ok(parsed) => parsed,
+        Err(error) => return arguments::report(&error).into(),
     };
-    let output = output.and_then(|text| {
+    let result = perform(&subcommand, &locator).and_then(|text| {
         let written = io::stdout().write_all(text.as_bytes());
-        written.map_err(|error| (format!("cannot write to standard output: {error}"), 1))
+        written.map_err(|error| format!("cannot write to standard output: {error}"))
     });
-    let Err((text, code)) = output else { return ExitCode::SUCCESS };
+    let Err(text) = result else { return ExitCode::SUCCESS };
     // A failure to write to standard error cannot be reported.
     let _ = io::stderr().write_all(format!("error: {text}\n").as_bytes());
-    ExitCode::from(code)
+    ExitCode::FAILURE
 }
 
 fn perform(subcommand: &Subcommand, locator: &GroupLocator) -> Result<String, String> {
@@ -50,7 +45,7 @@ fn perform(subcommand: &Subcommand, locator: &GroupLocator) -> Result<String, St
             Subcommand::Promote(pod) => steps::promote(&found, pod).await,
             Subcommand::Restart => steps::restart(&found).await,
             Subcommand::Fence { pod, is_off } => steps::fence(&found, pod, *is_off).await,
-            Subcommand::Status | Subcommand::Help | Subcommand::Version => status(&found).await,
+            Subcommand::Status => status(&found).await,
         }
     })
 }

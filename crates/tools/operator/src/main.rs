@@ -1,5 +1,6 @@
 //! `redoubt-operator`, which `redoubt operator`, `redoubt instance` and `redoubt kubectl` run.
 
+use clap::{Arg, Command};
 use operator::{controller, instance, kinds, kubectl, render, tar};
 use std::env;
 use std::ffi::OsString;
@@ -7,35 +8,42 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-const HELP: &str = "\
-The Kubernetes operator for Redoubt.
+const PROGRAM: &str = "redoubt-operator";
 
-Usage: redoubt-operator COMMAND
-
-  run          Run the operator
-  instance     Run the agent and the server of a pod, as its first process
-  restore      Restore a backup to the volume of a new group, before its first server starts
-  crds         Print the CRDs, for `kubectl apply --server-side -f -`
-  render       Print the objects generated from the manifests in [FILE...], and list unsupported fields
-  kubectl      Inspect and manage groups, like the `kubectl redoubt` plugin
-
-Run `redoubt-operator COMMAND --help` for details.
-";
-
-const CRDS_HELP: &str = "\
-Print the CRDs, for `kubectl apply --server-side -f -`.
-
-Usage: redoubt-operator crds
-";
-
-const RENDER_HELP: &str = "\
+const RENDER: &str = "\
 Print the objects that the operator generates from manifests, without a cluster.
 
-Usage: redoubt-operator render [FILE...]
+Pass related objects together, along with the config maps that they reference. Unsupported fields are listed on
+standard error. The exit code is 1 if a manifest is rejected.";
 
-Reads standard input if no file is given. Pass related objects together, along with the config maps that they
-reference. Unsupported fields are listed on standard error. The exit code is 1 if a manifest is rejected.
-";
+/// Returns the definition of all commands. Each command parses its own arguments.
+fn definition() -> Command {
+    Command::new(PROGRAM)
+        .version(env!("CARGO_PKG_VERSION"))
+        .about("The Kubernetes operator for Redoubt.")
+        .after_help("Run `redoubt-operator COMMAND --help` for details.")
+        .subcommand_required(true)
+        .subcommands([
+            controller::command(),
+            instance::command(),
+            instance::restore_command(),
+            crds_command(),
+            render_command(),
+            kubectl::command(),
+        ])
+}
+
+fn crds_command() -> Command {
+    Command::new("crds").about("Print the CRDs, for `kubectl apply --server-side -f -`")
+}
+
+fn render_command() -> Command {
+    let files = Arg::new("FILE").num_args(1..).help("Manifests [default: standard input]");
+    Command::new("render")
+        .about("Print the objects generated from manifests, and list unsupported fields")
+        .long_about(RENDER)
+        .arg(files)
+}
 
 fn main() -> ExitCode {
     let mut args = env::args_os();
@@ -48,27 +56,29 @@ fn main() -> ExitCode {
         _ => {}
     }
     let command = if args.is_empty() { "--help".into() } else { args.remove(0) };
-    let is_help = args.iter().any(|word| word == "--help" || word == "-h");
-    match command.to_str().unwrap_or_default() {
-        "crds" if is_help => print_text(CRDS_HELP),
+    let name = command.to_str().unwrap_or_default();
+    // `crds` and `render` have no other options: `crds` ignores its arguments, and those of `render` are all files.
+    let is_help = args.iter().any(|arg| arg == "--help" || arg == "-h");
+    let help = |command| print_text(&arguments::help(command, &format!("{PROGRAM} {name}")));
+    match name {
+        "crds" if is_help => help(crds_command()),
         "crds" => print_text(&kinds::definitions::stream()),
         "run" => controller::main(&args),
         "restore" => instance::restore(&args),
         "instance" => instance::main(&args),
-        "render" if is_help => print_text(RENDER_HELP),
+        "render" if is_help => help(render_command()),
         "render" => render::run(&args),
         "kubectl" => kubectl::run(&args),
         // Used by `cargo xtask gen`.
         "internal-metrics" => print_text(&controller::metric_catalog()),
-        "-h" | "--help" | "help" => print_text(HELP),
-        "-V" | "--version" => {
-            print_text(concat!("redoubt-operator ", env!("CARGO_PKG_VERSION"), "\n"))
-        }
+        "internal-command-line" => print_text(&arguments::markdown(&definition(), &[])),
+        "-h" | "--help" | "help" => print_text(&arguments::help(definition(), PROGRAM)),
+        "-V" | "--version" => print_text(&format!("{PROGRAM} {}\n", env!("CARGO_PKG_VERSION"))),
         unknown => {
+            let help = arguments::help(definition(), PROGRAM);
             // A failure to write to standard error cannot be reported.
-            let _ =
-                writeln!(io::stderr(), "redoubt-operator: unknown command '{unknown}'\n\n{HELP}");
-            ExitCode::from(2)
+            let _ = write!(io::stderr(), "{PROGRAM}: unknown command '{unknown}'\n\n{help}");
+            ExitCode::from(arguments::USAGE_ERROR)
         }
     }
 }

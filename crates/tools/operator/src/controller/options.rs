@@ -2,106 +2,83 @@
 
 use super::{Operator, log};
 use crate::kinds::KINDS;
+use clap::{Command, CommandFactory, FromArgMatches, Parser};
 use kube::{Client, Config};
-use lexopt::{Arg, Parser, ValueExt};
 use std::env;
 use std::error::Error;
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{AddrParseError, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The text of `--help`.
-const HELP: &str = "\
-Usage: redoubt-operator run [OPTIONS]
+const DESCRIPTION: &str = "Run the operator, which reconciles Redoubt groups. Several operators can run; they elect a leader.";
 
-Run the operator, which reconciles Redoubt groups. Several operators can run; they elect a leader.
+/// The address of the HTTP server, or `None` if it is disabled. The alias keeps `clap` from making the option optional.
+type MetricsAddress = Option<SocketAddr>;
 
-  --namespace NAME       Watch only this namespace [default: all namespaces]
-  --once                 Execute one step for each group, then exit
-  --metrics ADDRESS      Address for /metrics and /healthz, or - to disable [default: 0.0.0.0:8080]
-  --image IMAGE          Image for pods whose manifest specifies no Redoubt image [env: REDOUBT_IMAGE]
-  --image-pull-secret NAME
-                         Pull secret for that image in each group's namespace; can be repeated
-  --cluster-domain NAME  DNS domain for the host names of new groups [default: from /etc/resolv.conf]
-  --node-lost-after SEC  Force-delete a pod whose node has been unresponsive for this long, if other
-                         pods have taken over its role [default: 300]
-  --end-after CHANGES    For tests: exit abruptly after this many changes
-";
-
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Parser)]
+#[command(name = "run", about = "Run the operator", long_about = DESCRIPTION)]
 struct Options {
+    /// Watch only this namespace [default: all namespaces]
+    #[arg(long, short, value_name = "NAME")]
     namespace: Option<String>,
+    /// Execute one step for each group, then exit
+    #[arg(long = "once")]
     is_once: bool,
-    metrics: Option<SocketAddr>,
-    node_lost_after: Duration,
-    end_after: Option<u64>,
+    /// Address for /metrics and /healthz, or - to disable
+    #[arg(long, value_name = "ADDRESS", value_parser = metrics_address)]
+    #[arg(default_value = "0.0.0.0:8080")]
+    metrics: MetricsAddress,
+    #[arg(long)]
+    #[arg(help = "Image for pods whose manifest specifies no Redoubt image [env: REDOUBT_IMAGE]")]
     image: Option<String>,
+    /// Pull secret for that image in each group's namespace; can be repeated
+    #[arg(long = "image-pull-secret", value_name = "NAME")]
     pull_secrets: Vec<String>,
+    /// DNS domain for the host names of new groups [default: from /etc/resolv.conf]
+    #[arg(long = "cluster-domain", value_name = "NAME")]
     domain: Option<String>,
-    is_help: bool,
+    /// Force-delete a pod whose node has been unresponsive for this long, if other
+    /// pods have taken over its role
+    #[arg(long = "node-lost-after", value_name = "SECONDS", default_value = "300")]
+    #[arg(verbatim_doc_comment)]
+    node_lost_after_s: u64,
+    /// For tests: exit abruptly after this many changes
+    #[arg(long, value_name = "CHANGES")]
+    end_after: Option<u64>,
 }
 
-fn parse(mut args: Parser) -> Result<Options, lexopt::Error> {
-    let mut options = Options {
-        namespace: None,
-        is_once: false,
-        metrics: Some(SocketAddr::from(([0, 0, 0, 0], 8080))),
-        node_lost_after: Duration::from_mins(5),
-        end_after: None,
-        image: env::var("REDOUBT_IMAGE").ok(),
-        pull_secrets: Vec::new(),
-        domain: None,
-        is_help: false,
-    };
-    while let Some(word) = args.next()? {
-        match word {
-            Arg::Long("namespace") | Arg::Short('n') => {
-                options.namespace = Some(args.value()?.string()?);
-            }
-            Arg::Long("once") => options.is_once = true,
-            Arg::Long("metrics") => {
-                let value = args.value()?;
-                options.metrics = if value == "-" { None } else { Some(value.parse()?) };
-            }
-            Arg::Long("image") => options.image = Some(args.value()?.string()?),
-            Arg::Long("image-pull-secret") => options.pull_secrets.push(args.value()?.string()?),
-            Arg::Long("cluster-domain") => options.domain = Some(args.value()?.string()?),
-            Arg::Long("node-lost-after") => {
-                options.node_lost_after = Duration::from_secs(args.value()?.parse()?);
-            }
-            Arg::Long("end-after") => options.end_after = Some(args.value()?.parse()?),
-            Arg::Long("help") | Arg::Short('h') => options.is_help = true,
-            other => return Err(other.unexpected()),
-        }
-    }
-    Ok(options)
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    Options::command()
+}
+
+fn parse(args: &[OsString]) -> Result<Options, clap::Error> {
+    arguments::parse(command(), "redoubt-operator run", args, Options::from_arg_matches)
+}
+
+fn metrics_address(text: &str) -> Result<MetricsAddress, AddrParseError> {
+    (text != "-").then(|| text.parse()).transpose()
 }
 
 /// Runs the operator and returns its exit code.
 pub fn main(args: &[OsString]) -> ExitCode {
-    let fail = |text: &dyn Display, code: u8| {
-        // A failure to write to standard error cannot be reported.
-        let _ = writeln!(io::stderr(), "redoubt-operator: {text}");
-        ExitCode::from(code)
-    };
-    let options = match parse(Parser::from_args(args)) {
+    let options = match parse(args) {
         Ok(options) => options,
-        Err(error) => return fail(&format!("{error}; see redoubt-operator run --help"), 2),
+        Err(error) => return arguments::report(&error).into(),
     };
-    if options.is_help {
-        let result = io::stdout().write_all(HELP.as_bytes());
-        return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    }
     log::start();
     let ran = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     match ran.map_err(Into::into).and_then(|runtime| runtime.block_on(run(options))) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error, 1),
+        Err(error) => {
+            // A failure to write to standard error cannot be reported.
+            let _ = writeln!(io::stderr(), "redoubt-operator: {error}");
+            ExitCode::FAILURE
+        }
     }
 }
 
@@ -115,11 +92,12 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         env::var("POD_NAME").unwrap_or_else(|_| format!("redoubt-operator-{}", std::process::id()));
     let client = Client::try_from(config)?;
     let mut operator = Operator::new(client.clone(), &me, options.namespace);
-    operator.timeouts.node = options.node_lost_after;
+    operator.timeouts.node = Duration::from_secs(options.node_lost_after_s);
     operator.writer.end_after = options.end_after;
     let environment = &mut operator.environment;
+    let image = options.image.or_else(|| env::var("REDOUBT_IMAGE").ok());
     environment.image =
-        options.image.filter(|image| !image.is_empty()).unwrap_or(environment.image.clone());
+        image.filter(|image| !image.is_empty()).unwrap_or(environment.image.clone());
     environment.pull_secrets = options.pull_secrets;
     let resolver = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     environment.domain =
@@ -182,7 +160,7 @@ mod tests {
 
     #[test]
     fn options_are_parsed() {
-        let parsed = |args: &[&str]| parse(Parser::from_args(args));
+        let parsed = |args: &[&str]| parse(&args.iter().map(OsString::from).collect::<Vec<_>>());
         let all =
             parsed(&["--namespace", "shop", "--once", "--metrics=-", "--node-lost-after", "30"])
                 .unwrap();
@@ -190,7 +168,14 @@ mod tests {
             (all.namespace.as_deref(), all.is_once, all.metrics),
             (Some("shop"), true, None)
         );
-        assert_eq!((all.node_lost_after, all.end_after), (Duration::from_secs(30), None));
+        assert_eq!((all.node_lost_after_s, all.end_after), (30, None));
+        let secrets = ["--image-pull-secret", "a", "-nshop", "--image-pull-secret=b"];
+        let repeated = parsed(&secrets).unwrap();
+        assert_eq!(repeated.pull_secrets, ["a", "b"]);
+        assert_eq!(
+            (repeated.metrics, repeated.node_lost_after_s),
+            ("0.0.0.0:8080".parse().ok(), 300)
+        );
         assert_eq!(parsed(&["--end-after", "3"]).unwrap().end_after, Some(3));
         for wrong in [
             &["--metrics", "here"] as &[&str],

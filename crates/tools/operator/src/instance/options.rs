@@ -1,27 +1,31 @@
 //! The agent's command line and environment variables.
 
 use crate::facts::MEMORY_LIMIT_VARIABLE;
+use arguments::invalid;
 use base::Millis;
-use lexopt::{Arg, Parser, ValueExt};
+use clap::{Command, CommandFactory, Error, FromArgMatches, Parser};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-pub(super) const HELP: &str = "\
-Usage: redoubt-operator instance [--root DIR] [--old-password SECONDS]
-
+const DESCRIPTION: &str = "\
 Run the agent of a pod. It starts the Redoubt server, applies configuration changes, and serves
 /startup, /live, /ready and /status on port 8181.
 
-  --root DIR              Resolve all paths under DIR, for testing without Kubernetes
-  --old-password SECONDS  How long the previous password remains valid after all servers
-                          accept the new one [default: 3600]
+Environment: POD_NAME, POD_IP, POD_NAMESPACE, and REDOUBT_MEMORY_LIMIT in bytes.";
 
-Environment: POD_NAME, POD_IP, POD_NAMESPACE, and REDOUBT_MEMORY_LIMIT in bytes.
-";
-
-/// The default grace period during which clients can still authenticate with the previous password.
-const OLD_PASSWORD_MS: Millis = Millis(3_600_000);
+#[derive(Parser)]
+#[command(name = "instance", about = "Run the agent and the server of a pod, as its first process")]
+#[command(long_about = DESCRIPTION)]
+struct CommandLine {
+    /// Resolve all paths under DIR, for testing without Kubernetes
+    #[arg(long, value_name = "DIR", value_parser = arguments::path(), default_value = "/")]
+    root: PathBuf,
+    /// How long the previous password remains valid after all servers accept
+    /// the new one
+    #[arg(long, value_name = "SECONDS", default_value = "3600", verbatim_doc_comment)]
+    old_password: u32,
+}
 
 /// The agent's options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,47 +57,36 @@ impl Options {
     }
 }
 
-/// Parses the command line. Returns `None` for `--help`.
-///
-/// # Errors
-/// Returns a message if an argument or an environment variable is invalid.
-pub(super) fn parse(args: &[OsString]) -> Result<Option<Options>, String> {
-    let env_var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    parse_with(args, &env_var).map_err(|error| error.to_string())
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    CommandLine::command()
+}
+
+/// Parses the command line and the environment.
+pub(super) fn parse(args: &[OsString]) -> Result<Options, Error> {
+    parse_with(args, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
 fn parse_with(
     args: &[OsString],
     env_var: &dyn Fn(&str) -> Option<String>,
-) -> Result<Option<Options>, lexopt::Error> {
-    let mut options = Options {
-        root: PathBuf::from("/"),
-        old_password: OLD_PASSWORD_MS,
-        pod: env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).unwrap_or_default(),
-        ip: None,
-        namespace: env_var("POD_NAMESPACE"),
-        memory_limit: env_var(MEMORY_LIMIT_VARIABLE).and_then(|bytes| bytes.parse().ok()),
-    };
-    let mut parser = Parser::from_args(args);
-    while let Some(argument) = parser.next()? {
-        match argument {
-            Arg::Long("root") => options.root = parser.value()?.into(),
-            Arg::Long("old-password") => {
-                let seconds: u32 = parser.value()?.parse()?;
-                options.old_password = Millis(u64::from(seconds) * 1000);
-            }
-            Arg::Long("help") | Arg::Short('h') => return Ok(None),
-            _ => return Err(argument.unexpected()),
-        }
-    }
-    if options.pod.is_empty() {
-        return Err("cannot determine the pod name: POD_NAME is not set".into());
-    }
-    if let Some(ip) = env_var("POD_IP") {
-        let wrong = |_| lexopt::Error::from(format!("POD_IP is not a valid IP address: '{ip}'"));
-        options.ip = Some(ip.parse().map_err(wrong)?);
-    }
-    Ok(Some(options))
+) -> Result<Options, Error> {
+    arguments::parse(command(), "redoubt-operator instance", args, |matches| {
+        let line = CommandLine::from_arg_matches(matches)?;
+        let pod = env_var("POD_NAME").or_else(|| env_var("HOSTNAME"));
+        let ip = env_var("POD_IP").map(|ip| {
+            ip.parse().map_err(|_| invalid(format!("POD_IP is not a valid IP address: '{ip}'")))
+        });
+        Ok(Options {
+            root: line.root,
+            old_password: Millis(u64::from(line.old_password) * 1000),
+            pod: pod
+                .ok_or_else(|| invalid("cannot determine the pod name: POD_NAME is not set"))?,
+            ip: ip.transpose()?,
+            namespace: env_var("POD_NAMESPACE"),
+            memory_limit: env_var(MEMORY_LIMIT_VARIABLE).and_then(|bytes| bytes.parse().ok()),
+        })
+    })
 }
 
 #[cfg(test)]
@@ -113,12 +106,13 @@ mod tests {
             parse_with(&args, &env_var).map_err(|error| error.to_string())
         };
         let pod = [("POD_NAME", "db-0"), ("POD_IP", "10.1.2.3")];
-        let options = parse(&["--root", "/x", "--old-password", "5"], &pod).unwrap().unwrap();
+        let options = parse(&["--root", "/x", "--old-password", "5"], &pod).unwrap();
         assert_eq!((options.pod.as_str(), options.old_password), ("db-0", Millis(5000)));
         assert_eq!(options.server_host(), "127.0.0.1");
-        let shared = parse(&[], &[("POD_NAME", "db-0"), ("POD_IP", "127.0.0.7")]).unwrap().unwrap();
+        let shared = parse(&[], &[("POD_NAME", "db-0"), ("POD_IP", "127.0.0.7")]).unwrap();
         assert_eq!(shared.server_host(), "127.0.0.7");
-        assert_eq!(parse(&["--help"], &pod), Ok(None));
+        assert_eq!((shared.root, shared.old_password), ("/".into(), Millis(3_600_000)));
+        assert!(parse(&["--help"], &[]).unwrap_err().starts_with(DESCRIPTION));
         assert!(parse(&[], &[]).unwrap_err().contains("POD_NAME"));
         assert!(parse(&[], &[("POD_NAME", "a"), ("POD_IP", "x")]).unwrap_err().contains("'x'"));
         assert!(parse(&["--rot", "x"], &pod).is_err());

@@ -4,30 +4,58 @@
 use super::paths::Paths;
 use super::previous_run::is_empty;
 use super::supervise::server_program;
+use base::output::print_error;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-const HELP: &str = "\
-Usage: redoubt-operator restore GROUP FILE STORE [OPTIONS]
-
-Restore a backup from STORE to /data/FILE, like `redoubt backup restore STORE OPTIONS`. GROUP is the
-ID of the new group. Does nothing if the backup has already been restored for that group.
-";
+const DESCRIPTION: &str = "\
+Restore a backup from STORE to /data/FILE, like `redoubt backup restore STORE OPTIONS`. Does nothing if the
+backup has already been restored for GROUP.";
 /// The marker file with the ID of the group whose data was restored to this volume.
 const MARK: &str = "redoubt.restored";
 /// The working directory of a restore.
 const WORK: &str = "redoubt.restoring";
 
+#[derive(Parser)]
+#[command(name = "restore", long_about = DESCRIPTION)]
+#[command(about = "Restore a backup to the volume of a new group, before its first server starts")]
+#[command(override_usage = "redoubt-operator restore <GROUP> <FILE> <STORE> [OPTIONS]")]
+struct CommandLine {
+    /// ID of the new group
+    #[arg(allow_hyphen_values = true)]
+    group: OsString,
+    /// Name of the snapshot file
+    #[arg(allow_hyphen_values = true)]
+    file: OsString,
+}
+
+/// Returns the definition of the command line.
+pub fn command() -> clap::Command {
+    CommandLine::command()
+}
+
+/// Returns the first two arguments, parsed, and the rest, which is passed to `redoubt backup restore` unchanged.
+fn parse(args: &[OsString]) -> Result<(CommandLine, &[OsString]), clap::Error> {
+    let (own, store) = args.split_at(args.len().min(2));
+    let program = "redoubt-operator restore";
+    Ok((arguments::parse(command(), program, own, CommandLine::from_arg_matches)?, store))
+}
+
 /// Runs the `restore` subcommand.
 pub fn main(args: &[OsString]) -> ExitCode {
-    let [group, file, store @ ..] = args else {
-        let is_help = args.first().is_some_and(|word| word == "--help");
-        // A failure to write to standard error cannot be reported.
-        let _ = io::stderr().write_all(HELP.as_bytes());
-        return if is_help { ExitCode::SUCCESS } else { ExitCode::from(2) };
+    let (CommandLine { group, file }, store) = match parse(args) {
+        Ok(parsed) => parsed,
+        // Unlike the other commands, this one was released with its help on standard error.
+        Err(help) if help.kind() == ErrorKind::DisplayHelp => {
+            print_error(&help.to_string());
+            return ExitCode::SUCCESS;
+        }
+        Err(error) => return arguments::report(&error).into(),
     };
     let data = Paths::new(Path::new("/")).data();
     let restore = |target: &Path| {
@@ -35,7 +63,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
         let ended = command.args(["backup", "restore"]).args(store).arg(target).status();
         ended.is_ok_and(|status| status.success())
     };
-    match begin_with(&data, &group.to_string_lossy(), Path::new(file), restore) {
+    match begin_with(&data, &group.to_string_lossy(), Path::new(&file), restore) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             super::log(&why);
@@ -75,6 +103,14 @@ fn begin_with(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_store_and_its_options_are_passed_through() {
+        let args = ["id", "-dump.rdb", "--", "--help", "--to", "7"].map(OsString::from);
+        let (line, store) = parse(&args).unwrap();
+        assert_eq!((&line.group, &line.file, store), (&args[0], &args[1], &args[2..]));
+        assert!(parse(&args[..1]).is_err());
+    }
 
     #[test]
     fn backup_is_restored_once_and_only_to_an_empty_volume() {

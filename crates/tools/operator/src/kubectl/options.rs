@@ -1,34 +1,57 @@
 //! The command line of `kubectl redoubt`.
+//!
+//! The command is a positional argument, because every option may precede it.
 
-use lexopt::{Arg, Parser, ValueExt};
+use arguments::invalid;
+use clap::{Command, CommandFactory, Error, FromArgMatches, Parser, ValueEnum};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The text of `--help`.
-pub(super) const HELP: &str = "\
+const DESCRIPTION: &str = "\
 Inspect and manage Redoubt groups in Kubernetes.
 
-Usage: kubectl redoubt COMMAND NAME [OPTIONS]
+  status NAME       Show the primary, the replication state and any problems
+  promote NAME POD  Make the server in POD the primary
+  restart NAME      Replace the pods one at a time, the primary last
+  fence NAME POD    Stop a server but keep its pod and data";
 
-  status NAME              Show the primary, the replication state and any problems
-  promote NAME POD         Make the server in POD the primary
-  restart NAME             Replace the pods one at a time, the primary last
-  fence NAME POD [--off]   Stop a server but keep its pod and data; --off starts it again
+#[derive(Parser)]
+#[command(name = "kubectl", version, display_name = "kubectl-redoubt", long_about = DESCRIPTION)]
+#[command(about = "Inspect and manage groups, like the `kubectl redoubt` plugin")]
+#[command(override_usage = "kubectl redoubt [OPTIONS] <COMMAND> <NAME> [POD]")]
+struct CommandLine {
+    /// The operation to perform
+    #[arg(value_name = "COMMAND")]
+    operation: Option<Operation>,
+    /// Name of the group's custom resource, of any kind; use KIND/NAME if it is ambiguous
+    name: Option<String>,
+    /// Name of a pod of the group
+    pod: Option<String>,
+    /// With fence: start the server again
+    #[arg(long)]
+    off: bool,
+    /// Namespace of the group [default: that of the context]
+    #[arg(long, short)]
+    namespace: Option<String>,
+    /// Name of the kubeconfig context
+    #[arg(long)]
+    context: Option<String>,
+    /// Path of the kubeconfig file
+    #[arg(long, value_name = "FILE", value_parser = arguments::path())]
+    kubeconfig: Option<PathBuf>,
+}
 
-NAME is the name of the group's custom resource, of any kind. Use KIND/NAME if it is ambiguous.
-
-  -n, --namespace NAMESPACE
-      --context CONTEXT
-      --kubeconfig FILE
-  -h, --help               Print this help
-  -V, --version            Print the version
-";
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Operation {
+    Status,
+    Promote,
+    Restart,
+    Fence,
+}
 
 /// The subcommand to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subcommand {
-    Help,
-    Version,
     Status,
     Promote(String),
     Restart,
@@ -44,66 +67,45 @@ pub(super) struct GroupLocator {
     pub(super) kubeconfig: Option<PathBuf>,
 }
 
-/// Parses the arguments that follow `kubectl redoubt`.
-///
-/// # Errors
-/// Returns a one-line message that identifies the invalid argument.
-pub(super) fn parse(args: &[OsString]) -> Result<(Subcommand, GroupLocator), String> {
-    let mut locator = GroupLocator::default();
-    let (mut values, mut is_off) = (Vec::new(), false);
-    let mut parser = Parser::from_args(args);
-    while let Some(argument) = parser.next().map_err(|error| error.to_string())? {
-        let name = match argument {
-            Arg::Value(word) => {
-                values.push(text(word)?);
-                continue;
-            }
-            Arg::Short(character) => format!("-{character}"),
-            Arg::Long(name) => format!("--{name}"),
-        };
-        let mut value = || parser.value().map_err(|error| error.to_string());
-        match name.as_str() {
-            "-h" | "--help" => return Ok((Subcommand::Help, locator)),
-            "-V" | "--version" => return Ok((Subcommand::Version, locator)),
-            "-n" | "--namespace" => locator.namespace = Some(text(value()?)?),
-            "--context" => locator.context = Some(text(value()?)?),
-            "--kubeconfig" => locator.kubeconfig = Some(value()?.into()),
-            "--off" => is_off = true,
-            _ => return Err(format!("invalid option '{name}'")),
-        }
-    }
-    let mut values = values.into_iter();
-    let Some(command) = values.next() else { return Ok((Subcommand::Help, locator)) };
-    let mut next = |what| values.next().ok_or_else(|| format!("{command} requires {what}"));
-    if !["status", "promote", "restart", "fence"].contains(&command.as_str()) {
-        return Err(format!("unknown command '{command}'"));
-    }
-    locator.name = next("the name of a group")?;
-    let subcommand = match command.as_str() {
-        "promote" => Subcommand::Promote(next("the name of a pod")?),
-        "fence" => Subcommand::Fence { pod: next("the name of a pod")?, is_off },
-        "restart" => Subcommand::Restart,
-        _ => Subcommand::Status,
-    };
-    if is_off && !matches!(subcommand, Subcommand::Fence { .. }) {
-        return Err("--off is only valid with the fence command".to_owned());
-    }
-    match values.next() {
-        Some(word) => Err(format!("unexpected argument '{word}'")),
-        None => Ok((subcommand, locator)),
-    }
+/// Returns the definition of the command line.
+pub fn command() -> Command {
+    CommandLine::command()
 }
 
-fn text(word: OsString) -> Result<String, String> {
-    word.string().map_err(|error| error.to_string())
+/// Parses the arguments that follow `kubectl redoubt`. A line without a command is equivalent to `--help`.
+pub(super) fn parse(args: &[OsString]) -> Result<(Subcommand, GroupLocator), Error> {
+    let parsed = arguments::parse(command(), "kubectl redoubt", args, |matches| {
+        let line = CommandLine::from_arg_matches(matches)?;
+        line.operation.map(|operation| interpret(operation, line)).transpose()
+    })?;
+    parsed.map_or_else(|| parse(&["--help".into()]), Ok)
+}
+
+fn interpret(operation: Operation, line: CommandLine) -> Result<(Subcommand, GroupLocator), Error> {
+    let CommandLine { name, pod, off, namespace, context, kubeconfig, .. } = line;
+    let name = name.ok_or_else(|| invalid("the command requires the name of a group"))?;
+    if off && operation != Operation::Fence {
+        return Err(invalid("--off is only valid with the fence command"));
+    }
+    let subcommand = match (operation, pod) {
+        (Operation::Status, None) => Subcommand::Status,
+        (Operation::Restart, None) => Subcommand::Restart,
+        (Operation::Promote, Some(pod)) => Subcommand::Promote(pod),
+        (Operation::Fence, Some(pod)) => Subcommand::Fence { pod, is_off: off },
+        (_, Some(pod)) => return Err(invalid(format!("unexpected argument '{pod}'"))),
+        (_, None) => return Err(invalid("the command requires the name of a pod")),
+    };
+    Ok((subcommand, GroupLocator { name, namespace, context, kubeconfig }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use arguments::message;
 
     fn read(line: &str) -> Result<(Subcommand, GroupLocator), String> {
-        parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
+        let args: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        parse(&args).map_err(|error| message(&error))
     }
 
     #[test]
@@ -118,14 +120,15 @@ mod tests {
         let fence = |is_off| Subcommand::Fence { pod: "pod".to_owned(), is_off };
         assert_eq!(read("fence redis-ha pod").unwrap().0, fence(false));
         assert_eq!(read("fence redis-ha pod --off").unwrap().0, fence(true));
-        assert_eq!(read("").unwrap().0, Subcommand::Help);
+        assert_eq!(read("--off fence redis-ha pod").unwrap().0, fence(true));
+        assert_eq!(parse(&[]).unwrap_err().kind(), clap::error::ErrorKind::DisplayHelp);
     }
 
     #[test]
     fn error_names_the_invalid_argument() {
         for (line, word) in [
             ("stats redis-ha", "stats"),
-            ("status", "status"),
+            ("status", "name of a group"),
             ("promote redis-ha", "pod"),
             ("status redis-ha pod", "pod"),
             ("restart redis-ha --off", "--off"),
@@ -133,7 +136,7 @@ mod tests {
             ("status redis-ha -n", "-n"),
         ] {
             let error = read(line).unwrap_err();
-            assert!(error.contains(word) && !error.contains('\n'), "{line}: {error}");
+            assert!(error.contains(word), "{line}: {error}");
         }
     }
 }
