@@ -149,6 +149,8 @@ def names(directory):
     run("dpkg", "--install", *glob(f"{directory}/redoubt*.deb"))
     assert run("redis-cli", "--version").startswith("redoubt")
     assert "redoubt" in run("redis-server", "--version")
+    for name in "redoubt", "redis-cli":
+        run("bash", "-c", f". /usr/share/bash-completion/completions/{name} && complete -p {name}")
 
 
 def in_overlay(directory, test):

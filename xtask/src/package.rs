@@ -1,31 +1,25 @@
 //! `cargo xtask package`: builds a static Linux binary and packages it as `.tar.gz` and `.deb`, with systemd units, man
 //! pages, shell completions and configuration files.
 //!
-//! Man pages and completions are generated from the `--help` output and the settings table. The other files are in
-//! `packaging/`. The output goes to `package` in cargo's target directory.
+//! The binary prints its man pages and completions, which it derives from its command definitions. The other files are
+//! in `packaging/`. The output goes to `package` in cargo's target directory.
 
 mod build;
-mod completion;
-mod help;
 pub mod image;
 mod man;
 pub mod profile;
 
-use completion::Command;
 use harness::arguments::Arguments;
 use harness::failure::{During, Outcome};
 use harness::image::tree::Tree;
 use harness::image::{LINKS, metadata};
 use harness::{run, workspace};
-use help::{Block, Help};
-use man::Page;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The default of `--target`.
 const TARGET: &str = "x86_64-unknown-linux-musl";
-/// The subcommand whose binary is shipped only in images. It cannot print its usage without that binary.
-const ELSEWHERE: &str = "operator";
 /// The systemd units. The common settings are appended to each.
 const UNITS: [&str; 3] = ["redoubt-server", "redoubt-sentinel", "redoubt-group"];
 
@@ -38,26 +32,26 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let tests = arguments.flag("--test");
     arguments.finish()?;
     let program = build::program(&target, "redoubt")?;
-    let texts = HelpTexts::query(&build::runnable(&target, &program)?)?;
+    let packager = Packager::new(build::runnable(&target, &program)?)?;
     let time = metadata::commit_time()?;
     let directory = workspace::target().join("package");
     fs::create_dir_all(&directory)?;
     let architecture = target.split('-').next().unwrap_or_default();
-    let tree = texts.tree(&directory.join("tree"), time, &fs::read(&program)?)?;
-    let top = format!("redoubt-{}-{architecture}", texts.version);
+    let tree = packager.tree(&directory.join("tree"), time, &fs::read(&program)?)?;
+    let top = format!("redoubt-{}-{architecture}", packager.version);
     let archive = directory.join(format!("{top}.tar.gz"));
     tree.archive(&archive, &top)?;
     let alone = directory.join("redoubt");
     fs::copy(&program, &alone)?;
     let mut made = vec![alone, archive];
-    made.extend(texts.debian(&tree, &directory, time, architecture)?);
+    made.extend(packager.debian(&tree, &directory, time, architecture)?);
     fs::remove_dir_all(directory.join("tree"))?;
     for path in made {
         println!("{:>9} KB  {}", fs::metadata(&path)?.len() / 1024, path.display());
     }
     if tests {
         let script = workspace::root().join("packaging/test.py");
-        run::finish(std::process::Command::new("python3").arg(script).arg(&directory))?;
+        run::finish(Command::new("python3").arg(script).arg(&directory))?;
     }
     Ok(())
 }
@@ -68,35 +62,22 @@ fn source(name: &str) -> Outcome<String> {
     fs::read_to_string(&path).during(|| workspace::name_of(&path))
 }
 
-/// The version and help texts that the binary prints.
-struct HelpTexts {
+/// Assembles the packages.
+struct Packager {
+    /// A binary that runs on this host, and prints the generated files.
+    program: PathBuf,
     version: String,
-    help: Help,
-    commands: Vec<(String, Help)>,
-    settings: Help,
 }
 
-impl HelpTexts {
-    fn query(program: &Path) -> Outcome<HelpTexts> {
-        let output = |words: &[&str]| run::output(std::process::Command::new(program).args(words));
-        let version = output(&["--version"])?;
+impl Packager {
+    fn new(program: PathBuf) -> Outcome<Packager> {
+        let version = run::output(Command::new(&program).arg("--version"))?;
         let version = version.trim().rsplit(' ').next().unwrap_or_default().to_owned();
-        let help = Help::parse(&output(&["--help"])?);
-        let mut commands = Vec::new();
-        for (name, _) in help.words().filter(|(name, _)| *name != ELSEWHERE) {
-            let mut help = Help::parse(&output(&[name, "--help"])?);
-            help.blocks.retain(|block| *block != Block::Text(format!("redoubt-{name} {version}")));
-            commands.push((name.to_owned(), help));
-        }
-        let settings = Help::of_settings(&output(&["internal-docs", "redoubt.conf"])?);
-        Ok(HelpTexts { version, help, commands, settings })
+        Ok(Packager { program, version })
     }
 
-    /// Returns the one-line description of a subcommand.
-    fn summary(&self, command: &str) -> String {
-        let found = self.help.words().find(|(name, _)| *name == command);
-        let (_, meaning) = found.unwrap_or_default();
-        meaning.split(": redoubt").next().unwrap_or_default().to_owned()
+    fn document(&self, name: &[&str]) -> Outcome<String> {
+        run::output(Command::new(&self.program).arg("internal-docs").args(name))
     }
 
     /// Creates the tree of installed files.
@@ -117,45 +98,35 @@ impl HelpTexts {
                 fs::read(workspace::root().join(name))?,
             )?;
         }
-        let commands = self.completions();
-        let share = |path: &str| format!("usr/share/{path}");
-        tree.file(&share("bash-completion/completions/redoubt"), completion::bash(&commands))?;
-        tree.file(&share("zsh/site-functions/_redoubt"), completion::zsh(&commands))?;
-        // Debian's zsh searches this directory.
-        tree.link(&share("zsh/vendor-completions/_redoubt"), "../site-functions/_redoubt")?;
-        tree.file(&share("fish/vendor_completions.d/redoubt.fish"), completion::fish(&commands))?;
-        self.pages(&tree, time)?;
+        self.add_completions(&tree, "redoubt")?;
+        self.add_man_pages(&tree, time)?;
         Ok(tree)
     }
 
-    fn pages(&self, tree: &Tree, time: u64) -> Outcome {
-        let day = metadata::day(time)?;
-        let version = format!("redoubt {}", self.version);
-        let write = |name: &str, section: u8, summary: &str, help: &Help| {
-            let page = Page { name, section, summary, version: &version, day: &day };
-            tree.file(&format!("usr/share/man/man{section}/{name}.{section}"), page.render(help))
-        };
-        write("redoubt", 1, "highly available in-memory data platform", &self.help)?;
-        for (name, help) in &self.commands {
-            write(&format!("redoubt-{name}"), 1, &self.summary(name), help)?;
+    fn add_man_pages(&self, tree: &Tree, time: u64) -> Outcome {
+        let date = metadata::day(time)?;
+        for name in self.document(&["man"])?.lines() {
+            tree.file(
+                &format!("usr/share/man/man1/{name}.1"),
+                self.document(&["man", name, &date])?,
+            )?;
         }
-        write("redoubt.conf", 5, "settings of a Redoubt server", &self.settings)
+        let settings = man::of_settings(&self.document(&["redoubt.conf"])?, &self.version, &date);
+        tree.file("usr/share/man/man5/redoubt.conf.5", settings)
     }
 
-    fn completions(&self) -> Vec<Command> {
-        let commands = self.commands.iter().map(|(name, help)| {
-            let mut options = help.options();
-            if name == "server" {
-                // Every setting is also a command-line option.
-                options.extend(self.settings.words().map(|(setting, meaning)| {
-                    let name = setting.split(' ').next().unwrap_or_default();
-                    (format!("--{name}"), meaning.to_owned())
-                }));
-                options.dedup_by(|(next, _), (name, _)| next == name);
-            }
-            Command { name: name.clone(), summary: self.summary(name), options }
-        });
-        commands.collect()
+    /// Adds the shell completions of the executable `name`.
+    fn add_completions(&self, tree: &Tree, name: &str) -> Outcome {
+        for (shell, path) in [
+            ("bash", format!("usr/share/bash-completion/completions/{name}")),
+            ("zsh", format!("usr/share/zsh/site-functions/_{name}")),
+            ("fish", format!("usr/share/fish/vendor_completions.d/{name}.fish")),
+        ] {
+            tree.file(&path, self.document(&["completion", shell, name])?)?;
+        }
+        // Debian's zsh searches this directory.
+        let link = format!("usr/share/zsh/vendor-completions/_{name}");
+        tree.link(&link, &format!("../site-functions/_{name}"))
     }
 
     /// Builds the Debian packages: one with the binary, and one with the Redis-compatible symlinks.
@@ -183,8 +154,7 @@ impl HelpTexts {
             links.link(&format!("usr/bin/{name}"), "redoubt")?;
             let page = format!("redoubt-{command}.1");
             links.link(&format!("usr/share/man/man1/{name}.1"), &page)?;
-            let completion = format!("usr/share/bash-completion/completions/{name}");
-            links.link(&completion, "redoubt")?;
+            self.add_completions(&links, name)?;
         }
         let about = Tree::new(&directory.join("control"), time)?;
         about.file("control", control("debian/control-compat", links.kilobytes()?)?)?;

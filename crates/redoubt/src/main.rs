@@ -1,9 +1,12 @@
 //! The `redoubt` multi-call binary.
 //!
 //! When invoked as `redis-server`, `redis-sentinel`, `redis-cli` or `redis-benchmark` (or their `valkey-` equivalents),
-//! it behaves like that program. When invoked as `redoubt`, the first argument selects the command.
+//! it behaves like that program. When invoked as `redoubt`, the first argument selects the command. Each command parses
+//! its own arguments.
 
 mod companion;
+mod definition;
+mod documents;
 mod usage;
 
 use admin::{doctor, drill, plan, up};
@@ -20,30 +23,6 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The extensions that the server is built with.
 static EXTENSIONS: &[&server::Extension] = &[];
-
-const USAGE: &str = "\
-Usage: redoubt COMMAND [arguments]
-
-  up           Run a local highly available group: three nodes, each with an embedded sentinel
-  server       Run a server: redoubt server [/path/to/redis.conf] [--option value ...] [-]
-  sentinel     Run a standalone sentinel: redoubt sentinel /path/to/sentinel.conf [--option value ...]
-  cli          Command-line client: redoubt cli [options] [command ...]
-  benchmark    Measure throughput and latency: redoubt benchmark [options] [command ...]
-  drill        Inject failures into a live group and measure their impact: redoubt drill [options] [host:port]
-  doctor       Diagnose a replication group or cluster and suggest fixes: redoubt doctor [host:port ...]
-  plan         Estimate the host size for a group: redoubt plan [options] [host:port | snapshot]
-  backup       Continuous backup and point-in-time restore: redoubt backup run|list|verify|restore DIR
-  exporter     Export Prometheus metrics for any Redis server: redoubt exporter [options]
-  operator     Run the Kubernetes operator: redoubt operator run
-  check-rdb    Verify an RDB file: redoubt check-rdb FILE
-  check-aof    Verify or repair an append-only file: redoubt check-aof [--fix] FILE
-
-  --version    Print the version
-  --help       Print this help
-
-Run 'redoubt COMMAND --help' for the options of a command. When invoked as redis-server, redis-sentinel, redis-cli,
-redis-benchmark, redis-check-rdb or redis-check-aof, this binary behaves like that program.
-";
 
 /// The command to run.
 #[derive(Debug, PartialEq, Eq)]
@@ -96,7 +75,7 @@ fn role_of(name: &str, first: Option<&str>) -> (Role, usize) {
         Some("exporter") => Role::Exporter,
         Some("operator" | "instance" | "kubectl") => Role::Operator,
         Some("internal-docs") => Role::Docs,
-        Some("--version" | "-v") => Role::Version,
+        Some("--version" | "-v" | "-V") => Role::Version,
         None | Some("--help" | "-h" | "help") => Role::Usage,
         Some(other) => Role::Unknown(other.to_owned()),
     };
@@ -151,39 +130,27 @@ fn main() -> ExitCode {
         Role::Backup => backup::run(&name, &rest),
         Role::Exporter => exporter::run(&name, &rest),
         Role::Operator => print_error(&companion::become_operator(&arguments[1..])),
-        Role::Docs => print_docs(texts.first().map(String::as_str)),
+        Role::Docs => documents::print(&texts),
         Role::Version => print_output(&format!("redoubt {}\n", env!("CARGO_PKG_VERSION"))),
-        Role::Usage => print_output(USAGE),
+        Role::Usage => print_output(&definition::overview()),
         Role::Unknown(word) => {
-            print_error(&format!("redoubt: unknown command '{word}'\n\n{USAGE}"))
+            print_error(&format!("redoubt: unknown command '{word}'\n\n{}", definition::overview()))
         }
     };
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// Prints a document for `cargo xtask gen`.
-fn print_docs(name: Option<&str>) -> i32 {
-    let name = name.unwrap_or_default();
-    let text = match name {
-        "settings" => Some(conf::markdown()),
-        "ignored-settings" => Some(conf::ignored_markdown()),
-        "redoubt.conf" => Some(conf::sample()),
-        "commands" => Some(commands::markdown()),
-        "info" => Some(commands::server::info_markdown()),
-        "sentinel" => Some(sentinel::markdown()),
-        "server-metrics" => Some(exporter::catalog()),
-        "backup-metrics" => Some(backup::metric_catalog()),
-        _ => name.strip_prefix("commands/").and_then(commands::group_markdown),
-    };
-    match text {
-        Some(text) => print_output(&text),
-        None => print_error(&format!("redoubt internal-docs: unknown document '{name}'\n")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_listed_command_can_be_run() {
+        for command in definition::root().get_subcommands() {
+            let (role, _) = role_of("redoubt", Some(command.get_name()));
+            assert!(!matches!(role, Role::Unknown(_)), "{role:?}");
+        }
+    }
 
     #[test]
     fn binary_name_or_first_argument_selects_the_command() {

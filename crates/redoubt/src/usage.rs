@@ -1,9 +1,10 @@
-//! The help texts of the commands. `{}` is replaced with the name under which the command was invoked.
+//! The help texts of the server, the sentinel and the check commands. `{}` is replaced with the name under which the
+//! command was invoked.
 
 use crate::Role;
 use std::path::Path;
 
-const SERVER: &str = "\
+pub(crate) const SERVER: &str = "\
 Usage: {} [/path/to/redis.conf] [options] [-]
        {} - (read config from stdin)
        {} -v or --version
@@ -24,7 +25,7 @@ Sentinel mode:
        {} /etc/sentinel.conf --sentinel
 ";
 
-const SENTINEL: &str = "\
+pub(crate) const SENTINEL: &str = "\
 Usage: {} /path/to/sentinel.conf [options]
        {} -v or --version
        {} -h or --help
@@ -40,7 +41,7 @@ Example:
        {} /etc/sentinel.conf --port 26380
 ";
 
-const CHECK_RDB: &str = "\
+pub(crate) const CHECK_RDB: &str = "\
 Usage: {} <rdb-file-name>
        {} -v or --version
        {} -h or --help
@@ -48,7 +49,7 @@ Usage: {} <rdb-file-name>
 Verifies an RDB file and reports the location of any corruption. Exits with 0 if the file is valid.
 ";
 
-const CHECK_AOF: &str = "\
+pub(crate) const CHECK_AOF: &str = "\
 Usage: {} [--fix|--truncate-to-timestamp $timestamp] <file.manifest|file.aof>
        {} -v or --version
        {} -h or --help

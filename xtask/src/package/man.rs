@@ -1,76 +1,32 @@
-//! Generates man pages from help texts and from the sample configuration file.
+//! Generates the man page `redoubt.conf(5)` from the sample configuration file.
+//!
+//! In that file, a heading is enclosed in `####`, a comment starts with `# ` and a setting with `#`.
 
-use super::help::{Block, Help};
 use std::fmt::Write;
 
-/// The metadata of a man page.
-pub struct Page<'a> {
-    /// The page's name, such as `redoubt-cli`.
-    pub name: &'a str,
-    /// The manual section.
-    pub section: u8,
-    /// The summary that `whatis` prints.
-    pub summary: &'a str,
-    /// The version of the program, such as `redoubt 0.1.0`.
-    pub version: &'a str,
-    /// The date of the version, as `YYYY-MM-DD`.
-    pub day: &'a str,
-}
-
-impl Page<'_> {
-    /// Renders `help` with the man macros.
-    pub fn render(&self, help: &Help) -> String {
-        let Page { name, section, summary, version, day } = self;
-        let mut text = format!(
-            ".TH {} {section} {day} \"{version}\"\n.nh\n.ad l\n.SH NAME\n{} \\- {}\n",
-            name.to_uppercase().replace('-', "\\-"),
-            escaped(name),
-            escaped(summary)
-        );
-        if !help.usage.is_empty() {
-            text.push_str(".SH SYNOPSIS\n.nf\n");
-            help.usage.iter().for_each(|form| line(&mut text, form));
-            text.push_str(".fi\n");
+/// Renders `sample` with the man macros. `date` has the form `YYYY-MM-DD`.
+pub fn of_settings(sample: &str, version: &str, date: &str) -> String {
+    let mut page = format!(
+        ".TH REDOUBT.CONF 5 {date} \"redoubt {version}\"\n.nh\n.ad l\n.SH NAME\n\
+         redoubt.conf \\- settings of a Redoubt server\n.SH DESCRIPTION\n"
+    );
+    let mut comment = String::new();
+    for line in sample.lines().chain([""]) {
+        let title = line.strip_prefix("#### ").and_then(|rest| rest.strip_suffix(" ####"));
+        // Writing to a string cannot fail.
+        if let Some(title) = title {
+            let _ = writeln!(page, ".SH \"{}\"", escaped(&title.to_uppercase()));
+        } else if let Some(text) = line.strip_prefix("# ") {
+            // `\&` keeps a leading period from starting a request.
+            let _ = writeln!(comment, "\\&{}", escaped(text));
+        } else if line.len() > 1 {
+            let setting = escaped(line.trim_start_matches('#'));
+            let _ = write!(page, ".TP\n\\fB{setting}\\fR\n{}", std::mem::take(&mut comment));
+        } else if !comment.is_empty() {
+            let _ = write!(page, ".PP\n{}", std::mem::take(&mut comment));
         }
-        let first = help.blocks.first();
-        if first.is_some_and(|block| !matches!(block, Block::Heading(_))) {
-            text.push_str(".SH DESCRIPTION\n");
-        }
-        let mut literal = false;
-        for block in &help.blocks {
-            let is_literal = matches!(block, Block::Literal(_));
-            if is_literal != literal {
-                text.push_str(if is_literal { ".PP\n.nf\n" } else { ".fi\n" });
-                literal = is_literal;
-            }
-            match block {
-                Block::Heading(heading) => {
-                    let _ = writeln!(text, ".SH \"{}\"", escaped(&heading.to_uppercase()));
-                }
-                Block::Text(paragraph) => {
-                    text.push_str(".PP\n");
-                    line(&mut text, paragraph);
-                }
-                Block::Item(term, meaning) => {
-                    let _ = writeln!(text, ".TP\n\\fB{}\\fR", escaped(term));
-                    line(&mut text, meaning);
-                }
-                Block::Literal(example) => line(&mut text, example),
-            }
-        }
-        if literal {
-            text.push_str(".fi\n");
-        }
-        text
     }
-}
-
-/// Appends a line of text, escaping a leading control character.
-fn line(text: &mut String, words: &str) {
-    let guard = if words.starts_with(['.', '\'']) { "\\&" } else { "" };
-    if !words.is_empty() {
-        let _ = writeln!(text, "{guard}{}", escaped(words));
-    }
+    page
 }
 
 fn escaped(text: &str) -> String {
@@ -83,18 +39,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_contains_the_help_text() {
-        let help = Help::parse("Usage: tool FILE\n\nOptions:\n  -a 'B'  adds\n\n.b is text.\n");
-        let page = Page {
-            name: "my-tool",
-            section: 1,
-            summary: "a tool",
-            version: "tool 1",
-            day: "2026-01-02",
-        };
-        let expected = ".TH MY\\-TOOL 1 2026-01-02 \"tool 1\"\n.nh\n.ad l\n.SH NAME\nmy\\-tool \\- a tool\n\
-                        .SH SYNOPSIS\n.nf\ntool FILE\n.fi\n.SH \"OPTIONS\"\n.TP\n\\fB\\-a \\(aqB\\(aq\\fR\nadds\n\
-                        .PP\n\\&.b is text.\n";
-        assert_eq!(page.render(&help), expected);
+    fn the_page_contains_comments_headings_and_settings() {
+        let sample = "# All of\n# .them\n#\n\n#### Net ####\n\n# 'Limits'\n#lim a-1\n#lim b\n";
+        let page = of_settings(sample, "1", "2026-01-02");
+        assert!(page.starts_with(".TH REDOUBT.CONF 5 2026-01-02 \"redoubt 1\"\n"), "{page}");
+        let expected = ".SH DESCRIPTION\n.PP\n\\&All of\n\\&.them\n.SH \"NET\"\n\
+                        .TP\n\\fBlim a\\-1\\fR\n\\&\\(aqLimits\\(aq\n.TP\n\\fBlim b\\fR\n";
+        assert!(page.ends_with(expected), "{page}");
     }
 }

@@ -65,3 +65,26 @@ fn the_short_help_option_works_as_in_redis() {
         assert!(output_text.contains(&format!("Usage: {name} ")), "{name}: {output_text}");
     });
 }
+
+#[test]
+fn own_commands_print_help_to_standard_output_and_usage_errors_to_standard_error() {
+    for name in ["up", "drill", "doctor", "plan", "backup", "exporter"] {
+        let output = |option: &str| {
+            let mut command = Command::new(Server::program());
+            command.args([name, option]).env("REDISCLI_AUTH", "hunter2");
+            let output = command.env("REDIS_PASSWORD", "hunter2").output().unwrap();
+            let [out, error] =
+                [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+            assert!(!out.contains("hunter2") && !error.contains("hunter2"), "{name}: {out}{error}");
+            (output.status.code(), out, error)
+        };
+        let (code, out, error) = output("--help");
+        assert!(out.contains(&format!("Usage: redoubt {name} ")), "{out}");
+        assert_eq!((code, error.as_str()), (Some(0), ""), "{name}");
+        let version = format!("redoubt {name} {}\n", env!("CARGO_PKG_VERSION"));
+        assert_eq!(output("--version"), (Some(0), version, String::new()));
+        let (code, out, error) = output("--bogus=hunter2");
+        assert!(error.contains("--bogus"), "{name}: {error}");
+        assert_eq!((code, out.as_str()), (Some(2), ""), "{name}");
+    }
+}

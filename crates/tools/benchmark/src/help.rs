@@ -1,7 +1,7 @@
 //! The text of `--help`.
 
 /// Returns the text printed by `--help` and after an invalid option. `program` is the name of the executable.
-pub(crate) fn usage(program: &str) -> String {
+pub fn usage(program: &str) -> String {
     USAGE.replace("{}", program)
 }
 

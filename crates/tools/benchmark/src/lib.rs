@@ -17,6 +17,8 @@ mod scan;
 mod target;
 mod workloads;
 
+pub use help::usage;
+
 use batch::Batch;
 use cluster::Servers;
 use histogram::{Histogram, to_float};

@@ -12,7 +12,7 @@ pub(crate) fn version() -> String {
 }
 
 /// Returns the text of `--help`. `program` is the name of the executable.
-pub(crate) fn usage(program: &str) -> String {
+pub fn usage(program: &str) -> String {
     format!("{}\nUsage: {program} [OPTIONS] [COMMAND [ARGUMENT ...]]\n\n{OPTIONS}", version())
 }
 

@@ -26,6 +26,7 @@ mod syntax;
 mod transfer;
 
 pub use console::Console;
+pub use help::usage;
 
 use options::{Options, Request};
 use session::{CliError, Session, Source};
