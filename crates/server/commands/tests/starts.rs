@@ -115,7 +115,11 @@ fn nothing_expires_while_data_is_loaded() {
         node.loading.store(is_loading, Ordering::Release);
         node.refresh();
         worker.enter();
-        Expirer::new(0, 1).step(&mut worker);
+        let mut expirer = Expirer::new(0, 1);
+        // A step ends after 1 ms, but visits at least one shard.
+        for _ in 0..keyspace::SHARD_COUNT {
+            expirer.step(&mut worker);
+        }
         worker.leave();
         node.log.end()
     };
