@@ -312,7 +312,8 @@ impl<S: Read + Write> Client<S> {
             assert!(count > 0, "ended after {:?}", String::from_utf8_lossy(&self.buffer));
             self.buffer.extend_from_slice(&piece[..count]);
         }
-        let found: Vec<u8> = self.buffer.drain(..expected.len()).collect();
+        let rest = self.buffer.split_off(expected.len());
+        let found = std::mem::replace(&mut self.buffer, rest);
         assert!(
             found == expected,
             "{:?} instead of {:?}",
