@@ -74,19 +74,25 @@ fn assign_slots(
     slots: &[u16],
 ) -> Result<(), CliError> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-    let mut add = words(&["CLUSTER", "ADDSLOTS"]);
+    let node = &mut cluster[node_index];
+    let mut claim = words(&["CLUSTER", "ADDSLOTS"]);
     let mut requests = vec![words(&["MULTI"])];
+    let is_owner = matches!(slots, [slot] if node.member.slots.contains(*slot));
     for slot in slots.iter().map(u16::to_string) {
-        requests.push(words(&["CLUSTER", "DELSLOTS", &slot]));
+        if is_owner {
+            // The bus can carry the state between DELSLOTS and ADDSLOTS, and an importing node would then take the slot.
+            claim = words(&["CLUSTER", "SETSLOT", &slot, "NODE", &node.member.id]);
+        } else {
+            requests.push(words(&["CLUSTER", "DELSLOTS", &slot]));
+            claim.push(slot.clone());
+        }
         requests.push(words(&["CLUSTER", "SETSLOT", &slot, "STABLE"]));
-        add.push(slot);
     }
     let added = requests.len() - 1;
-    requests.extend([add, words(&["CLUSTER", "BUMPEPOCH"]), words(&["EXEC"])]);
-    let node = &mut cluster[node_index];
+    requests.extend([claim, words(&["CLUSTER", "BUMPEPOCH"]), words(&["EXEC"])]);
     let replies =
         node.query_all(&requests).map_err(|node_error| manager.node_failed(node, &node_error))?;
-    // Only ADDSLOTS must succeed: the node may not have owned the slots, or may already have the highest epoch.
+    // Only the claim must succeed: the node may not have owned the slots, or may already have the highest epoch.
     let done = replies.last().and_then(Value::as_array).and_then(|replies| replies.get(added));
     if let Some(text) = done.or(replies.last()).and_then(Value::as_error) {
         return Err(manager.fail(format!("Node {node} replied with error:\n{text}")));
