@@ -687,12 +687,12 @@
                 "rule": "!has(self.spec.restore) || has(oldSelf.spec.restore)"
               },
               {
-                "message": "backup needs either a store or a claim",
-                "rule": "!has(self.spec.backup) || has(self.spec.backup.store) != has(self.spec.backup.claim)"
+                "message": "backup needs either a store or a persistentVolumeClaim",
+                "rule": "!has(self.spec.backup) || has(self.spec.backup.store) != (has(self.spec.backup.persistentVolumeClaim) || has(self.spec.backup.claim))"
               },
               {
-                "message": "restore needs either a store or a claim",
-                "rule": "!has(self.spec.restore) || has(self.spec.restore.store) != has(self.spec.restore.claim)"
+                "message": "restore needs either a store or a persistentVolumeClaim",
+                "rule": "!has(self.spec.restore) || has(self.spec.restore.store) != (has(self.spec.restore.persistentVolumeClaim) || has(self.spec.restore.claim))"
               },
               {
                 "message": "the name must not be longer than 48 characters",

@@ -13,7 +13,7 @@ const GAP_MS_MAX: u64 = 10_000;
 /// Specs that the API server must reject, with part of the expected message.
 const REFUSED: [(&str, &str); 4] = [
     ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "not supported for a group with shards"),
-    ("{backup: {store: 's3://a/b', claim: a}}", "either a store or a claim"),
+    ("{backup: {store: 's3://a/b', claim: a}}", "either a store or a persistentVolumeClaim"),
     ("{restore: {claim: a}, replicaOf: {addresses: ['a:1']}}", "mutually exclusive"),
     ("{replicaOf: {addresses: [berlin]}}", "addresses"),
 ];

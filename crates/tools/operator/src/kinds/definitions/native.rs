@@ -49,12 +49,14 @@ const RULES: [(&str, &str); 7] = [
         "restore cannot be added to an existing group; create a new group",
     ),
     (
-        "!has(self.spec.backup) || has(self.spec.backup.store) != has(self.spec.backup.claim)",
-        "backup needs either a store or a claim",
+        "!has(self.spec.backup) || has(self.spec.backup.store) != \
+         (has(self.spec.backup.persistentVolumeClaim) || has(self.spec.backup.claim))",
+        "backup needs either a store or a persistentVolumeClaim",
     ),
     (
-        "!has(self.spec.restore) || has(self.spec.restore.store) != has(self.spec.restore.claim)",
-        "restore needs either a store or a claim",
+        "!has(self.spec.restore) || has(self.spec.restore.store) != \
+         (has(self.spec.restore.persistentVolumeClaim) || has(self.spec.restore.claim))",
+        "restore needs either a store or a persistentVolumeClaim",
     ),
 ];
 
