@@ -60,7 +60,9 @@ pub fn test() -> Outcome {
         }
         let jobs = suites::SHORT.iter().map(|suite| suite.job()).collect::<Outcome<_>>()?;
         with_background(background, verdicts, |verdicts| {
-            suites::SHORT_FIRST.job()?.run().record(verdicts);
+            for suite in suites::SHORT_SERIAL {
+                suite.job()?.run().record(verdicts);
+            }
             jobs::run_all(jobs, test_concurrency(), verdicts);
             Ok(())
         })

@@ -24,16 +24,17 @@ const fn suite(name: &'static str, arguments: &'static str) -> Suite {
     Suite { name, arguments }
 }
 
-/// The short run that precedes the others. Starting a Kubernetes cluster stalls the disk for long enough to fail the
-/// suites that measure time.
-pub const SHORT_FIRST: Suite =
-    suite("kubernetes", "kubernetes --quick --no-build --program SERVER");
+/// The short runs that precede the others, one at a time. Starting a Kubernetes cluster stalls the disk for long enough
+/// to fail the suites that measure time, and the alerts suite needs every scrape to finish within 500 ms.
+pub const SHORT_SERIAL: &[Suite] = &[
+    suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
+    suite("alerts", "alerts --program SERVER"),
+];
 
 /// The other short runs, longest first. `interop` includes those of `crash`, `differential` and `linearizability`.
 pub const SHORT: &[Suite] = &[
     suite("interop", "interop --program SERVER"),
     suite("manual", "manual --program SERVER"),
-    suite("alerts", "alerts --program SERVER"),
     suite("backups", "backups --cycles 1 --program SERVER"),
     suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("kills", "drill --runs 10 --program SERVER"),

@@ -28,8 +28,6 @@ const ALL_MS: u64 = 240_000;
 const NODES: u16 = 3;
 /// The alert that fires only when no target provides metrics.
 const ABSENT: &str = "RedisMetricsAbsent";
-/// The alerts that correctly fire for a healthy group if its scrapes time out.
-const OF_MISSED_SCRAPES: [&str; 3] = ["RedisDown", "RedisPrimaryMissing", "RedisReplicaMissing"];
 
 /// Triggers every alert.
 ///
@@ -76,11 +74,7 @@ pub fn execute(program: &Program) -> Outcome {
     all.map_err(|failure| Failure::new(format!("{failure}; not fired: {missing}")))?;
     let matcher = format!("instance=~\"{}\"", calm.join("|"));
     let of_group = prometheus.fired("group=\"calm\"")?;
-    let mut false_alarms: Vec<_> = prometheus.fired(&matcher)?.union(&of_group).cloned().collect();
-    if prometheus.has_timed_out(&matcher)? {
-        println!("  the host stalled and a scrape timed out, so {OF_MISSED_SCRAPES:?} may fire");
-        false_alarms.retain(|alert| !OF_MISSED_SCRAPES.contains(&alert.as_str()));
-    }
+    let false_alarms: Vec<_> = prometheus.fired(&matcher)?.union(&of_group).cloned().collect();
     ensure(false_alarms.is_empty(), || {
         format!("alerts fired for the healthy group: {false_alarms:?}")
     })?;
@@ -353,12 +347,6 @@ impl Prometheus {
     fn fired(&self, matcher: &str) -> Outcome<BTreeSet<String>> {
         let labels = [r#"alertstate="firing""#, matcher].join(",");
         self.query(&format!("last_over_time(ALERTS{{{labels}}}[1h])"), "alertname")
-    }
-
-    /// Returns whether a scrape of a target that satisfies `matcher` has taken as long as the scrape timeout.
-    fn has_timed_out(&self, matcher: &str) -> Outcome<bool> {
-        let slow = format!("max_over_time(scrape_duration_seconds{{{matcher}}}[1h]) >= 0.5");
-        Ok(!self.query(&slow, "instance")?.is_empty())
     }
 
     /// Evaluates `expression` and returns the label `name` of each result.
